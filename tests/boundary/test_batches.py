@@ -1,4 +1,4 @@
-"""Batches let the GIL go: threads renew at the same time, and everybody else runs."""
+"""Lease batches release the GIL: several threads renew at once, and other threads keep running."""
 
 from __future__ import annotations
 

@@ -65,13 +65,13 @@ async def test_every_commit_in_flight_is_an_entry_of_the_log(node: ServerNode) -
     assert 0 < report["p50_ms"] <= report["p99_ms"] <= report["max_ms"]
 
 
-async def test_a_takeover_is_told_by_the_clock_of_the_machine(node: ServerNode) -> None:
+async def test_a_takeover_is_timed_by_the_monotonic_clock(node: ServerNode) -> None:
     before = time.monotonic_ns()
     acked = await load(node, kind="takeover", timeout_seconds=20)
     assert before < acked["acked_ns"] < time.monotonic_ns()
 
 
-async def test_holding_ends_with_the_time_or_the_server(node: ServerNode) -> None:
+async def test_a_hold_load_ends_at_its_timeout_or_when_the_server_stops(node: ServerNode) -> None:
     for seconds in SPANS:
         ended = await load(node, kind="hold", every_ms=1, timeout_seconds=seconds)
         if ended["commits"]:
@@ -86,7 +86,7 @@ async def test_holding_ends_with_the_time_or_the_server(node: ServerNode) -> Non
         await load(node, kind="takeover")
 
 
-async def test_what_is_no_load_is_named(node: ServerNode) -> None:
+async def test_invalid_load_options_are_named_in_the_error(node: ServerNode) -> None:
     with pytest.raises(LoadError, match="server_pids"):
         await load(node, kind="in_flight", server_pids=[])
     with pytest.raises(LoadError, match="nothing"):

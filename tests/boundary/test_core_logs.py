@@ -1,4 +1,4 @@
-"""The core's log reaches `logging`: with a busy loop, at the end, and only when asked for."""
+"""Core log events reach `logging` once enabled, also with a busy event loop and at exit."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def run(body: str, code: int = 0) -> tuple[str, str]:
     return done.stdout, done.stderr
 
 
-def test_nothing_is_written_unless_asked() -> None:
+def test_nothing_is_logged_unless_enabled() -> None:
     body = """
 logging.getLogger().addHandler(lines)
 logging.getLogger().setLevel(1)
@@ -97,7 +97,7 @@ asyncio.run(busy())
     assert run(body) == ("", "")
 
 
-def test_what_is_left_is_written_at_the_end() -> None:
+def test_pending_lines_are_written_at_exit() -> None:
     body = """
 from zlayer_native.node.daemon import logs
 logs.configure("info", "json")
@@ -113,7 +113,7 @@ sys.exit(70)
     assert {line["level"] for line in found} == {"info"}
 
 
-def test_a_flood_is_bounded_and_says_what_it_lost() -> None:
+def test_a_log_flood_is_bounded_and_reports_dropped_lines() -> None:
     """The reader is held up by the lock that it writes under."""
     body = """
 from zlayer_native._bridge import logs

@@ -59,7 +59,7 @@ def test_an_error_survives_pickle_and_copy(kind: type[ZLayerError]) -> None:
 
 
 @pytest.mark.parametrize("kind", CLASSES)
-def test_an_error_is_caught_as_ours_and_named_as_public(kind: type[ZLayerError]) -> None:
+def test_an_error_has_the_package_base_class_and_its_public_name(kind: type[ZLayerError]) -> None:
     assert issubclass(kind, ZLayerError)
     assert kind.__module__ == "zlayer_native"
     with pytest.raises(ZLayerError):

@@ -1,4 +1,4 @@
-"""S26, fork: a handle that was copied into a child says so there, and works on in its parent."""
+"""S26, fork: an inherited handle raises an error in the child and keeps working in the parent."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def test_s26_every_call_of_a_handle_is_refused_in_a_child(tmp_path: Path) -> Non
     ["del server, session; gc.collect(); os._exit(7)", "sys.exit(7)"],
     ids=["thrown_away", "interpreter_ends"],
 )
-def test_s26_a_child_that_destroys_its_handles_ends_and_harms_nobody(
+def test_s26_a_child_that_destroys_its_handles_exits_without_affecting_the_parent(
     tmp_path: Path, child: str
 ) -> None:
     """The threads that a handle would wait for are not there."""

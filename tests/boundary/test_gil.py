@@ -1,4 +1,4 @@
-"""Thirty seconds of held GIL on the server and on a worker: nobody is late."""
+"""Holding the GIL for thirty seconds on the server and on a worker delays no heartbeat."""
 
 from __future__ import annotations
 

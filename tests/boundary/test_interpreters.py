@@ -22,7 +22,7 @@ except ImportError:
 """
 
 
-def test_another_interpreter_is_refused_with_the_way_out():
+def test_a_subinterpreter_import_fails_with_a_hint():
     ended = run_script(IMPORT_TWICE)
     assert ended.code == 0, ended.errors
     assert "ImportError" in ended.output

@@ -1,4 +1,4 @@
-"""`LeaseTable` as a Python program meets it: values, errors, buffers, threads, fork."""
+"""The Python API of `LeaseTable`: values, errors, buffers, threads and fork."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_ttl_config_refuses_min_above_max():
 
 
 @pytest.mark.parametrize("workers", [-1, 2**64, "10", None, 1.5])
-def test_s26_ttl_refuses_what_is_no_count(workers):
+def test_s26_ttl_rejects_an_invalid_worker_count(workers):
     with pytest.raises((OverflowError, TypeError)):
         AdaptiveTtlConfig().compute_ttl(workers)
 

@@ -1,4 +1,4 @@
-"""`/metrics` says of each of the core's numbers what it means."""
+"""`/metrics` has a help text for each metric of the core."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""S26, the core's own classes: what is no command, no option, no number is an error of ours."""
+"""S26: the native classes reject invalid commands, options and numbers with clear errors."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def test_s26_wrong_types_are_pythons_own_errors(node: ServerNode, value: Any) ->
 
 
 @pytest.mark.parametrize("seconds", [-1.0, math.nan, math.inf, -math.inf, 1e300, "5", None])
-def test_s26_a_time_limit_that_is_none_is_refused(node: ServerNode, seconds: Any) -> None:
+def test_s26_an_invalid_timeout_is_rejected(node: ServerNode, seconds: Any) -> None:
     with pytest.raises((ValueError, TypeError)):
         node.shutdown(seconds)
     assert node.stopped() is None
@@ -170,7 +170,7 @@ def test_s26_a_time_limit_that_is_none_is_refused(node: ServerNode, seconds: Any
     ],
     ids=str,
 )
-def test_s26_an_option_that_can_not_be_is_named(
+def test_s26_an_invalid_option_is_named_in_the_error(
     options: dict[str, Any], tmp_path: Path, change: dict[str, Any], named: str
 ) -> None:
     own = {**options, "control_dir": str(tmp_path / "control")}
@@ -204,7 +204,7 @@ def test_s26_a_log_of_another_cluster_is_not_opened(
         ServerNode.start(json.dumps(stranger).encode())
 
 
-def test_s26_use_after_the_end_is_no_crash(options: dict[str, Any], tmp_path: Path) -> None:
+def test_s26_use_after_shutdown_does_not_crash(options: dict[str, Any], tmp_path: Path) -> None:
     own = {**options, "control_dir": str(tmp_path / "control")}
     node = ServerNode.start(json.dumps(own).encode())
     node.shutdown(5.0)
@@ -218,7 +218,7 @@ def test_s26_use_after_the_end_is_no_crash(options: dict[str, Any], tmp_path: Pa
     assert node.stopped() is None  # It was told to; it did not fail.
 
 
-def test_s26_handles_are_made_by_start_only_and_are_no_values(node: ServerNode) -> None:
+def test_s26_handles_cannot_be_constructed_copied_or_modified(node: ServerNode) -> None:
     for kind in (ServerNode, WorkerSession):
         with pytest.raises(TypeError):
             kind()

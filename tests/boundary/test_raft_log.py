@@ -1,4 +1,4 @@
-"""`RaftLog` as a Python program meets it: against a list, with threads, and each of its errors."""
+"""The Python API of `RaftLog`: comparison with a list, use from threads, and errors."""
 
 from __future__ import annotations
 

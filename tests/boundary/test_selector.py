@@ -34,7 +34,7 @@ D = {"nvidia.com/gpu.product": "A100-SXM4-80GB", "empty": ""}
         ("GPU", []),
     ],
 )
-def test_what_is_selected(text: str, selected: list[dict[str, str]]) -> None:
+def test_a_selector_matches_the_expected_labels(text: str, selected: list[dict[str, str]]) -> None:
     assert [labels for labels in (A, B, C, D) if Selector(text).matches(labels)] == selected
 
 
@@ -54,17 +54,17 @@ def test_what_is_selected(text: str, selected: list[dict[str, str]]) -> None:
         "a=b c",
     ],
 )
-def test_what_is_none_is_named(text: str) -> None:
+def test_an_invalid_selector_is_named_in_the_error(text: str) -> None:
     with pytest.raises(ConfigError, match=r"selector '.*': character \d+: .*key, !key, key=value"):
         Selector(text)
 
 
-def test_the_place_and_what_belongs_there_are_named() -> None:
+def test_a_syntax_error_names_the_position_and_the_expected_token() -> None:
     with pytest.raises(ConfigError, match=r"character 9: expected '\(' and values; found 'eu-1'"):
         Selector("zone in eu-1")
 
 
-def test_it_is_a_value() -> None:
+def test_a_selector_is_normalized_hashable_and_picklable() -> None:
     selector = Selector(" zone  in ( b,a ), !spot,gpu = x")
     assert str(selector) == "zone in (a,b),!spot,gpu=x"
     assert repr(selector) == "Selector('zone in (a,b),!spot,gpu=x')"

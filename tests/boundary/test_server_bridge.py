@@ -1,4 +1,4 @@
-"""`Server`: many commands, each answered once with its own answer; none is left without one."""
+"""`Server` gives each of many concurrent commands exactly one response, its own."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LOOPS = [asyncio.new_event_loop, uvloop.new_event_loop]
 
 
 @pytest.mark.parametrize("loop_factory", LOOPS, ids=["asyncio", "uvloop"])
-def test_ten_thousand_commands_are_answered_each_with_its_own(
+def test_ten_thousand_commands_each_get_their_own_response(
     tmp_path: Path, loop_factory: Any
 ) -> None:
     count = 10_000
@@ -72,7 +72,7 @@ async def test_one_callers_commands_keep_their_order(tmp_path: Path) -> None:
         assert [event["revision"] for event in events] == list(range(1, 201))
 
 
-async def test_answers_and_refusals_that_are_mixed_find_their_callers(tmp_path: Path) -> None:
+async def test_mixed_responses_and_refusals_reach_their_own_callers(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
         jti = await core.token(uses=1000)
 
@@ -91,7 +91,7 @@ async def test_answers_and_refusals_that_are_mixed_find_their_callers(tmp_path: 
         await asyncio.gather(*map(one, range(900)))
 
 
-async def test_more_than_it_takes_is_refused_and_the_rest_is_done(tmp_path: Path) -> None:
+async def test_commands_beyond_the_limit_are_rejected_and_the_rest_succeed(tmp_path: Path) -> None:
     async with real_core(tmp_path, limits={"commands_max": 8}) as core:
         answers = await asyncio.gather(
             *(core.server.propose(create_token()) for _ in range(500)), return_exceptions=True
@@ -184,7 +184,7 @@ async def test_waiters_for_a_revision_wake_with_it_or_with_the_time(tmp_path: Pa
             assert await late == 1
 
 
-async def test_threads_look_while_the_loop_writes(tmp_path: Path) -> None:
+async def test_threads_read_consistent_events_while_the_loop_writes(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
         server, stop = core.server, threading.Event()
         looks = [0] * 6

@@ -1,4 +1,4 @@
-"""`Session`: what it tells a program, and how it ends."""
+"""`Session`: the events that it reports, and how it ends."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def look_until_connected(session: Session) -> None:
         time.sleep(0.005)
 
 
-async def test_a_session_tells_its_life(core: RealCore) -> None:
+async def test_a_session_reports_its_state_from_connect_to_leave(core: RealCore) -> None:
     session = Session.start(await core.session_options())
     assert await until(session, "connected") == {
         "type": "connected",
@@ -60,7 +60,7 @@ async def test_a_session_tells_its_life(core: RealCore) -> None:
         await session.next_event()
 
 
-async def test_a_session_that_is_stopped_wakes_who_waits(core: RealCore) -> None:
+async def test_stopping_a_session_wakes_its_waiters(core: RealCore) -> None:
     session = Session.start(await core.session_options())
     await until(session, "connected")
     waiting = [asyncio.create_task(until(session, "never")) for _ in range(3)]
@@ -70,7 +70,7 @@ async def test_a_session_that_is_stopped_wakes_who_waits(core: RealCore) -> None
     assert [type(answer) for answer in answers] == [CoreStopped] * 3
 
 
-async def test_events_that_came_before_anybody_asked_are_kept(core: RealCore) -> None:
+async def test_events_are_buffered_until_they_are_read(core: RealCore) -> None:
     session = Session.start(await core.session_options())
     await asyncio.to_thread(look_until_connected, session)
     assert (await session.next_event())["type"] == "connected"

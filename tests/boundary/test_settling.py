@@ -1,4 +1,4 @@
-"""What a cluster can't do in its first second is tried again, for a while."""
+"""A request that fails while a new cluster raises its feature level is retried for a while."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def calls(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return []
 
 
-async def test_a_level_that_rises_is_waited_for(calls: list[int]) -> None:
+async def test_a_request_is_retried_until_the_feature_level_rises(calls: list[int]) -> None:
     async def send() -> str:
         calls.append(1)
         if len(calls) < 3:
@@ -28,7 +28,7 @@ async def test_a_level_that_rises_is_waited_for(calls: list[int]) -> None:
     assert len(calls) == 3
 
 
-async def test_a_level_that_stays_is_a_refusal(
+async def test_a_request_fails_if_the_feature_level_stays_too_low(
     calls: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Each call takes a second.

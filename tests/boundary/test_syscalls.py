@@ -19,7 +19,7 @@ def test_a_file_in_memory_is_not_inherited():
         assert not os.get_inheritable(file.fileno())
 
 
-def test_numbers_that_name_nothing_are_errors():
+def test_invalid_numbers_raise_errors():
     with pytest.raises(ProcessLookupError):
         syscalls.pidfd_open(2**31 - 1)
     with pytest.raises(OSError, match=r"Invalid argument$"):

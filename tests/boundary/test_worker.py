@@ -1,4 +1,4 @@
-"""`Worker` in a Python process, against a real server: enrolment, life, farewell, and odd hosts."""
+"""`Worker` against a real server: enrolment, renewal, shutdown, and unusual host processes."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def options(server: LiveServer, tmp_path: Path) -> dict[str, Any]:
 # --- the ordinary life ------------------------------------------------------------------------
 
 
-def test_it_enrols_stays_and_leaves(server: LiveServer, options: dict[str, Any]):
+def test_a_worker_enrols_stays_connected_and_leaves(server: LiveServer, options: dict[str, Any]):
     with zl.Worker(**options) as worker:
         assert worker.wait_ready(READY_SECS)
         node = server.wait_state("w1", "Ready")
@@ -70,7 +70,7 @@ def test_it_enrols_stays_and_leaves(server: LiveServer, options: dict[str, Any])
     assert worker.state().phase is Phase.STOPPED
 
 
-def test_it_reports_the_machine_s_use(
+def test_a_worker_reports_resource_usage(
     server: LiveServer, options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr("zlayer_native.node.worker.resources._FIRST_SECS", PATIENCE)
@@ -139,7 +139,7 @@ def test_two_workers_of_one_identity_are_told_apart(options: dict[str, Any]):
         zl.Worker(**options).start()
 
 
-def test_a_block_that_raises_leaves_too(server: LiveServer, options: dict[str, Any]):
+def test_a_worker_leaves_when_its_with_block_raises(server: LiveServer, options: dict[str, Any]):
     def block() -> None:
         with zl.Worker(**options) as worker:
             worker.wait_ready(READY_SECS)
@@ -217,7 +217,7 @@ def test_an_expired_certificate_is_renewed_at_the_start(tmp_path: Path):
             assert worker.state().certificate_not_after > ends
 
 
-def test_one_that_expired_too_long_ago_says_to_enrol_again(tmp_path: Path):
+def test_a_certificate_that_expired_too_long_ago_requires_a_new_token(tmp_path: Path):
     with live_server(tmp_path / "server", life_s=1, renewal_grace_s=0, **TTL) as server:
         given = {"servers": [server.address], "data_dir": tmp_path / "w1", "name": "w1"}
         with zl.Worker(**given, token=server.token()):
@@ -231,7 +231,7 @@ def test_one_that_expired_too_long_ago_says_to_enrol_again(tmp_path: Path):
 # --- coroutines -----------------------------------------------------------------------------------
 
 
-async def test_in_a_coroutine_it_lives_on_the_caller_s_loop(
+async def test_an_async_worker_runs_on_the_callers_loop(
     server: LiveServer, options: dict[str, Any]
 ):
     threads = set(asyncio.all_tasks())
@@ -245,7 +245,9 @@ async def test_in_a_coroutine_it_lives_on_the_caller_s_loop(
     assert set(asyncio.all_tasks()) == threads
 
 
-async def test_a_coroutine_that_raises_leaves_too(server: LiveServer, options: dict[str, Any]):
+async def test_a_worker_leaves_when_its_coroutine_raises(
+    server: LiveServer, options: dict[str, Any]
+):
     async def block() -> None:
         async with zl.Worker(**options) as worker:
             await worker.wait_ready_async(READY_SECS)
@@ -256,7 +258,9 @@ async def test_a_coroutine_that_raises_leaves_too(server: LiveServer, options: d
     assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
-async def test_a_task_that_is_cancelled_leaves_too(server: LiveServer, options: dict[str, Any]):
+async def test_a_worker_leaves_when_its_task_is_cancelled(
+    server: LiveServer, options: dict[str, Any]
+):
     ready = asyncio.Event()
 
     async def member() -> None:
@@ -283,7 +287,7 @@ async def test_to_cancel_a_start_ends_the_enrolment(options: dict[str, Any]):
             await worker.start_async()
 
 
-async def test_a_removed_node_in_a_coroutine(server: LiveServer, options: dict[str, Any]):
+async def test_an_async_worker_reports_its_removal(server: LiveServer, options: dict[str, Any]):
     async with zl.Worker(**options) as worker:
         await worker.wait_ready_async(READY_SECS)
         assert worker.node_id is not None
@@ -329,7 +333,7 @@ def run(options: dict[str, Any], body: str, **how: Any) -> Any:
     return run_script(code, argument, **how)
 
 
-def test_nothing_heavy_gets_into_the_process(options: dict[str, Any]):
+def test_a_worker_imports_no_heavy_modules(options: dict[str, Any]):
     ended = run(
         options,
         """
@@ -359,7 +363,9 @@ def test_an_interpreter_that_ends_without_a_stop_leaves_and_ends_soon(
     assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
-def test_so_does_one_whose_loop_ended_without_a_stop(server: LiveServer, options: dict[str, Any]):
+def test_a_worker_whose_loop_ended_without_a_stop_leaves_at_exit(
+    server: LiveServer, options: dict[str, Any]
+):
     ended = run(
         options,
         """
@@ -376,7 +382,7 @@ def test_so_does_one_whose_loop_ended_without_a_stop(server: LiveServer, options
     assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
-def test_an_end_without_a_server_does_not_hang(server: LiveServer, options: dict[str, Any]):
+def test_exit_without_a_server_does_not_hang(server: LiveServer, options: dict[str, Any]):
     with zl.Worker(**options):
         pass
     ended = run(
@@ -390,7 +396,7 @@ def test_an_end_without_a_server_does_not_hang(server: LiveServer, options: dict
     assert ended.ended_within(5), ended
 
 
-def test_an_end_while_it_enrols_does_not_hang(options: dict[str, Any]):
+def test_exit_during_enrolment_does_not_hang(options: dict[str, Any]):
     ended = run(
         {**options, "servers": ["127.0.0.1:1"], "enrol_timeout": None},
         """
@@ -524,7 +530,7 @@ def test_a_killed_parent_is_missed_at_once_although_its_forked_child_lives(
 
 
 @pytest.mark.parametrize("server", [{"grace_secs": 1}], ids=["short_lease"], indirect=True)
-def test_a_held_gil_is_not_noticed(server: LiveServer, options: dict[str, Any]):
+def test_holding_the_gil_does_not_interrupt_heartbeats(server: LiveServer, options: dict[str, Any]):
     ended = run(
         options,
         """
@@ -539,7 +545,7 @@ def test_a_held_gil_is_not_noticed(server: LiveServer, options: dict[str, Any]):
     assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
-def test_a_process_with_loops_and_grpc_of_its_own_is_no_matter(
+def test_a_worker_coexists_with_the_programs_own_grpc_loop(
     server: LiveServer, options: dict[str, Any]
 ):
     """Its grpc.aio loop goes on while a worker enrols beside it."""

@@ -1,4 +1,4 @@
-"""`zlayerd worker` as a process: signals, exit codes, what it says, and to whom."""
+"""`zlayerd worker` as a process: signals, exit codes, messages and systemd notifications."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ def start(tmp_path: Path, server: LiveServer) -> Iterator[type[Daemon]]:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_is_a_farewell(server: LiveServer, start, number: signal.Signals):
+def test_a_signal_makes_the_worker_leave_and_exit_cleanly(
+    server: LiveServer, start, number: signal.Signals
+):
     token = server.token()
     daemon = start(server.address, token, "--log-level", "debug")
     daemon.ready()
@@ -97,7 +99,7 @@ def test_it_waits_for_its_first_server(tmp_path: Path, start, server: LiveServer
     assert "no server has admitted this machine yet" in output
 
 
-def test_a_signal_ends_one_that_enrols(start, server: LiveServer):
+def test_a_signal_during_enrolment_exits_cleanly(start, server: LiveServer):
     daemon = start("127.0.0.1:1", server.token())
     daemon.told("STATUS=enrolling")
     daemon.process.terminate()
@@ -152,7 +154,7 @@ def test_a_removed_node_ends_and_says_what_to_delete(server: LiveServer, start, 
         ([], exits.ERROR, "zlayerd token create"),
     ],
 )
-def test_what_it_can_t_be_is_said_in_a_line(
+def test_invalid_arguments_give_an_error_without_a_traceback(
     server: LiveServer, start, args: list[str], code: int, told: str
 ):
     ended, output = start(server.address, None, *args).end()
@@ -187,7 +189,7 @@ def test_another_mode_is_not_built_and_exits_2(tmp_path: Path):
     assert done.stderr == "error: mode single-node has no workers; use mode worker-tier\n"
 
 
-def test_help_is_there_without_anything_heavy():
+def test_help_imports_no_heavy_modules():
     code = (
         "import sys\n"
         "from zlayer_native.cli import main\n"

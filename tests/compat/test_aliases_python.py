@@ -45,7 +45,7 @@ NAMES = [
 
 
 @pytest.mark.parametrize(("module", "name", "current"), NAMES)
-def test_an_old_name_is_the_current_thing_without_a_warning(module, name, current):
+def test_an_old_name_is_an_alias_of_the_current_one_without_a_warning(module, name, current):
     assert getattr(importlib.import_module(f"zlayer_native{module}"), name) is current
     everything = {}
     exec(f"from zlayer_native{module} import *", everything)

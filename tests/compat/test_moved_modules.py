@@ -51,7 +51,7 @@ def test_an_old_name_gives_the_same_module_and_leaves_it_unchanged(old, new):
     assert module.__name__ == module.__spec__.name == f"zlayer_native.{new}"
 
 
-def test_a_name_that_never_was_is_not_found():
+def test_an_unknown_module_is_not_found():
     with pytest.raises(ModuleNotFoundError, match=r"zlayer_native\.config\.nothing"):
         importlib.import_module("zlayer_native.config.nothing")
 

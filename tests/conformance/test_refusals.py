@@ -123,7 +123,7 @@ async def test_a_connection_has_one_session_at_a_time(running: Cluster) -> None:
         await first.report()
 
 
-async def test_a_fifth_connection_ends_the_oldest_as_no_take_over(running: Cluster) -> None:
+async def test_a_fifth_connection_closes_the_oldest_without_a_takeover(running: Cluster) -> None:
     identity = await enrolled(running, "five")
     async with AsyncExitStack() as stack:
         sessions = [await stack.enter_async_context(session(running, identity, 1)) for _ in "12345"]
@@ -164,7 +164,7 @@ async def test_a_fifth_connection_ends_the_oldest_as_no_take_over(running: Clust
     ],
     ids=["another node", "no hello", "no incarnation", "feature"],
 )
-async def test_a_wrong_first_report_is_refused_by_what_is_wrong(
+async def test_an_invalid_first_report_is_rejected_with_its_reason(
     running: Cluster, fields: dict[str, Any], code: grpc.StatusCode, reason: str, named: str
 ) -> None:
     identity = await enrolled(running, "wrong")

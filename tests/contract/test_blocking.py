@@ -1,4 +1,4 @@
-"""The blocking twin does what the asynchronous one does."""
+"""The blocking API behaves like the asynchronous API."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_every_mode_leads_and_says_what_it_does_not_have(clusters: list[blocking
         break
 
 
-def test_it_is_its_own_leader_and_node(cluster: blocking.Cluster) -> None:
+def test_a_single_node_is_its_own_leader_and_only_node(cluster: blocking.Cluster) -> None:
     assert cluster.is_leader()
     leader = cluster.leader()
     assert leader is not None
@@ -97,7 +97,7 @@ def test_a_service_with_an_artifact(cluster: blocking.Cluster, tmp_path: Path) -
     assert cluster.services.get("web").revision == before
 
 
-def test_values(cluster: blocking.Cluster) -> None:
+def test_values_are_put_listed_and_deleted(cluster: blocking.Cluster) -> None:
     revision = cluster.values.put("a", "1")
     with pytest.raises(RevisionMismatch):
         cluster.values.put("a", "2", if_revision=0)
@@ -130,7 +130,7 @@ def take_away(cluster: blocking.Cluster, name: str, fence: int) -> None:
     cluster._loop.run(core.propose(command))
 
 
-def test_a_loss_is_said_while_it_lasts_and_raised_at_the_end(cluster: blocking.Cluster) -> None:
+def test_a_lost_lock_sets_its_event_and_raises_on_exit(cluster: blocking.Cluster) -> None:
     def lose_it() -> None:
         with cluster.lock("a", ttl=1) as lock:
             take_away(cluster, "a", lock.fence)

@@ -524,7 +524,7 @@ async def test_a_wrong_address_or_token_fails_at_once(ways: Ways) -> None:
         await zl.connect(ways.daemon.url, token="two\nlines")
 
 
-async def test_a_closed_connection_refuses_calls_and_ends_its_flows(ways: Ways) -> None:
+async def test_a_closed_connection_rejects_calls_and_ends_its_streams(ways: Ways) -> None:
     cluster = await ways.connect()
     await cluster.values.put("closing", "x")
     flows = [

@@ -1,4 +1,4 @@
-"""What every mode's `Cluster` does: one suite, told to each."""
+"""The behaviour of `Cluster` that all modes share; each test runs in each mode."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def test_all_servers_give_the_same_verdict(clusters: list[Cluster]) -> Non
         assert "can never fit" in service.verdict.reason
 
 
-async def test_one_leads_and_all_know_who(clusters: list[Cluster]) -> None:
+async def test_all_servers_agree_on_one_leader(clusters: list[Cluster]) -> None:
     async for _ in looks():  # A static node names the lowest id that it has heard of so far.
         leading = [cluster.node_id for cluster in clusters if cluster.is_leader()]
         named = [cluster.leader() for cluster in clusters]
@@ -80,7 +80,9 @@ async def test_one_leads_and_all_know_who(clusters: list[Cluster]) -> None:
     assert all(leader is not None and leader.term >= 1 for leader in named)
 
 
-async def test_a_process_is_a_node_unless_only_workers_are(clusters: list[Cluster]) -> None:
+async def test_servers_are_listed_as_nodes_except_in_worker_tier_mode(
+    clusters: list[Cluster],
+) -> None:
     wanted = [] if clusters[0].mode == "worker-tier" else [c.node_id for c in clusters]
     for cluster in clusters:
         async for _ in looks():
@@ -94,7 +96,7 @@ async def test_a_process_is_a_node_unless_only_workers_are(clusters: list[Cluste
         await clusters[0].nodes("a==")
 
 
-async def test_a_watch_begins_where_the_nodes_end(clusters: list[Cluster]) -> None:
+async def test_a_node_watch_continues_from_its_snapshot(clusters: list[Cluster]) -> None:
     nodes, events = await clusters[-1].watch_nodes()
     known = {node.id: node.state for node in nodes}
     wanted = {c.node_id: "Ready" for c in clusters}
@@ -274,7 +276,7 @@ async def _check_kept(found: list[Config]) -> None:
             assert entry.value == b"yes"
 
 
-async def test_without_a_quorum_the_missing_are_named(tmp_path: Path) -> None:
+async def test_a_quorum_error_names_the_missing_servers(tmp_path: Path) -> None:
     config = configs("raft", tmp_path)[1]
     async with Cluster.open(config) as cluster:
         with pytest.raises(NoLeader, match=r"no leader after 0\.3 s"):
@@ -286,7 +288,7 @@ async def test_without_a_quorum_the_missing_are_named(tmp_path: Path) -> None:
             await cluster.values.put("a", "b")
 
 
-async def test_what_needs_a_vote_is_refused_by_name_where_there_is_none(tmp_path: Path) -> None:
+async def test_static_mode_rejects_locks_elections_and_values(tmp_path: Path) -> None:
     async with running("static", tmp_path) as clusters:
         cluster = clusters[0]
         with pytest.raises(NotSupported, match=r"static has no locks.*mode raft"):

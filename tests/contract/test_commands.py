@@ -1,4 +1,4 @@
-"""Commands and their outcomes: one story, told to the built core and to the tests' own state."""
+"""One sequence of commands has the same outcomes in the real core and in the fake state."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ async def tell(propose: Propose) -> list[str]:
     return wrong
 
 
-async def test_the_core_answers_as_it_is_written(tmp_path: Path) -> None:
+async def test_the_core_gives_the_expected_outcomes(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
         assert await tell(core.server.propose) == []
 
 
-async def test_the_tests_own_state_follows_the_core(tmp_path: Path) -> None:
+async def test_the_fake_state_matches_the_core(tmp_path: Path) -> None:
     """What enrolment is tested against must say the same, but for texts that nobody reads."""
     state = InMemoryState(lambda: int(time.time() * 1000))
     known = {"create_token", "redeem", "renew_certificate", "revoke_token", "remove_node"}

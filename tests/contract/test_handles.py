@@ -1,4 +1,4 @@
-"""What a program opens says what it is, and refuses to be used in a way that can't work."""
+"""Handles have a useful repr, and reject misuse with a clear error."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def cluster(config: zl.Config) -> Iterator[blocking.Cluster]:
         yield found
 
 
-async def test_after_its_end_every_call_says_that_it_was_closed(config: zl.Config) -> None:
+async def test_every_call_on_a_closed_cluster_raises_closed(config: zl.Config) -> None:
     async with zl.Cluster.open(config) as cluster:
         await cluster.wait_ready(PATIENCE)
         assert cluster.is_leader()
@@ -59,7 +59,7 @@ async def _awaited(found: Any) -> None:
     await found
 
 
-def test_so_does_the_blocking_one(config: zl.Config) -> None:
+def test_every_call_on_a_closed_blocking_cluster_raises_closed(config: zl.Config) -> None:
     with blocking.Cluster.open(config) as cluster:
         cluster.wait_ready(PATIENCE)
     calls: list[Callable[[], Any]] = [
@@ -85,7 +85,7 @@ async def test_a_cluster_can_be_opened_without_a_block(config: zl.Config) -> Non
         cluster.is_leader()
 
 
-async def test_an_opening_is_for_one_use(config: zl.Config) -> None:
+async def test_the_result_of_open_can_be_used_only_once(config: zl.Config) -> None:
     opening, plain = zl.Cluster.open(config), blocking.Cluster.open(config)
     async with opening:
         pass
@@ -129,7 +129,7 @@ def test_an_interrupt_of_the_release_leaves_no_lock(
         pass
 
 
-def test_each_says_what_it_is(cluster: blocking.Cluster) -> None:
+def test_each_handle_has_a_descriptive_repr(cluster: blocking.Cluster) -> None:
     lock = cluster.lock("a")
     assert repr(lock) == "<Lock 'a' not held>"
     with lock:
@@ -142,7 +142,7 @@ def test_each_says_what_it_is(cluster: blocking.Cluster) -> None:
     assert repr(client) == "<Client not started>"
 
 
-def test_none_can_be_copied_or_sent_elsewhere(cluster: blocking.Cluster) -> None:
+def test_handles_cannot_be_copied_or_pickled(cluster: blocking.Cluster) -> None:
     for found in (cluster, cluster.values, cluster.services, cluster.lock("a"), cluster._cluster):
         name = type(found).__name__
         for send in (copy.copy, pickle.dumps):
@@ -165,7 +165,7 @@ async def test_a_traceback_ends_near_the_program_s_own_line(config: zl.Config) -
         assert _frames(held.value) <= 1
 
 
-def test_so_does_one_without_asyncio(cluster: blocking.Cluster) -> None:
+def test_a_blocking_traceback_ends_near_the_callers_line(cluster: blocking.Cluster) -> None:
     with pytest.raises(zl.RevisionMismatch) as refused:
         cluster.values.put("a", "1", if_revision=5)
     assert _frames(refused.value) <= 1

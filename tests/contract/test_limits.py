@@ -1,4 +1,4 @@
-"""Limits and the rule of names: what Python lets pass, the core takes, and the other way round."""
+"""Python and the core enforce the same limits and the same rule for names."""
 
 from __future__ import annotations
 

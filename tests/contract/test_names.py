@@ -1,4 +1,4 @@
-"""Stable names: what the Rust source defines, what is written down, what Python maps."""
+"""Stable names agree between the Rust source, the recorded lists and the Python mappings."""
 
 from __future__ import annotations
 
@@ -76,14 +76,14 @@ def test_every_refusal_has_a_class_of_its_own() -> None:
 
 
 @pytest.mark.parametrize("code", NAMES["refusals"])
-def test_a_refusal_crosses_as_its_class(code: str) -> None:
+def test_a_refusal_is_raised_as_its_own_class(code: str) -> None:
     error = error_of({"code": code, "message": "why", "jti": "x"})
     assert type(error) is REFUSALS[code]
     assert isinstance(error, Refused)
     assert (str(error), error.code) == ("why", code)
 
 
-def test_other_failures_cross_as_theirs_and_an_unknown_one_as_a_refusal() -> None:
+def test_other_failures_map_to_their_classes_and_unknown_codes_to_refused() -> None:
     assert type(error_of({"code": "overloaded", "message": "x"})) is Overloaded
     assert type(error_of({"code": "stopped", "message": "x"})) is CoreStopped
     newer = error_of({"code": "of_a_newer_core", "message": "x"})
@@ -93,14 +93,14 @@ def test_other_failures_cross_as_theirs_and_an_unknown_one_as_a_refusal() -> Non
 
 
 @pytest.mark.parametrize("code", NAMES["refusals"])
-def test_a_refusal_is_foreseen_by_the_api(code: str) -> None:
+def test_the_api_maps_each_refusal_to_a_client_error(code: str) -> None:
     problem = problem_of(REFUSALS[code]("why", code=code))
     assert 400 <= problem.status < 500
     assert problem.code == ("invalid_request" if code == "invalid" else code)
 
 
 @pytest.mark.parametrize("code", sorted(set(NAMES["refusals"]) - OPERATORS_ONLY))
-def test_a_refusal_is_foreseen_by_enrolment(code: str) -> None:
+def test_enrolment_maps_each_refusal_to_a_known_status(code: str) -> None:
     answer = status_for(REFUSALS[code]("why", code=code))
     assert answer.code not in (grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN)
     assert answer.reason != "internal"

@@ -28,14 +28,16 @@ def test_the_enum_of_the_protos_has_the_same_names() -> None:
 
 
 @pytest.mark.parametrize("status", statuses(), ids=lambda status: status.reason)
-def test_a_status_says_alike_by_reason_hint_and_code_whether_it_passes(status: RpcStatus) -> None:
+def test_reason_retry_hint_and_code_agree_on_whether_a_status_is_retryable(
+    status: RpcStatus,
+) -> None:
     assert (status.reason in PASSING) == (status.retry_after_ms is not None)
     if status.code is grpc.StatusCode.RESOURCE_EXHAUSTED:
         assert status.reason in PASSING
 
 
 @pytest.mark.parametrize("status", statuses(), ids=lambda status: status.reason)
-def test_the_details_say_what_the_trailers_say_by_a_name_of_the_contract(status: RpcStatus) -> None:
+def test_status_details_match_the_trailers(status: RpcStatus) -> None:
     trailers = dict(status.metadata())
     details = Status.FromString(trailers["grpc-status-details-bin"])
     assert (details.code, details.message) == (status.code.value[0], status.text)

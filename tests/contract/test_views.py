@@ -46,7 +46,7 @@ async def test_records_and_events(tmp_path: Path) -> None:
         assert mismatch(json.loads(core.server.token(jti) or b""), VIEWS["token"]) == []
 
 
-async def test_a_worker_that_is_there(tmp_path: Path) -> None:
+async def test_a_connected_worker_has_the_golden_shape(tmp_path: Path) -> None:
     async with real_core(tmp_path, ttl=TTL_OF_A_SECOND) as core:
         session = await connected(core)
         node = await reported(core.server)
@@ -100,7 +100,7 @@ async def reported(server: Server) -> dict[str, Any]:
     ],
     ids=str,
 )
-async def test_a_difference_would_be_seen(tmp_path: Path, change: dict[str, Any]) -> None:
+async def test_the_shape_check_detects_a_difference(tmp_path: Path, change: dict[str, Any]) -> None:
     async with real_core(tmp_path) as core:
         node = json.loads(core.server.node(await core.node()) or b"")
     assert mismatch(node, SILENT) == []

@@ -67,7 +67,7 @@ async def test_only_a_record_of_that_release_admits(core: RealCore, key: Any, ro
             await validate(core, first_format(core, key, other, role), role)
 
 
-async def test_it_is_checked_like_any_other_token(core: RealCore, key: Any) -> None:
+async def test_an_old_format_token_is_validated_like_any_other(core: RealCore, key: Any) -> None:
     jti = await core.token()
     stranger = ed25519.Ed25519PrivateKey.generate()
     with pytest.raises(TokenInvalid, match=NOT_GENUINE):
@@ -81,7 +81,9 @@ async def test_it_is_checked_like_any_other_token(core: RealCore, key: Any) -> N
         await validate(core, first_format(core, key, jti, "worker"), "worker")
 
 
-async def test_it_ends_when_a_rotation_begins(core: RealCore, key: Any) -> None:
+async def test_an_old_format_token_becomes_invalid_when_a_rotation_begins(
+    core: RealCore, key: Any
+) -> None:
     line = first_format(core, key, await core.token(role="server"), "server")
     start = {"type": "start_ca_rotation", "spread_ms": 0, **asdict(core.authority.make_next_ca())}
     for command in (start, {"type": "cancel_ca_rotation"}):

@@ -413,7 +413,7 @@ async def test_t21_a_worker_whose_clock_is_wrong_is_told_so(
     assert enrolled.identity.node_id == 1000
 
 
-async def test_nothing_to_renew_is_said(tmp_path: Path) -> None:
+async def test_renewal_without_an_identity_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(IdentityError, match="no identity to renew"):
         await client.renew(["127.0.0.1:1"], IdentityStore(tmp_path / "none"))
 

@@ -41,18 +41,18 @@ def refused(folder: Path, why: str, now: Callable[[], datetime] = utc_now) -> st
 
 @pytest.mark.parametrize("mode", [0o644, 0o640, 0o604, 0o660, 0o601])
 @pytest.mark.parametrize("name", ["ca.key", "token.key", "cluster.json"])
-def test_s16_a_file_that_others_may_touch(folder: Path, name: str, mode: int) -> None:
+def test_s16_a_file_with_open_permissions_is_rejected(folder: Path, name: str, mode: int) -> None:
     (folder / name).chmod(mode)
     assert f"{name}: mode {mode:04o}" in refused(folder, "too open")
 
 
 @pytest.mark.parametrize("mode", [0o755, 0o750, 0o701, 0o777])
-def test_s16_a_folder_that_others_may_enter(folder: Path, mode: int) -> None:
+def test_s16_a_folder_with_open_permissions_is_rejected(folder: Path, mode: int) -> None:
     folder.chmod(mode)
     refused(folder, f"cluster: mode {mode:04o} gives other users access")
 
 
-def test_s16_a_ca_certificate_that_others_may_swap(folder: Path) -> None:
+def test_s16_a_ca_certificate_that_others_can_replace_is_rejected(folder: Path) -> None:
     (folder / "ca.pem").chmod(0o664)
     refused(folder, r"ca\.pem: mode 0664 is too open")
     (folder / "ca.pem").chmod(0o644)
@@ -60,19 +60,19 @@ def test_s16_a_ca_certificate_that_others_may_swap(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["ca.key", "ca.pem", "token.key", "cluster.json"])
-def test_s16_a_symbolic_link(folder: Path, tmp_path: Path, name: str) -> None:
+def test_s16_a_symbolic_link_is_rejected(folder: Path, tmp_path: Path, name: str) -> None:
     (folder / name).rename(tmp_path / "elsewhere")
     (folder / name).symlink_to(tmp_path / "elsewhere")
     refused(folder, f"{name} is a symbolic link")
 
 
-def test_s16_a_folder_that_is_a_symbolic_link(folder: Path, tmp_path: Path) -> None:
+def test_s16_a_symlinked_folder_is_rejected(folder: Path, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(folder)
     refused(tmp_path / "link", "link is a symbolic link")
 
 
 @pytest.mark.parametrize("name", ["ca.key", "ca.pem", "token.key", "cluster.json"])
-def test_s16_a_file_of_another_user(
+def test_s16_a_file_of_another_user_is_rejected(
     folder: Path, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if os.geteuid() == 0:
@@ -86,7 +86,7 @@ def test_s16_a_file_of_another_user(
 
 @pytest.mark.parametrize("name", ["ca.key", "ca.pem", "token.key", "cluster.json"])
 @pytest.mark.parametrize("share", [0.0, 0.3, 0.6, 0.9])
-def test_s16_a_file_that_was_cut_short(folder: Path, name: str, share: float) -> None:
+def test_s16_a_truncated_file_is_rejected(folder: Path, name: str, share: float) -> None:
     path = folder / name
     content = path.read_bytes()
     path.write_bytes(content[: int(len(content) * share)])
@@ -94,24 +94,24 @@ def test_s16_a_file_that_was_cut_short(folder: Path, name: str, share: float) ->
 
 
 @pytest.mark.parametrize("name", ["ca.key", "ca.pem", "token.key", "cluster.json"])
-def test_s16_a_file_that_is_gone(folder: Path, name: str) -> None:
+def test_s16_a_missing_file_is_an_error(folder: Path, name: str) -> None:
     (folder / name).unlink()
     refused(folder, f"{name}: No such file")
 
 
-def test_s16_a_certificate_of_another_ca(folder: Path, tmp_path: Path) -> None:
+def test_s16_a_certificate_of_another_ca_is_rejected(folder: Path, tmp_path: Path) -> None:
     other = Authority.create(tmp_path / "other", "c1")
     (folder / "ca.pem").write_text(other.ca_pem)
     refused(folder, r"ca\.pem does not belong to .*ca\.key")
 
 
-def test_s16_a_certificate_that_is_no_ca(folder: Path) -> None:
+def test_s16_a_non_ca_certificate_is_rejected(folder: Path) -> None:
     pair = Authority.open(folder).issue_server(1)
     (folder / "ca.pem").write_text(pair.cert_pem)
     refused(folder, r"ca\.pem is not a CA certificate")
 
 
-def test_s16_a_ca_that_has_expired(tmp_path: Path) -> None:
+def test_s16_an_expired_ca_is_rejected(tmp_path: Path) -> None:
     Authority.create(tmp_path / "cluster")
     end = utc_now() + timedelta(days=3700)
     refused(tmp_path / "cluster", r"ca\.pem: expired on 20", now=lambda: end)
@@ -144,13 +144,13 @@ KEYS: dict[str, tuple[Callable[[Path], bytes], str]] = {
 
 
 @pytest.mark.parametrize("name", KEYS)
-def test_s16_a_ca_key_that_is_not_ours(folder: Path, name: str) -> None:
+def test_s16_a_foreign_ca_key_is_rejected(folder: Path, name: str) -> None:
     make, why = KEYS[name]
     (folder / "ca.key").write_bytes(make(folder))
     refused(folder, why)
 
 
-def test_s16_a_token_key_of_another_kind(folder: Path) -> None:
+def test_s16_a_token_key_of_another_type_is_rejected(folder: Path) -> None:
     (folder / "token.key").write_bytes((folder / "ca.key").read_bytes())
     refused(folder, r"token\.key is not an Ed25519 key")
 
@@ -158,7 +158,7 @@ def test_s16_a_token_key_of_another_kind(folder: Path) -> None:
 @pytest.mark.parametrize(
     "document", ["{}", "[]", "1", '{"cluster_id": "A B"}', '{"cluster_id": null}', "[" * 5000]
 )
-def test_s16_a_cluster_id_that_is_none(folder: Path, document: str) -> None:
+def test_s16_an_invalid_cluster_id_is_rejected(folder: Path, document: str) -> None:
     (folder / "cluster.json").write_text(document)
     refused(folder, "cluster")
 

@@ -154,7 +154,7 @@ async def test_s18_unknown_fields_change_nothing(cluster: RunningCluster) -> Non
 
 @settings(max_examples=2000, deadline=None)
 @given(content=st.binary(max_size=300))
-def test_s18_no_bytes_are_a_request(content: bytes) -> None:
+def test_s18_arbitrary_bytes_parse_or_give_a_generic_error(content: bytes) -> None:
     for kind in (pb.RegisterRequest, pb.RenewRequest, pb.ChallengeRequest):
         try:
             parsed: object = _parse(kind, content)

@@ -160,7 +160,7 @@ async def test_s21_refusals_are_logged_at_a_bounded_rate(
     ],
     ids=lambda value: type(value).__name__,
 )
-async def test_s21_the_states_troubles_have_stable_answers(
+async def test_s21_state_errors_map_to_stable_responses(
     cluster: RunningCluster,
     tmp_path: Path,
     error: Exception,

@@ -91,7 +91,7 @@ def public_stretches(cluster: RunningCluster, line: str) -> str:
     return line[-90:]
 
 
-async def test_s27_no_error_path_of_the_service_tells_a_secret(
+async def test_s27_no_error_path_of_the_service_leaks_a_secret(
     cluster: RunningCluster, tmp_path: Path, every_log: Callable[[], str]
 ) -> None:
     canaries, texts = Canaries(), []
@@ -137,7 +137,7 @@ async def test_s27_no_error_path_of_the_service_tells_a_secret(
     )
 
 
-async def test_s27_no_error_path_of_the_client_tells_a_secret(
+async def test_s27_no_error_path_of_the_client_leaks_a_secret(
     cluster: RunningCluster, tmp_path: Path, every_log: Callable[[], str]
 ) -> None:
     canaries, texts = Canaries(), []
@@ -173,7 +173,7 @@ async def test_s27_no_error_path_of_the_client_tells_a_secret(
     assert canaries.seen_in(every_log()) == []
 
 
-async def test_s27_no_repr_tells_a_secret(cluster: RunningCluster, tmp_path: Path) -> None:
+async def test_s27_no_repr_leaks_a_secret(cluster: RunningCluster, tmp_path: Path) -> None:
     canaries = Canaries()
     line = await cluster.token()
     canaries.add_token(public_stretches(cluster, line))
@@ -204,7 +204,7 @@ async def test_s27_no_repr_tells_a_secret(cluster: RunningCluster, tmp_path: Pat
             assert canaries.seen_in(text) == [], type(thing)
 
 
-def test_s27_the_canaries_would_be_seen() -> None:
+def test_s27_the_check_detects_a_leaked_canary() -> None:
     canaries, pem = Canaries(), key_pem(new_key()).decode()
     canaries.add_token("zlt1" + "abcdefgh" * 40)
     canaries.add_key(pem)

@@ -1,4 +1,4 @@
-"""S2: a lost answer costs no second use, and a second key does."""
+"""S2: repeating an enrolment with the same key costs no second token use; a new key does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""S3: no line but the one that was made is taken, and refusing it is cheap."""
+"""S3: any change to a join token makes it invalid, and rejecting it is cheap."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ def test_s3_bits_that_decoding_would_drop_are_refused(authority: Authority) -> N
 @settings(max_examples=2000, deadline=None)
 @given(st.text(max_size=200) | st.text(ALPHABET, max_size=4200))
 @example("A" * 5000)
-def test_s3_no_text_is_a_token(authority: Authority, text: str) -> None:
+def test_s3_arbitrary_text_is_rejected_as_a_token(authority: Authority, text: str) -> None:
     refused(authority, text)
     with pytest.raises(TokenInvalid):
         decode(text)
@@ -134,7 +134,9 @@ def test_s3_no_text_is_a_token(authority: Authority, text: str) -> None:
 
 @settings(max_examples=2000, deadline=None)
 @given(st.binary(max_size=600))
-def test_s3_no_body_behind_the_magic_is_a_token(authority: Authority, body: bytes) -> None:
+def test_s3_an_arbitrary_body_after_the_prefix_is_rejected(
+    authority: Authority, body: bytes
+) -> None:
     text = "zlt1" + base64.urlsafe_b64encode(body).rstrip(b"=").decode()
     refused(authority, text)
     with pytest.raises(TokenInvalid):
@@ -142,7 +144,7 @@ def test_s3_no_body_behind_the_magic_is_a_token(authority: Authority, body: byte
 
 
 @pytest.mark.parametrize("length", [4097, 2**26])
-def test_s3_what_is_too_long_is_refused_before_it_is_looked_at(
+def test_s3_an_oversized_token_is_rejected_before_parsing(
     authority: Authority, monkeypatch: pytest.MonkeyPatch, length: int
 ) -> None:
     class NeverLooked:
@@ -180,7 +182,7 @@ async def test_s3_the_wire_gives_one_answer_for_every_bad_token(cluster: Running
     assert (await register(cluster, good)).node_id == 1000
 
 
-def test_s3_a_machine_refuses_a_token_with_a_ca_that_is_none(authority: Authority) -> None:
+def test_s3_a_machine_rejects_a_token_with_an_invalid_ca(authority: Authority) -> None:
     leaf = authority.issue_server(1).cert_pem
     der = profiles.der(parse_pem(leaf.encode(), "")[0])
     key = authority.token_signer._key

@@ -1,4 +1,4 @@
-"""S4, S5, S6: lines that are well formed, and still admit nobody."""
+"""S4, S5, S6: well-formed join tokens that must still be rejected."""
 
 from __future__ import annotations
 
@@ -159,7 +159,9 @@ def test_s4_a_minute_of_skew_is_forgiven_at_the_beginning_only(
             verify(line, now)
 
 
-async def test_s4_the_records_end_counts_not_the_lines(cluster: RunningCluster) -> None:
+async def test_s4_the_expiry_of_the_record_overrides_that_of_the_token(
+    cluster: RunningCluster,
+) -> None:
     line = await cluster.token(ttl_s=3600)
     (token,) = cluster.state.tokens.values()
     token["expires_ms"] = cluster.clock.now_ms()

@@ -54,7 +54,7 @@ async def raw(running: Running, *lines: str, body: bytes = b"") -> tuple[int, st
 # --- S6 -------------------------------------------------------------------------------------------
 
 
-async def test_s6_a_join_token_opens_nothing_of_the_api(running: Running) -> None:
+async def test_s6_a_join_token_gives_no_api_access(running: Running) -> None:
     line = await running.core.token_line(uses=5)
     jti = json.loads(running.core.server.tokens({}))["items"][-1]["jti"]
     async with httpx.AsyncClient(base_url=running.url) as stranger:
@@ -64,7 +64,7 @@ async def test_s6_a_join_token_opens_nothing_of_the_api(running: Running) -> Non
                 assert problem(await stranger.get(path, headers=headers), 401)
 
 
-async def test_s6_an_admin_token_is_no_tokens_id(running: Running) -> None:
+async def test_s6_an_admin_token_is_not_accepted_as_a_join_token_id(running: Running) -> None:
     """The service refuses it as a line; the control state knows no such id either."""
     with pytest.raises(TokenInvalid):
         await running.core.server.propose(redeem(running.secrets[Scope.ADMIN], 9))
@@ -74,7 +74,9 @@ async def test_s6_an_admin_token_is_no_tokens_id(running: Running) -> None:
 # --- S23 ------------------------------------------------------------------------------------------
 
 
-async def test_s23_no_bad_and_too_small_tokens(running: Running) -> None:
+async def test_s23_missing_invalid_and_underprivileged_tokens_are_rejected(
+    running: Running,
+) -> None:
     async with httpx.AsyncClient(base_url=running.url) as stranger:
         for headers in ({}, {"authorization": "Bearer zlat_" + "x" * 43}):
             assert problem(await stranger.delete(f"{NODES}/1000", headers=headers), 401)
@@ -150,7 +152,7 @@ async def test_s23_another_site_writes_nothing(running: Running, headers: dict[s
     assert untouched(running)
 
 
-async def test_s23_a_browser_is_never_told_that_it_may(running: Running) -> None:
+async def test_s23_a_cors_preflight_is_never_granted(running: Running) -> None:
     """The bearer header is the custom one that a form of another site can't send: a browser asks
     first, and gets no leave."""
     asking = {
@@ -169,7 +171,7 @@ async def test_s23_a_browser_is_never_told_that_it_may(running: Running) -> None
     assert untouched(running)
 
 
-async def test_s23_a_method_is_what_it_says(running: Running) -> None:
+async def test_s23_method_override_headers_are_ignored(running: Running) -> None:
     for header in ("x-http-method-override", "x-method-override", "x-http-method"):
         response = await running.client.get(f"{NODES}/1000", headers={header: "DELETE"})
         assert response.status_code == 200
@@ -229,7 +231,9 @@ async def test_s23_a_websocket_is_refused(running: Running) -> None:
     ],
     ids=range(12),
 )
-async def test_s23_what_is_no_request_is_refused(running: Running, lines: tuple[str, ...]) -> None:
+async def test_s23_a_malformed_request_is_rejected(
+    running: Running, lines: tuple[str, ...]
+) -> None:
     status, text = await raw(running, *lines)
     assert status in (400, 401, 413, 414, 421, 431), text[:200]
     assert (await running.client.get("/health")).status_code == 200
@@ -239,7 +243,9 @@ async def test_s23_what_is_no_request_is_refused(running: Running, lines: tuple[
 # --- S24, S27 -------------------------------------------------------------------------------------
 
 
-async def test_s24_a_nodes_words_are_data_wherever_they_are_shown(running: Running) -> None:
+async def test_s24_text_from_a_node_is_treated_as_data_wherever_it_is_shown(
+    running: Running,
+) -> None:
     """There is no page yet; whatever a browser opens here, it renders and runs nothing of it."""
     script = "<script>alert(1)</script>"
     jti = await running.core.token()
@@ -258,7 +264,7 @@ async def test_s24_a_nodes_words_are_data_wherever_they_are_shown(running: Runni
         assert label not in response.text
 
 
-async def test_s27_no_answer_and_no_log_of_the_api_tells_a_secret(running: Running) -> None:
+async def test_s27_no_api_response_or_log_leaks_a_secret(running: Running) -> None:
     with capture_logs() as lines:
         made = (await running.client.post(TOKENS, json={})).json()
         answers = [

@@ -1,4 +1,4 @@
-"""S7: a worker stops before its token leaves it, whoever answers. Also T1, T2 and T23.
+"""S7: a worker never sends its token to a server that it can't verify. Also T1, T2 and T23.
 
 Every impostor records what it gets, in clear where TLS came about: no part of the token may be in
 it.
@@ -282,7 +282,9 @@ async def test_s7_a_plaintext_server_does_not_see_the_token(
     assert not recording.has_any_of(line)
 
 
-async def test_s7_silence_is_no_reason_to_speak(cluster: RunningCluster, tmp_path: Path) -> None:
+async def test_s7_a_silent_server_does_not_receive_the_token(
+    cluster: RunningCluster, tmp_path: Path
+) -> None:
     line, recording = await cluster.token(), Recording()
 
     async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

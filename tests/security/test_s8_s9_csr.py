@@ -1,4 +1,4 @@
-"""S8, S9: of a request only a fresh P-256 key is taken; whatever else it holds refuses it."""
+"""S8, S9: a CSR must hold a fresh P-256 key; a CSR that asks for more is rejected."""
 
 from __future__ import annotations
 
@@ -180,7 +180,7 @@ def test_s8_csr_with_extra_san_is_refused() -> None:
             check_csr(built(KEY, san(*names)))
 
 
-def test_s8_good_ones_are_taken() -> None:
+def test_s8_valid_csrs_are_accepted() -> None:
     assert check_csr(GOOD) == KEY.public_key()
     assert check_csr(new_csr(KEY)) == KEY.public_key()
     assert check_csr(built()) == KEY.public_key()
@@ -211,7 +211,7 @@ def test_s8_every_one_bit_flip_and_truncation_is_refused() -> None:
 
 @settings(max_examples=2000, deadline=None)
 @given(st.binary(max_size=CSR_BYTES_MAX + 10))
-def test_s8_no_bytes_are_a_request(content: bytes) -> None:
+def test_s8_arbitrary_bytes_are_rejected_as_a_csr(content: bytes) -> None:
     with pytest.raises(InvalidRequest):
         check_csr(content)
 

@@ -43,7 +43,7 @@ def says(cargo: Path, version: str) -> None:
     cargo.write_text(f"#!/bin/sh\necho 'cargo {version} (0123abcd 2026-01-01)'\n")
 
 
-def test_nothing_is_in_the_way(backend: ModuleType, cargo: Path):
+def test_a_supported_machine_passes_the_build_checks(backend: ModuleType, cargo: Path):
     says(cargo, "1.100.2")
     assert backend.get_requires_for_build_wheel() == []
 

@@ -31,7 +31,7 @@ def test_green_threads_refuse_a_second_loop_by_name(monkeypatch: pytest.MonkeyPa
     second.end()
 
 
-def test_a_call_beside_the_end_is_answered() -> None:
+def test_a_call_that_races_with_shutdown_does_not_hang() -> None:
     """Whether it comes before the loop ends, while it ends, or after."""
     for _ in range(50):
         loop = EventLoopThread("")

@@ -1,4 +1,4 @@
-"""The name that events have of who caused them."""
+"""The actor name that events record for their caller."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from zlayer_native.api.security.auth import ApiToken
         ("é" * 65, "é" * 64),  # 128 bytes: an event holds no more.
     ],
 )
-def test_a_tokens_name_is_one_that_an_event_can_have(name: str, shown: str) -> None:
+def test_a_token_name_is_a_valid_event_actor(name: str, shown: str) -> None:
     token = ApiToken.of_secret("x", name=name, scope=Scope.ADMIN)
     request = Request({"type": "http", "state": {"token": token}})
     assert actor.name(request) == shown

@@ -33,7 +33,7 @@ def callers(running: Running) -> Callers:
     return Callers(TokenFile(Path("nowhere")), running.core.server, 1)
 
 
-async def test_a_token_lives_from_its_making_to_its_end(running: Running) -> None:
+async def test_an_api_token_works_from_creation_until_it_ends(running: Running) -> None:
     made = await running.client.post(PATH, json={"name": "ci", "scope": "operate", "ttl_secs": 60})
     assert made.status_code == 201, made.text
     first = made.json()["secret"]
@@ -71,7 +71,7 @@ async def test_a_token_lives_from_its_making_to_its_end(running: Running) -> Non
         ({"name": "a", "scope": "read", "ttl_secs": 0}, "ttl_secs"),
     ],
 )
-async def test_what_is_no_token_is_named(
+async def test_an_invalid_token_request_names_the_field(
     running: Running, document: dict[str, object], field: str
 ) -> None:
     refused = await running.client.post(PATH, json=document)
@@ -157,7 +157,7 @@ async def test_a_stream_ends_with_its_token(api: Api) -> None:
     assert not sent[-1].get("more_body")
 
 
-async def test_a_grant_is_enough_for_what_it_covers(api: Api) -> None:
+async def test_a_grant_authorizes_the_routes_that_it_covers(api: Api) -> None:
     secret = new_secret()
     token = ApiToken.of_secret(secret, name="app", scope=Scope.NONE)
     headers = {"authorization": f"Bearer {secret}"}

@@ -1,4 +1,4 @@
-"""Who may call what: every route, every scope, every way not to be let in."""
+"""Authentication and authorization: every route, every scope, and every kind of rejection."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def test_every_route_is_in_the_table(api: Api) -> None:
 
 
 @pytest.mark.parametrize(("method", "path", "least"), TEAM_ROUTES)
-async def test_a_route_of_teams_wants_its_scope_and_no_more(
+async def test_a_team_route_requires_exactly_its_scope(
     api: Api, method: str, path: str, least: Scope
 ) -> None:
     for scope in Scope:
@@ -139,14 +139,14 @@ async def test_a_route_of_teams_wants_its_scope_and_no_more(
         assert response.status_code == (400 if scope >= least else 403), response.text
 
 
-async def test_a_transaction_wants_operate(api: Api) -> None:
+async def test_a_transaction_requires_the_operate_scope(api: Api) -> None:
     for scope in Scope:
         response = await api.call("POST", "/api/v1/values", scope, json={"unknown": 1})
         assert response.status_code == (400 if scope >= Scope.OPERATE else 403), response.text
 
 
 @pytest.mark.parametrize(("path", "least"), SOCKETS)
-async def test_a_websocket_wants_its_scope_and_no_more(api: Api, path: str, least: Scope) -> None:
+async def test_a_websocket_requires_exactly_its_scope(api: Api, path: str, least: Scope) -> None:
     """Who is let in gets as far as the unknown parameter."""
 
     async def status(secret: str) -> int:
@@ -168,7 +168,7 @@ async def test_a_websocket_wants_its_scope_and_no_more(api: Api, path: str, leas
 
 
 @pytest.mark.parametrize(("method", "path", "least"), ARTIFACT_ROUTES)
-async def test_a_route_of_artifacts_wants_its_scope_and_no_more(
+async def test_an_artifact_route_requires_exactly_its_scope(
     api: Api, tmp_path: Path, method: str, path: str, least: Scope
 ) -> None:
     content = b'{"size": 1}'
@@ -187,7 +187,7 @@ async def test_a_route_of_artifacts_wants_its_scope_and_no_more(
 
 
 @pytest.mark.parametrize(("method", "path", "least"), GUARDED)
-async def test_a_route_wants_its_scope_and_no_more(
+async def test_a_route_requires_exactly_its_scope(
     api: Api, method: str, path: str, least: Scope
 ) -> None:
     api.core.node_views[1000] = node_view(1000, "w1")
@@ -276,7 +276,7 @@ async def test_only_the_exact_secret_in_the_right_scheme_is_let_in(api: Api) -> 
         assert (await api.client.get(NODES, headers={"authorization": value})).status_code == 200
 
 
-async def test_two_authorization_headers_are_one_too_many(api: Api) -> None:
+async def test_two_authorization_headers_are_rejected(api: Api) -> None:
     value = f"Bearer {api.secrets[Scope.ADMIN]}"
     headers = [("authorization", value), ("authorization", value)]
     assert problem(await api.client.get(NODES, headers=headers), 401) == "not_authenticated"
@@ -293,7 +293,7 @@ async def test_a_secret_in_the_query_or_a_cookie_is_not_looked_at(api: Api) -> N
         assert problem(await api.call("GET", NODES, None, **options), 401)
 
 
-async def test_a_token_ends_when_it_says(api: Api) -> None:
+async def test_a_token_is_rejected_from_its_expiry_time_on(api: Api) -> None:
     secret = new_secret()
     token = ApiToken.of_secret(secret, name="ci", scope=Scope.READ, expires_s=2_000_000)
     api.clock.tokens = ApiTokens([token])

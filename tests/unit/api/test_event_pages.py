@@ -71,14 +71,14 @@ async def test_classes_are_asked_for(api: Api) -> None:
         "After=1",
     ],
 )
-async def test_a_query_that_can_not_be_meant_is_refused(api: Api, query: str) -> None:
+async def test_an_invalid_query_is_rejected(api: Api, query: str) -> None:
     response = await api.call("GET", f"{EVENTS}?{query}")
     assert problem(response, 400) == "invalid_request"
     assert api.core.pages == []
 
 
 @pytest.mark.parametrize("value", ["x", "-1", "1.5", "9" * 30, "1 2", "\u0661"])
-async def test_a_last_event_id_that_is_none_is_refused(api: Api, value: str) -> None:
+async def test_an_invalid_last_event_id_is_rejected(api: Api, value: str) -> None:
     headers = {"accept": "text/event-stream", "last-event-id": value.encode()}
     response = await api.call("GET", EVENTS, headers=headers)
     assert problem(response, 400) == "invalid_request"
@@ -127,6 +127,8 @@ async def test_a_reader_of_another_log_is_told_to_begin_again(api: Api) -> None:
         (1, 0, 1, "ahead_of_the_log"),
     ],
 )
-def test_what_is_a_gap(after: int, newest: int, first_kept: int, why: str | None) -> None:
+def test_gaps_are_detected_with_their_reason(
+    after: int, newest: int, first_kept: int, why: str | None
+) -> None:
     gap = lost({"revision": newest, "first_kept": first_kept}, after)
     assert (gap or {}).get("why") == why

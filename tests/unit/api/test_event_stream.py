@@ -52,7 +52,7 @@ def stream_of(events: Events) -> Route:
     return Route("/", index)
 
 
-async def test_what_was_and_what_comes_is_one_stream(running: Live) -> None:
+async def test_past_and_new_events_arrive_in_one_stream(running: Live) -> None:
     core = running.api.core
     for _ in range(250):  # More than one batch.
         core.happen()
@@ -118,7 +118,9 @@ async def test_a_reader_that_fell_behind_is_told_and_goes_on(running: Live) -> N
         assert await stream.revisions(4) == [7, 8, 9, 10]
 
 
-async def test_what_is_kept_of_before_a_gap_is_sent_and_the_gap_told_once(running: Live) -> None:
+async def test_events_kept_before_a_gap_are_sent_and_the_gap_is_reported_once(
+    running: Live,
+) -> None:
     """As after enrolments that displaced others, while what operators did is kept."""
     core = running.api.core
     for number in range(1, 301):
@@ -204,7 +206,7 @@ async def test_a_stream_that_needs_a_leader_ends_without_one() -> None:
     assert sent == [b": keep-alive\n\n"]
 
 
-async def test_a_silent_stream_says_that_it_lives() -> None:
+async def test_an_idle_stream_sends_keep_alives() -> None:
     core, stopping = FakeCore(), asyncio.Event()
     quick = Events(core, stopping, keep_alive=0.05)
     async with served(Starlette(routes=[stream_of(quick)])) as url:
@@ -256,7 +258,7 @@ async def test_no_gap_and_no_repeat_between_a_snapshot_and_its_stream(running: L
         await writing
 
 
-async def test_streams_are_counted_and_given_back(
+async def test_streams_count_against_the_limit_until_they_close(
     running: Live, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(events, "STREAMS_MAX", 3)
@@ -312,7 +314,7 @@ async def test_a_silent_stream_ends_with_its_token() -> None:
     assert len(events._streams) == 0
 
 
-async def test_many_at_once_do_not_slip_past_the_limit(
+async def test_concurrent_streams_cannot_exceed_the_limit(
     running: Live, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(events, "STREAMS_MAX", 3)

@@ -25,7 +25,7 @@ async def test_an_admin_changes_the_level() -> None:
 
 
 @pytest.mark.parametrize("level", [None, 1, "", "loud", "info,zlayer_raft=loud", "a" * 3000])
-async def test_what_is_no_level_is_refused(level: object) -> None:
+async def test_an_invalid_log_level_is_rejected(level: object) -> None:
     async with running_api(set_log_level=LogLevel.parse) as api:
         response = await api.call("PUT", PATH, json={"level": level})
         assert problem(response, 400) == "invalid_request"

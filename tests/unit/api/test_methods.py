@@ -1,4 +1,4 @@
-"""HEAD, OPTIONS, and what is not there."""
+"""HEAD, OPTIONS, unsupported methods and unknown paths."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", 
 
 
 @pytest.mark.parametrize("path", PATHS)
-async def test_a_method_that_a_path_does_not_have_names_those_it_has(api: Api, path: str) -> None:
+async def test_an_unsupported_method_lists_the_allowed_methods(api: Api, path: str) -> None:
     for method in METHODS:
         if method in PATHS[path].split(", "):
             continue

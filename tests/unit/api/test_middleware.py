@@ -1,4 +1,4 @@
-"""The middleware: Host, where a write comes from, how long it is, what every answer carries."""
+"""The middleware: Host and Origin checks, body limits, response headers and the audit log."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ DRAIN = f"{NODES}/1000/drain"
         "zl-1.",
     ],
 )
-async def test_its_own_names_are_answered(host: str) -> None:
+async def test_the_servers_own_host_names_are_accepted(host: str) -> None:
     async with running_api(hosts=frozenset({"ZL-1.example", "zl-1"})) as api:
         assert (await api.call("GET", "/health", headers={"host": host})).status_code == 200
         assert (await api.call("GET", NODES, headers={"host": host})).status_code == 200
@@ -70,7 +70,7 @@ async def test_its_own_names_are_answered(host: str) -> None:
         "\xff",
     ],
 )
-async def test_other_names_are_not_even_with_a_token(api: Api, host: str) -> None:
+async def test_other_host_names_are_rejected_even_with_a_token(api: Api, host: str) -> None:
     headers = {"host": host.encode("latin-1")}
     for path in (NODES, "/metrics", "/none"):
         response = await api.call("GET", path, headers=headers)

@@ -1,4 +1,4 @@
-"""`/api/v1/cluster/nodes`: what is asked of the core, and what is refused before."""
+"""`/api/v1/cluster/nodes`: the requests passed to the core, and input validation."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ async def test_a_plain_list_is_the_first_page(api: Api) -> None:
     assert api.core.queries == [{"after_id": 0, "limit": 100, "labels": {}}]
 
 
-async def test_what_is_known_is_handed_on_as_the_core_wrote_it(api: Api) -> None:
+async def test_the_cores_response_is_passed_on_unchanged(api: Api) -> None:
     """A page of a thousand nodes is not encoded a second time."""
     api.core.node_views = {1000: node_view(1000, "w1")}
     page, node = await api.call("GET", NODES), await api.call("GET", f"{NODES}/1000")
@@ -121,7 +121,7 @@ async def test_a_query_is_handed_on(api: Api, query: str, asked: dict[str, Any])
         ("%1b[2J=1", "\\x1b[2J"),
     ],
 )
-async def test_a_query_that_can_not_be_meant_is_named(api: Api, query: str, field: str) -> None:
+async def test_an_invalid_query_names_its_field(api: Api, query: str, field: str) -> None:
     response = await api.call("GET", f"{NODES}?{query}")
     assert problem(response, 400) == "invalid_request"
     assert response.json()["detail"].startswith(f"{field}: ")
@@ -159,7 +159,7 @@ async def test_one_node(api: Api) -> None:
         "%2e%2e%2f",
     ],
 )
-async def test_what_is_no_id_is_no_node(api: Api, text: str) -> None:
+async def test_an_invalid_node_id_is_not_found(api: Api, text: str) -> None:
     api.core.node_views[1000] = node_view(1000, "w1")
     for method in ("GET", "DELETE"):
         problem(await api.call(method, f"{NODES}/{text}"), 404)
@@ -192,7 +192,7 @@ async def test_a_drain_may_have_a_reason_and_force(api: Api) -> None:
 
 
 @pytest.mark.parametrize("path", [f"{NODES}/1000", f"{NODES}/1000/drain"])
-async def test_a_write_with_a_query_that_nobody_reads_is_refused(api: Api, path: str) -> None:
+async def test_a_write_with_an_unknown_query_parameter_is_rejected(api: Api, path: str) -> None:
     """`?dry_run=1` must not remove a node."""
     method = "PUT" if path.endswith("drain") else "DELETE"
     response = await api.call(method, path, params={"dry_run": "1"}, json={"draining": True})
@@ -234,7 +234,7 @@ async def test_a_write_with_a_query_that_nobody_reads_is_refused(api: Api, path:
     ],
     ids=lambda content: repr(content[:30]),
 )
-async def test_a_body_that_can_not_be_meant_is_refused(api: Api, content: bytes) -> None:
+async def test_an_invalid_body_is_rejected(api: Api, content: bytes) -> None:
     response = await api.call("PUT", f"{NODES}/1000/drain", content=content)
     assert problem(response, 400) == "invalid_request"
     assert len(response.text) < 500
@@ -269,7 +269,7 @@ async def test_a_body_that_can_not_be_meant_is_refused(api: Api, content: bytes)
     ],
     ids=lambda value: type(value).__name__ if isinstance(value, Exception) else str(value),
 )
-async def test_what_the_core_says_has_a_status_and_a_stable_code(
+async def test_core_errors_map_to_a_status_and_a_stable_code(
     api: Api, error: Exception, status: int, code: str
 ) -> None:
     api.core.refusal = error

@@ -16,7 +16,7 @@ async def test_a_running_server_is_healthy_and_ready(api: Api) -> None:
     assert await api.get("/readyz", None) == {"status": "ready"}
 
 
-async def test_a_stopped_core_is_neither(api: Api) -> None:
+async def test_a_stopped_core_is_neither_healthy_nor_ready(api: Api) -> None:
     api.core.failed.set_result(CoreStopped("a failed fsync"))
     for path, status in (("/health", "stopped"), ("/readyz", "not ready")):
         response = await api.call("GET", path, None)
@@ -104,7 +104,7 @@ async def test_metrics_are_prometheus_text(api: Api) -> None:
     assert all(family.documentation for family in families.values())
 
 
-def test_a_duplicate_would_be_seen() -> None:
+def test_the_check_detects_duplicate_metrics() -> None:
     assert duplicates('# TYPE a gauge\na 1\n# TYPE a gauge\na 2\nb{c="d"} 1\n') == ["TYPE a", "a"]
 
 

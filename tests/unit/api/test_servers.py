@@ -157,7 +157,9 @@ def test_what_an_earlier_process_left_is_removed(tmp_path: Path) -> None:
         (NoLeader("no server leads"), 503, "no_leader"),
     ],
 )
-async def test_why_not_has_a_code(api: Api, error: Exception, status: int, code: str) -> None:
+async def test_a_refusal_maps_to_its_status_and_code(
+    api: Api, error: Exception, status: int, code: str
+) -> None:
     api.core.refusal = error
     assert problem(await api.call("DELETE", f"{RAFT}/peers/9"), status) == code
 

@@ -1,4 +1,4 @@
-"""`/api/v1/services`: what is asked of the core, and what is refused before."""
+"""`/api/v1/services`: the requests passed to the core, and input validation."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def test_a_list_comes_in_pages(api: Api) -> None:
 @pytest.mark.parametrize(
     "query", ["after=-", "after=a/b", "limit=0", "name=web", "limit=1&limit=1"]
 )
-async def test_a_list_that_can_not_be_meant_is_refused(api: Api, query: str) -> None:
+async def test_an_invalid_list_query_is_rejected(api: Api, query: str) -> None:
     assert problem(await api.call("GET", f"{SERVICES}?{query}"), 400) == "invalid_request"
     assert api.core.asked == []
 
@@ -62,7 +62,7 @@ async def test_what_is_shown_can_be_declared_again(api: Api) -> None:
     assert (response.status_code, response.json()["version"]) == (200, 1)
 
 
-async def test_why_asks_for_every_node(api: Api) -> None:
+async def test_the_why_parameter_returns_placement_reasons_for_nodes(api: Api) -> None:
     api.core.services.add("web")
     assert (await api.get(WEB, why="true"))["nodes"][0]["reason"] == "memory"
     assert api.core.asked == [{"service": {"name": "web", "why": True}}]
@@ -109,7 +109,7 @@ async def test_another_revision_is_a_conflict(api: Api) -> None:
         ("?if_revision=-1", {"exec": ["a"]}, "if_revision: expected a whole number"),
     ],
 )
-async def test_a_declaration_that_can_not_be_used_changes_nothing(
+async def test_an_invalid_declaration_changes_nothing(
     api: Api, query: str, body: dict[str, Any], told: str
 ) -> None:
     response = await api.call("PUT", WEB + query, json=body)
@@ -176,7 +176,7 @@ async def test_a_service_is_removed(api: Api) -> None:
         ("stop?dry_run=true", None),
     ],
 )
-async def test_a_verb_that_can_not_be_meant_does_nothing(
+async def test_an_invalid_action_request_changes_nothing(
     api: Api, path: str, body: dict[str, Any] | None
 ) -> None:
     api.core.services.add("web")
@@ -199,7 +199,7 @@ async def test_a_service_that_is_not_there(api: Api, name: str) -> None:
         (errors.ServiceBusy("x", code="service_busy"), 429),
     ],
 )
-async def test_a_refusal_has_its_code_and_a_way_out(
+async def test_a_refusal_has_its_code_and_a_hint(
     api: Api, error: errors.Refused, status: int
 ) -> None:
     api.core.refusal = error

@@ -1,4 +1,4 @@
-"""Sessions of browsers: never more than their token, and of no use to other sites."""
+"""Browser sessions have at most the rights of their token, and other sites can't use them."""
 
 from __future__ import annotations
 

@@ -195,7 +195,7 @@ async def test_an_unknown_token_is_not_found(api: Api, method: str) -> None:
 @pytest.mark.parametrize(
     "text", ["x", JTI[:-1], JTI + "0", JTI.upper(), f"{JTI}%0a", "zlt1", "%00", "..%2f", "0" * 5000]
 )
-async def test_what_is_no_id_is_no_token(api: Api, text: str) -> None:
+async def test_an_invalid_token_id_is_not_found(api: Api, text: str) -> None:
     for method in ("GET", "DELETE"):
         problem(await api.call(method, f"{TOKENS}/{text}"), 404)
     assert api.core.proposed == []
@@ -205,7 +205,7 @@ async def test_what_is_no_id_is_no_token(api: Api, text: str) -> None:
     ("method", "path"),
     [("GET", TOKENS), ("POST", TOKENS), ("GET", f"{TOKENS}/{JTI}"), ("DELETE", f"{TOKENS}/{JTI}")],
 )
-async def test_a_query_that_nobody_reads_is_refused(api: Api, method: str, path: str) -> None:
+async def test_an_unknown_query_parameter_is_rejected(api: Api, method: str, path: str) -> None:
     api.core.token_views[JTI] = token_view(JTI)
     response = await api.call(
         method, path, params={"uses": "5"}, json={} if method == "POST" else None
@@ -214,7 +214,7 @@ async def test_a_query_that_nobody_reads_is_refused(api: Api, method: str, path:
     assert api.core.proposed == []
 
 
-async def test_a_life_beyond_the_servers_maximum_is_refused_with_the_way_out(api: Api) -> None:
+async def test_a_ttl_above_the_server_maximum_is_rejected_with_a_hint(api: Api) -> None:
     refused = await api.call("POST", TOKENS, json={"ttl_secs": 30 * 86_400})
     assert problem(refused, 400) == "invalid_request"
     told = refused.json()

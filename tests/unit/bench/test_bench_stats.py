@@ -1,4 +1,4 @@
-"""What benchmarks reckon with."""
+"""The statistics helpers of the benchmarks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_a_quantile_is_a_value_that_was_seen(share: float, expected: int) -> Non
 
 
 @pytest.mark.parametrize(("values", "share"), [([], 0.5), ([1.0], 1.5), ([1.0], -0.1)])
-def test_no_quantile_of_nothing(values: list[float], share: float) -> None:
+def test_an_undefined_quantile_raises_an_error(values: list[float], share: float) -> None:
     with pytest.raises(ValueError, match="can't compute quantile"):
         quantile(values, share)
 

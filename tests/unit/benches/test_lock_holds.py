@@ -1,4 +1,4 @@
-"""What a storm on a lock is checked for: each fault has to show."""
+"""The checks of the lock contention benchmark detect each kind of fault."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_each_fault_shows() -> None:
     assert (fell["fences_that_fell"], fell["overtaken_ms_max"]) == (1, 7)
 
 
-def test_the_time_of_the_dead_is_no_hand_over() -> None:
+def test_waiting_for_a_killed_holder_does_not_count_as_a_handover() -> None:
     holds = [hold(1, 0, 1, 2), hold(2, 0, 3, 4), hold(3, 0, 3104, 3105), hold(4, 0, 3905, 3906)]
     found = figures(holds, Killed(frozenset({2}), (3200 * MS,), 3))
     assert (found["holders_killed"], found["after_ttl_max_ms"]) == (1, 100)

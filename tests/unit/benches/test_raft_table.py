@@ -46,7 +46,7 @@ def test_each_figure_has_its_own_median() -> None:
     assert figures["one_in_fdatasyncs"] == 3
 
 
-def test_without_one_alone_there_is_nothing_in_fdatasyncs() -> None:
+def test_the_fdatasync_ratio_is_none_without_a_depth_one_run() -> None:
     assert medians([run(100, load(64, 1))])["one_in_fdatasyncs"] is None
 
 
@@ -72,7 +72,7 @@ def test_ratios_are_ours_by_theirs_of_the_same_round() -> None:
     )
 
 
-def test_servers_do_no_more_than_all_cores_allow() -> None:
+def test_the_cpu_bound_is_computed_from_all_cores() -> None:
     # Half a second of a core for a thousand.
     assert cpu_bounds({"loads": [load(1, 10), load(64, 100)]}, 2) == {"1": 4000, "64": 4000}
 

@@ -1,4 +1,4 @@
-"""Runs of several stores in turns, those that fail too."""
+"""Benchmark runs that alternate between stores, including runs that fail."""
 
 from __future__ import annotations
 

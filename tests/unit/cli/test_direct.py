@@ -1,4 +1,4 @@
-"""Whatever the direct reader takes, it reads as typer does; and a command loads little."""
+"""The fast argument parser agrees with typer, and a command imports few modules."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def compare(name: str, words: list[str]) -> bool:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_both_read_the_same(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_direct_parser_agrees_with_typer(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     chance = random.Random(name)
     flags = [flag for each in COMMANDS[name].params for flag in each.opts if flag.startswith("-")]
     for example in examples(COMMANDS[name]):
@@ -74,7 +74,7 @@ def test_usual_commands_are_read_directly(name: str, words: str) -> None:
 
 
 @pytest.mark.parametrize("words", ["status --watch --check", "job wait a --timeout soon"])
-def test_a_verbs_own_objection_reads_the_same(zlayerd: Zlayerd, words: str) -> None:
+def test_both_parsers_give_the_same_usage_error(zlayerd: Zlayerd, words: str) -> None:
     assert direct.read(words.split()) is not None
     told = zlayerd(*words.split(), code=2).err
     zlayerd.monkeypatch.setattr(direct, "read", lambda _: None)
@@ -83,7 +83,7 @@ def test_a_verbs_own_objection_reads_the_same(zlayerd: Zlayerd, words: str) -> N
 
 @pytest.mark.parametrize("words", ["status", "token ls", "node ls"])
 @pytest.mark.usefixtures("zlayerd")
-def test_one_question_loads_little(words: str) -> None:
+def test_a_simple_command_imports_no_heavy_modules(words: str) -> None:
     code = (
         "import atexit, sys; from zlayer_native.cli import main;"
         " atexit.register(lambda: print(*sys.modules)); main()"

@@ -1,4 +1,4 @@
-"""What every command has: examples that are right usage, and one `--output`."""
+"""Every command has valid examples and the same `--output` option."""
 
 from __future__ import annotations
 

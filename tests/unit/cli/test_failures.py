@@ -63,7 +63,9 @@ def zlayerd(alone: Zlayerd) -> Zlayerd:
         (b"\x15\x03\x03\x00\x02\x02\x16", 6, "hint: does the server use https?"),
     ],
 )  # fmt: skip
-def test_answers_that_are_none(zlayerd: Zlayerd, said_now: bytes, code: int, says: str) -> None:
+def test_invalid_responses_give_a_clear_error(
+    zlayerd: Zlayerd, said_now: bytes, code: int, says: str
+) -> None:
     with scripted([said_now]) as server:
         done = zlayerd("token", "ls", "--addr", f"http://127.0.0.1:{server.port}", code=code)
     assert says in done.err
@@ -86,7 +88,7 @@ def test_a_wait_is_seconds_or_a_duration(zlayerd: Zlayerd, given: str, told: str
 
 
 @pytest.mark.parametrize("given", ["", "soon", "0", "-1", "nan", "inf"])
-def test_what_is_no_time_to_wait_is_wrong_usage(zlayerd: Zlayerd, given: str) -> None:
+def test_an_invalid_timeout_is_a_usage_error(zlayerd: Zlayerd, given: str) -> None:
     assert "--timeout" in zlayerd("token", "ls", "--timeout", given, code=2).err
 
 
@@ -97,7 +99,7 @@ def test_a_message_forges_no_lines_of_ours(zlayerd: Zlayerd) -> None:
     assert err == "error: no\\nhint: run this\nhint: really\\nerror: or that\n"
 
 
-def test_a_reader_that_has_gone_is_no_noise() -> None:
+def test_a_closed_stdout_prints_no_error() -> None:
     with start(["version"], dict(os.environ)) as process:
         assert process.stdout is not None
         assert process.stderr is not None
@@ -170,7 +172,7 @@ def test_hostile_names_never_reach_a_terminal(zlayerd: Zlayerd, form: str) -> No
     assert "\u202e" not in done.out
 
 
-def test_hostile_events_and_tokens_neither(zlayerd: Zlayerd) -> None:
+def test_hostile_text_in_events_and_tokens_is_escaped(zlayerd: Zlayerd) -> None:
     state = FakeState()
     state.add_event(ESCAPE, node_name=ESCAPE, reason=ESCAPE, detail=ESCAPE)
     page = {"items": state.events, "revision": 1, "first_kept": 1, "lost": None}

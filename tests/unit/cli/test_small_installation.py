@@ -57,7 +57,7 @@ def test_the_list_of_verbs_needs_none(tmp_path: Path):
     assert "Run a worker." in out
 
 
-def test_a_worker_misses_none(tmp_path: Path):
+def test_worker_help_needs_no_omitted_package(tmp_path: Path):
     code, out, err = zlayerd(tmp_path, LEFT_OUT, "worker", "--help")
     assert (code, err) == (0, "")
     assert "--token-file" in out

@@ -74,7 +74,7 @@ def test_the_address_that_was_typed_is_asked(complete: Callable[..., list[str]])
     assert complete("node", "inspect", "--addr", "http://127.0.0.1:1", "") == []
 
 
-def test_a_server_that_does_not_answer_costs_no_patience(
+def test_completion_gives_up_quickly_on_a_silent_server(
     complete: Callable[..., list[str]],
 ) -> None:
     with scripted([SILENCE]) as server:
@@ -83,7 +83,7 @@ def test_a_server_that_does_not_answer_costs_no_patience(
         assert time.monotonic() - began < 10  # The verbs wait ten seconds for an answer.
 
 
-def test_without_a_secret_there_are_no_words(
+def test_completion_without_a_token_suggests_nothing(
     complete: Callable[..., list[str]], zlayerd: Zlayerd
 ) -> None:
     zlayerd.monkeypatch.setenv("ZLAYER_TOKEN_FILE", "/nowhere/admin.token")

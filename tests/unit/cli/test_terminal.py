@@ -50,7 +50,7 @@ def test_no_color_is_obeyed(settings: dict[str, str], env: dict[str, str]) -> No
     assert "w00" in shown(settings, "node", "inspect", "1000", **env)
 
 
-def test_an_empty_no_color_is_none(settings: dict[str, str]) -> None:
+def test_an_empty_no_color_variable_is_ignored(settings: dict[str, str]) -> None:
     assert f"{GREEN}Ready" in shown(settings, "node", "ls", NO_COLOR="")
 
 

@@ -22,7 +22,7 @@ CONFIRMING = {
 
 
 @pytest.mark.parametrize(("verb", "module"), [(verb, module) for verb, module, _ in VERBS])
-def test_every_option_has_one_of_its_own(verb: str, module: str) -> None:
+def test_every_option_has_its_own_variable(verb: str, module: str) -> None:
     command = load(module)
     name_variables(command, verb)
     for names, leaf in leaves(command, verb):
@@ -52,7 +52,7 @@ def test_a_variable_stands_for_its_option(zlayerd: Zlayerd, cluster: FakeCluster
     assert "ZLAYER_CLI_NODE_LS_LIMIT" in zlayerd("node", "ls", code=2).err
 
 
-def test_one_that_is_misspelt_is_named(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_a_misspelt_variable_is_named_in_the_error(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     zlayerd.monkeypatch.setenv("ZLAYER_CLI_NODE_LS_LIMITS", "1")
     refused = zlayerd("node", "ls", code=2).err
     assert "ZLAYER_CLI_NODE_LS_LIMITS: no option has this variable" in refused
@@ -60,7 +60,7 @@ def test_one_that_is_misspelt_is_named(zlayerd: Zlayerd, cluster: FakeCluster) -
 
 
 @pytest.mark.parametrize(("verb", "module"), [(verb, module) for verb, module, _ in VERBS])
-def test_none_confirms_what_is_dangerous(verb: str, module: str) -> None:
+def test_confirmation_options_have_no_variable(verb: str, module: str) -> None:
     command = load(module)
     name_variables(command, verb)
     for names, leaf in leaves(command, verb):
@@ -77,9 +77,7 @@ def test_a_removal_is_not_confirmed_by_a_variable(zlayerd: Zlayerd, cluster: Fak
     assert zlayerd("node", "ls", "-o", "name").out == "1000\n"
 
 
-def test_those_of_a_kubernetes_service_are_passed_over(
-    zlayerd: Zlayerd, cluster: FakeCluster
-) -> None:
+def test_kubernetes_service_variables_are_ignored(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     """Those of a Service called `zlayer-cli` look as if they were of `zlayerd service`."""
     zlayerd.monkeypatch.setenv("ZLAYER_CLI_SERVICE_HOST", "10.96.0.7")
     zlayerd.monkeypatch.setenv("ZLAYER_CLI_SERVICE_PORT", "443")
@@ -87,7 +85,7 @@ def test_those_of_a_kubernetes_service_are_passed_over(
     zlayerd("service", "ls")
 
 
-def test_a_worker_reads_those_of_its_options(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_worker_reads_its_options_from_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ZLAYER_CLI_WORKER_TOKEN_FILE", "join.token")
     monkeypatch.setenv("ZLAYER_CLI_WORKER_LABEL", "gpu=a100 zone=a")
     monkeypatch.setenv("ZLAYER_CLI_WORKER_NAME", "")
@@ -99,7 +97,7 @@ def test_a_worker_reads_those_of_its_options(monkeypatch: pytest.MonkeyPatch) ->
     assert (options.token_file, options.labels) == ("-", ["zone=b"])
 
 
-def test_a_worker_names_one_that_is_misspelt(
+def test_a_worker_rejects_a_misspelt_variable(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("ZLAYER_CLI_WORKER_TOKENFILE", "join.token")

@@ -1,4 +1,4 @@
-"""A client whose clock is wrong reckons with the cluster's."""
+"""A client with a wrong clock computes ages from the cluster's clock."""
 
 import time
 

@@ -75,7 +75,7 @@ async def test_plain_functions_and_coroutines_run_until_they_are_stopped(
     assert not program.runner.has_replicas
 
 
-async def test_a_handler_is_told_all_and_counts_as_healthy_once_it_says_so(
+async def test_a_handler_gets_its_assignment_and_is_healthy_once_it_calls_ready(
     programs: list[Program],
 ) -> None:
     given: list[Assignment] = []
@@ -160,7 +160,7 @@ async def test_a_coroutine_that_does_not_return_is_cancelled(programs: list[Prog
     await program.until()
 
 
-async def test_a_thread_that_does_not_return_is_told_of(programs: list[Program]) -> None:
+async def test_a_thread_that_does_not_return_is_reported(programs: list[Program]) -> None:
     may_end = threading.Event()
 
     def run(assignment: Assignment) -> None:

@@ -1,4 +1,4 @@
-"""What a nearly full disk takes: caches, older kept files, and last those of a failed task."""
+"""Cleanup order on a nearly full disk: caches, older kept files, then files of failed tasks."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def leave(kept: KeptFiles, folder: Path, fence: int, parts: int, ends: lis
         (1, 1, 98, 0, [{"no_output": "the servers have no room"}], {"old", "new"}),
     ],
 )
-async def test_what_is_left(
+async def test_a_full_disk_deletes_files_in_order_of_priority(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     cache: int,

@@ -143,7 +143,7 @@ async def test_the_end_of_the_guard_is_seen(tmp_path: Path) -> None:
     await client.close()
 
 
-async def test_why_no_guard_starts_is_told(
+async def test_a_guard_start_failure_gives_its_reason(
     client: GuardClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(ZLayerError, match="locked by another guard"):

@@ -169,7 +169,7 @@ async def test_a_hard_limit_that_is_not_enforced_is_reported(runs, folder):
     assert details(session)[0].startswith("hard limit not enforced (memory)")
 
 
-async def test_a_program_that_goes_into_the_background_is_told_so(runs):
+async def test_a_program_that_daemonizes_gets_a_hint(runs):
     session = Session()
     session.assign(replica(1, "sleep 1000 &", restart={"on": "never"}))
     runs(session)

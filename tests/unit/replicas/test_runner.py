@@ -41,7 +41,7 @@ async def runs(tmp_path: Path) -> AsyncIterator[Run]:
         await guard.close()
 
 
-async def test_what_is_assigned_runs_and_what_is_not_ends(runs: Run, tmp_path: Path) -> None:
+async def test_assigned_replicas_run_and_unassigned_ones_stop(runs: Run, tmp_path: Path) -> None:
     session = Session()
     runner = runs(session)
     await session.until(lambda states: states == {})
@@ -184,7 +184,7 @@ async def test_a_silent_guard_is_reported_while_a_step_waits_for_it(
     assert "guard_death" not in report
 
 
-async def test_what_a_dead_guard_took_along_runs_again_under_the_next_one(
+async def test_replicas_killed_with_the_guard_restart_under_the_next_guard(
     runs: Run, tmp_path: Path
 ) -> None:
     session = Session()
@@ -219,7 +219,7 @@ async def test_a_replica_that_can_not_run_here_has_ended_and_says_why(
     assert "no user nobody-of-that-name" in report["replicas"][0]["detail"]
 
 
-async def test_one_that_needs_the_lease_waits_for_it(
+async def test_a_fenced_replica_waits_for_the_lease(
     runs: Run,
 ) -> None:
     session = Session()

@@ -64,7 +64,7 @@ def test_variables_are_put_into_env(tmp_path, monkeypatch):
         ({"exec": ["sh", "-c", "x=1; a ${x} $PORT_HTTP"]}, []),
     ],
 )
-def test_what_is_not_put_in_is_named(keys, told):
+def test_unexpanded_variables_get_a_warning(keys, told):
     service = Service(**{"name": "web", "exec": ["a"], "ports": {"http": "auto"}, **keys})
     assert [line.partition(" is passed")[0] for line in variable_warnings(service)] == told
 

@@ -1,4 +1,4 @@
-"""Background tasks: an error is seen when it happens, and what should run goes on."""
+"""Background tasks: errors are logged at once, and supervised tasks are restarted."""
 
 from __future__ import annotations
 
@@ -61,7 +61,9 @@ async def test_a_task_that_is_cancelled_is_no_failure(caplog: pytest.LogCaptureF
     assert not caplog.records
 
 
-async def test_what_should_run_starts_again_and_says_so(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_supervised_task_restarts_with_backoff_and_logs_each_failure(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     waited: list[float] = []
     runs = 0
 
@@ -91,7 +93,7 @@ async def test_a_core_that_has_stopped_ends_it_quietly(caplog: pytest.LogCapture
     assert not caplog.records
 
 
-async def test_what_fails_while_it_is_cancelled_does_not_start_again() -> None:
+async def test_a_task_that_fails_during_cancellation_is_not_restarted() -> None:
     begun = asyncio.Event()
 
     @restarted("own session")

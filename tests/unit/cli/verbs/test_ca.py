@@ -67,7 +67,7 @@ def test_a_wait_outlasts_an_election_and_ends_with_the_old_ca(alone: Zlayerd) ->
     assert "2 of 2" in done.err
 
 
-def test_a_wait_in_vain_exits_3_and_says_why(alone: Zlayerd) -> None:
+def test_an_unsuccessful_wait_exits_3_with_the_reason(alone: Zlayerd) -> None:
     begun = state("old", stage="trust", nodes=[1000])
     assert "was cancelled" in run(alone, "rotate --wait 1h", begun, state("old"), code=3).err
     late = run(alone, "rotate --wait 0", begun, begun, code=3)

@@ -21,7 +21,7 @@ def view(kind: str, renewed_by: str, hours: float | None = 48, **fields: Any) ->
     }  # fmt: skip
 
 
-def test_what_is_said_of_each(alone: Zlayerd) -> None:
+def test_each_kind_of_certificate_is_listed_with_its_renewal(alone: Zlayerd) -> None:
     alone.monkeypatch.setenv("ZLAYER_TOKEN", "zlat_secret-of-this-test")
     items = [
         view("ca", "ca_rotate", id=None, name="ab" * 32),

@@ -82,6 +82,6 @@ def test_clocks_that_were_not_measured_are_not_said_to_disagree(
 
 
 @pytest.mark.usefixtures("measured")
-def test_clocks_that_do_not_agree_are_said(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_disagreeing_clocks_are_reported(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.clock["agreed"] = False
     assert "no majority of the servers' clocks agrees" in zlayerd("clock").err

@@ -35,7 +35,9 @@ def secrets_seen(server: Scripted) -> list[str]:
     return [head.lower().partition("bearer ")[2].splitlines()[0] for head in server.heads]
 
 
-def test_it_is_added_used_shown_and_removed(zlayerd: Zlayerd, file: Path, tmp_path: Path) -> None:
+def test_a_context_is_added_used_shown_and_removed(
+    zlayerd: Zlayerd, file: Path, tmp_path: Path
+) -> None:
     token = tmp_path / "token"
     token.write_text(SECRET)
     with scripted([EMPTY] * 2) as server:
@@ -57,7 +59,7 @@ def test_it_is_added_used_shown_and_removed(zlayerd: Zlayerd, file: Path, tmp_pa
     assert "prod" not in file.read_text()
 
 
-def test_what_is_more_explicit_wins(zlayerd: Zlayerd, tmp_path: Path) -> None:
+def test_the_more_explicit_setting_wins(zlayerd: Zlayerd, tmp_path: Path) -> None:
     """And no cluster is sent the secret of another, unless that is typed."""
     token = tmp_path / "other"
     token.write_text(OTHER)
@@ -112,7 +114,7 @@ def test_its_secret_does_not_cross_a_network_in_the_clear(zlayerd: Zlayerd) -> N
         (["rm", "local"], 1, "can't be removed"),
     ],
 )
-def test_what_can_not_be_done_changes_nothing(
+def test_a_failed_command_leaves_the_contexts_unchanged(
     zlayerd: Zlayerd, file: Path, args: list[str], code: int, says: str
 ) -> None:
     zlayerd("context", "add", "there", "http://127.0.0.1:1")

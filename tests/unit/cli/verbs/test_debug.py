@@ -1,4 +1,4 @@
-"""`zlayerd debug bundle`: all that helps, and no secret."""
+"""`zlayerd debug bundle` collects diagnostic data and leaves out secrets."""
 
 from __future__ import annotations
 

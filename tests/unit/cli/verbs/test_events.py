@@ -105,7 +105,7 @@ def test_who_did_it_and_what_is_not_listed_are_shown(
     assert rows[2][6] == "7 earlier changes are not listed"
 
 
-def test_a_type_that_does_not_exist_is_no_silent_nothing(zlayerd: Zlayerd) -> None:
+def test_an_unknown_event_type_is_a_usage_error(zlayerd: Zlayerd) -> None:
     assert "'jioned' is not one of" in zlayerd("events", "--type", "jioned", code=2).err
 
 
@@ -126,7 +126,7 @@ def test_an_empty_log(zlayerd: Zlayerd) -> None:
     ]
 
 
-def test_a_gap_is_said(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_a_gap_in_the_events_is_reported(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     for _ in range(9):
         cluster.state.add_event()
     cluster.state.forget_below(6)

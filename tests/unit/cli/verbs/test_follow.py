@@ -176,7 +176,7 @@ def test_the_network_may_cut_the_stream_anywhere(size: int) -> None:
         b"x" * (2 << 20),
     ],
 )
-def test_what_is_no_stream_of_ours(sent: bytes) -> None:
+def test_an_invalid_event_stream_is_rejected(sent: bytes) -> None:
     with pytest.raises(ApiError, match="not a zlayer event stream"):
         list(frames(iter([sent])))
 
@@ -219,7 +219,7 @@ def test_silence_beyond_the_keep_alive_is_a_broken_connection() -> None:
         (["--type", "left", "--limit", "2"], [20, 30]),
     ],
 )
-def test_the_past_before_what_happens(
+def test_past_events_are_printed_before_new_ones(
     cluster: FakeCluster, settings: dict[str, str], args: list[str], first: list[int]
 ) -> None:
     for number in range(1, 31):

@@ -31,7 +31,7 @@ def note(**end: Any) -> str:
         ({"reason": "of_a_later_release"}, "of_a_later_release"),
     ],
 )
-def test_an_end_is_a_sentence(end: dict[str, Any], why: str) -> None:
+def test_an_exit_record_is_shown_as_a_sentence(end: dict[str, Any], why: str) -> None:
     assert (
         readable(f"ready for tasks\n{note(**end)}") == f"ready for tasks\nended after 3m20s: {why}"
     )
@@ -40,7 +40,7 @@ def test_an_end_is_a_sentence(end: dict[str, Any], why: str) -> None:
 @pytest.mark.parametrize(
     "line", ["ended: ", 'ended: {"reason":"co', "ended: [1]", "ended: {}", note(reason="code")]
 )
-def test_what_is_no_whole_record_stays(line: str) -> None:
+def test_an_incomplete_record_is_left_unchanged(line: str) -> None:
     assert readable(line) == line
 
 

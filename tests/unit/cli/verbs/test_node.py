@@ -141,7 +141,7 @@ def test_wrong_usage_exits_2(zlayerd: Zlayerd, args: list[str], says: str) -> No
     assert says in zlayerd("node", "ls", *args, code=2).err
 
 
-def test_what_the_api_refuses_is_told_with_its_reason(zlayerd: Zlayerd) -> None:
+def test_an_api_rejection_is_shown_with_its_reason(zlayerd: Zlayerd) -> None:
     refused = zlayerd("node", "ls", "-l", "zone in eu", code=1).err
     assert "selector 'zone in eu': character 9: expected '(' and values" in refused
 
@@ -252,7 +252,9 @@ def test_one_unknown_node_removes_none(zlayerd: Zlayerd, cluster: FakeCluster) -
     assert len(cluster.state.nodes) == 3
 
 
-def test_prune_removes_who_has_long_been_gone(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_prune_removes_nodes_that_have_long_been_gone(
+    zlayerd: Zlayerd, cluster: FakeCluster
+) -> None:
     """By the cluster's time, which is years behind that of this machine."""
     now = 1_750_000_000_000
     cluster.state.clock["time_ms"] = now
@@ -348,7 +350,7 @@ def test_every_verb_takes_several_nodes(
 
 
 @pytest.mark.parametrize(("verb", "values", "is_done"), VERBS_FOR_SEVERAL)
-def test_the_others_are_changed_where_one_can_t_be(
+def test_other_nodes_are_changed_when_one_is_not_found(
     zlayerd: Zlayerd,
     cluster: FakeCluster,
     verb: list[str],
@@ -407,7 +409,7 @@ def test_no_other_node_is_tried_while_nobody_leads(
         ),
     ],
 )
-def test_what_chooses_no_node_changes_nothing(
+def test_an_invalid_node_selection_changes_nothing(
     zlayerd: Zlayerd, cluster: FakeCluster, args: list[str], says: str
 ) -> None:
     before = json.dumps(cluster.state.nodes)
@@ -473,7 +475,7 @@ def test_a_drain_has_a_reason(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
 
 
 @pytest.mark.parametrize(("state", "days"), [("Draining", "3d"), ("Unreachable", "9d")])
-def test_since_is_that_of_the_state_shown(
+def test_the_since_column_matches_the_state_shown(
     zlayerd: Zlayerd, cluster: FakeCluster, state: str, days: str
 ) -> None:
     now, day = int(time.time() * 1000) - 60_000, 86_400_000

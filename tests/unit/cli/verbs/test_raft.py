@@ -77,14 +77,16 @@ def test_a_server_is_added(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert cluster.state.asked[2:] == [{"add": member}]
 
 
-def test_a_server_is_removed_when_that_is_meant(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_removing_a_server_requires_confirmation(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert "pass --yes" in zlayerd("raft", "remove", "3", code=2).err
     assert cluster.state.asked == []
     assert zlayerd("raft", "remove", "3", "-y").out == "removed server 3\n"
     assert cluster.state.asked == [{"remove": {"id": 3, "actor": "admin"}}]
 
 
-def test_a_removal_that_is_insisted_on_says_so(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_even_without_quorum_is_passed_to_the_server(
+    zlayerd: Zlayerd, cluster: FakeCluster
+) -> None:
     zlayerd("raft", "remove", "3", "-y", "--even-without-quorum")
     assert cluster.state.asked == [
         {"remove": {"id": 3, "actor": "admin", "even_without_quorum": True}}
@@ -141,7 +143,7 @@ def test_leadership_is_handed_over(zlayerd: Zlayerd, cluster: FakeCluster) -> No
         ),
     ],
 )
-def test_why_not_is_said(
+def test_a_refusal_is_shown_with_its_reason(
     zlayerd: Zlayerd, cluster: FakeCluster, error: Exception, code: int, says: str
 ) -> None:
     cluster.state.refusal = error
@@ -379,7 +381,9 @@ def test_the_same_cluster_goes_on_with_its_own_keys_alone(
         [f"0.0.0.0:{free_port()}", "unknown.example:3670"],
     ],
 )
-def test_a_server_that_may_run_elsewhere_is_told_of(restore: Restoring, addrs: list[str]) -> None:
+def test_a_restore_is_refused_if_the_server_may_run_elsewhere(
+    restore: Restoring, addrs: list[str]
+) -> None:
     restore.trust["servers"] = {"1": addrs, "2": ["lost.example:3671"]}
     told = restore(code=1)
     assert f"server 1 ({', '.join(addrs) or 'no address'}): can't tell from this machine" in told

@@ -79,7 +79,7 @@ def test_a_state_is_one_word(
     assert zlayerd("service", "ls").rows[1][2] == state
 
 
-def test_no_services_are_a_remark(zlayerd: Zlayerd) -> None:
+def test_an_empty_service_list_prints_a_hint(zlayerd: Zlayerd) -> None:
     assert "zlayerd service apply" in zlayerd("service", "ls").err
 
 
@@ -191,7 +191,7 @@ def test_wait_exits_3_when_the_update_failed(
     assert list(services.views) == ["web"]  # What follows in the file is not applied.
 
 
-def test_what_went_back_to_the_version_of_the_file_is_done(
+def test_a_rollback_to_the_applied_version_counts_as_done(
     zlayerd: Zlayerd, services: FakeServices, file: Path
 ) -> None:
     services.views["web"].update(phase="rolled_back")
@@ -380,7 +380,7 @@ def test_scale_wants_a_name_and_a_number(
         (["rm", "web", "-y"], "remove"),
     ],
 )
-def test_a_verb_asks_for_its_change(
+def test_each_subcommand_requests_its_change(
     zlayerd: Zlayerd, services: FakeServices, args: list[str], verb: Any
 ) -> None:
     answer = json.loads(zlayerd("service", *args, "-o", "json").out)

@@ -120,7 +120,9 @@ def test_documents_are_the_apis_own(zlayerd: Zlayerd, cluster: FakeCluster, form
 
 
 @pytest.mark.parametrize("state", ["Ready", "Draining", "Left"])
-def test_check_is_content(zlayerd: Zlayerd, cluster: FakeCluster, state: str) -> None:
+def test_check_passes_silently_on_a_healthy_cluster(
+    zlayerd: Zlayerd, cluster: FakeCluster, state: str
+) -> None:
     cluster.state.add_node(1000, "w00", state)
     assert zlayerd("status", "--check").err == ""
 

@@ -119,7 +119,7 @@ def test_created_as_the_apis_document(zlayerd: Zlayerd, form: str) -> None:
         (["--role", "server", "--uses", "17"], 1, "uses: expected a whole number from 1 to 16"),
     ],
 )
-def test_what_can_not_be_made_is_said(
+def test_invalid_create_options_give_an_error_and_no_token(
     zlayerd: Zlayerd, cluster: FakeCluster, args: list[str], code: int, says: str
 ) -> None:
     assert says in zlayerd("token", "create", *args, code=code).err
@@ -155,9 +155,7 @@ def three(cluster: FakeCluster) -> None:
 
 @pytest.mark.usefixtures("three")
 @pytest.mark.parametrize("given", [OTHER, "cd", "c"])
-def test_an_id_may_be_given_by_how_it_begins(
-    zlayerd: Zlayerd, cluster: FakeCluster, given: str
-) -> None:
+def test_an_id_may_be_given_as_a_prefix(zlayerd: Zlayerd, cluster: FakeCluster, given: str) -> None:
     assert dict(zlayerd("token", "inspect", given).rows)["name"] == "other"
     assert zlayerd("token", "revoke", given).out == f"revoked {OTHER}\n"
     assert [jti for jti, token in cluster.state.tokens.items() if token["revoked"]] == [OTHER]
@@ -166,7 +164,7 @@ def test_an_id_may_be_given_by_how_it_begins(
 
 @pytest.mark.usefixtures("three")
 @pytest.mark.parametrize("verb", ["revoke", "inspect"])
-def test_a_beginning_of_several_ids_lists_them_and_does_nothing(
+def test_an_ambiguous_prefix_lists_its_matches_and_changes_nothing(
     zlayerd: Zlayerd, cluster: FakeCluster, verb: str
 ) -> None:
     done = zlayerd("token", verb, "ab", code=1)
@@ -257,7 +255,7 @@ def test_inspecting_a_token_needs_no_server_and_never_repeats_it(
     assert alone("token", "inspect", what, "-o", "name", stdin=line).out == f"{document['jti']}\n"
 
 
-def test_what_is_no_token_is_not_repeated_either(alone: Zlayerd, line: str, tmp_path: Path) -> None:
+def test_an_invalid_token_is_not_echoed(alone: Zlayerd, line: str, tmp_path: Path) -> None:
     alone.secrets = [line[:60], line[-60:]]
     cut, garbage = tmp_path / "cut", tmp_path / "garbage"
     cut.write_text(line[:-9])

@@ -1,4 +1,4 @@
-"""Whom the loss of a lock cancels, and whom it does not."""
+"""Which tasks the loss of a lock cancels, and which it does not."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def lock(core: FakeCore, **times: Any) -> Lock:
     return Lock(core, "a", **{"ttl": 30, "wait": None, **times})  # type: ignore[arg-type]
 
 
-async def test_what_is_asked_for(core: FakeCore) -> None:
+async def test_a_lock_sends_its_name_ttl_and_wait_to_the_core(core: FakeCore) -> None:
     async with lock(core, ttl="1m", wait=0.5) as held:
         assert held.fence == 1
     (asked,) = core.asked
@@ -78,7 +78,7 @@ async def test_what_is_asked_for(core: FakeCore) -> None:
 
 
 @pytest.mark.parametrize("bad", ["soon", -1, float("nan")])
-def test_a_time_that_is_none_is_named(bad: Any) -> None:
+def test_an_invalid_ttl_is_named_in_the_error(bad: Any) -> None:
     with pytest.raises(ValueError, match=r"^ttl: "):
         lock(FakeCore(), ttl=bad)
 
@@ -111,7 +111,7 @@ async def test_another_cancellation_goes_through(core: FakeCore) -> None:
     assert core.released == [("a", 1)]
 
 
-async def test_both_at_once_end_the_task(core: FakeCore) -> None:
+async def test_a_simultaneous_loss_and_cancellation_end_the_task(core: FakeCore) -> None:
     async def body() -> None:
         async with lock(core):
             await asyncio.Event().wait()
@@ -126,7 +126,7 @@ async def test_both_at_once_end_the_task(core: FakeCore) -> None:
     assert task.done()
 
 
-async def test_what_the_body_raises_says_more_than_the_loss(core: FakeCore) -> None:
+async def test_an_exception_from_the_body_takes_precedence_over_the_loss(core: FakeCore) -> None:
     async def body() -> None:
         async with lock(core):
             core.lose()
@@ -142,7 +142,7 @@ async def test_what_the_body_raises_says_more_than_the_loss(core: FakeCore) -> N
     assert task.cancelling() == 0
 
 
-async def test_somebody_else_has_it(core: FakeCore) -> None:
+async def test_a_timeout_names_the_current_holder(core: FakeCore) -> None:
     core.refusal = LockHeld("lock a is held by me", owner="host:7", fence=3)
     with pytest.raises(LockTimeout) as late:
         async with lock(core, wait=0):
@@ -248,7 +248,7 @@ async def test_an_object_that_lost_its_lock_begins_anew(core: FakeCore) -> None:
     assert core.released == [("a", 3)]
 
 
-async def test_one_that_was_not_granted_may_be_tried_again(core: FakeCore) -> None:
+async def test_a_failed_acquire_can_be_retried(core: FakeCore) -> None:
     held = lock(core)
     core.refusal = NoLeader("none")
     with pytest.raises(NoLeader):

@@ -35,7 +35,7 @@ class Queue:
 
 
 @pytest.mark.parametrize("interrupted", [0, 1], ids=["while it waits", "before the answer"])
-def test_one_that_is_told_to_end_leaves_the_queue(interrupted: int) -> None:
+def test_an_interrupted_waiter_leaves_the_queue(interrupted: int) -> None:
     queue = Queue(interrupted)
     with pytest.raises(SystemExit):
         acquire(cast("Api", queue), "job", ttl=600, wait=None)

@@ -1,4 +1,4 @@
-"""Which server is asked, which secret it is shown, and which never leaves."""
+"""How the client chooses its server and its token, and when it refuses to send the token."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_addresses(given: str, url: str, loopback: bool) -> None:
         "\x1b[31m",
     ],
 )
-def test_what_is_no_address(alone: Zlayerd, given: str) -> None:
+def test_an_invalid_address_is_rejected(alone: Zlayerd, given: str) -> None:
     assert "expected http://HOST:PORT" in alone("status", "--addr", given, code=1).err
 
 
@@ -207,7 +207,7 @@ def test_a_secret_that_the_server_does_not_know(zlayerd: Zlayerd, tmp_path: Path
         (Scope.OPERATE, ["token", "revoke", "ab" * 16], "admin"),
     ],
 )
-def test_a_secret_that_may_not_exits_5(
+def test_a_token_without_the_required_scope_exits_5(
     zlayerd: Zlayerd, cluster: FakeCluster, scope: Scope, args: list[str], needs: str
 ) -> None:
     cluster.state.add_node(1000, "w00")

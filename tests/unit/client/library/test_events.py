@@ -1,4 +1,4 @@
-"""Events of the nodes that a selector selects, and of those that it selects no more."""
+"""Node events filtered by a selector, including nodes that stop matching it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def has_gpu(node: Node) -> bool:
     return "gpu" in node.labels
 
 
-async def test_a_node_that_is_selected_no_more_is_told_of_once() -> None:
+async def test_a_node_that_stops_matching_is_reported_once() -> None:
     fleet = Fleet()
     events = follow(events_of_core(cast("Server", fleet), 0), has_gpu, [1000])
 

@@ -1,4 +1,4 @@
-"""A watch of services puts parts together, and tells each state once."""
+"""A watch of services joins partial updates, and yields each state once."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def _told(*parts: ServicesNews) -> list[ServiceState]:
     return [state async for state in follow_services(given())]
 
 
-async def test_a_state_is_told_once_it_is_whole_and_when_it_changes() -> None:
+async def test_a_state_is_yielded_once_complete_and_on_each_change() -> None:
     states = await _told(
         _part(_replica(8, 1), _service(), reset=True, more=True),
         _part(_replica(7, 0)),
@@ -60,7 +60,7 @@ async def test_a_state_is_told_once_it_is_whole_and_when_it_changes() -> None:
     assert [len(state.healthy) for state in states] == [2, 1, 1]
 
 
-async def test_the_begin_after_a_break_tells_only_what_is_new() -> None:
+async def test_a_reconnect_yields_only_what_has_changed() -> None:
     begin = (_part(_service(), _service("db"), reset=True),)
     names = [state.name for state in await _told(*begin, *begin)]
     assert names == ["db", "web"]

@@ -1,4 +1,4 @@
-"""`Cluster.services`: what the core is asked for, and what a program is given."""
+"""`Cluster.services`: the requests sent to the core, and the results returned."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ async def test_a_declaration_has_several_forms(
     assert asked["actor"].endswith(f":{os.getpid()}")
 
 
-async def test_what_can_not_be_meant_changes_nothing(
+async def test_invalid_arguments_change_nothing(
     core: FakeCore, cluster: ClusterServices, tmp_path: Path
 ) -> None:
     file = tmp_path / "two.yaml"
@@ -114,7 +114,9 @@ async def test_conditions_are_handed_on(core: FakeCore, cluster: ClusterServices
     assert [change["dry_run"] for change in core.services.changes] == [False, True]
 
 
-async def test_every_verb_is_the_cores(core: FakeCore, cluster: ClusterServices) -> None:
+async def test_each_method_sends_its_command_to_the_core(
+    core: FakeCore, cluster: ClusterServices
+) -> None:
     assert (await cluster.scale("web", 9)).wanted == 9
     assert (await cluster.scale("web", by=-2)).wanted == 7
     await cluster.rollback("web")
@@ -206,7 +208,7 @@ async def test_a_service_that_does_not_change_is_read_once(
     assert core.services.reads == 1
 
 
-async def test_a_return_that_was_asked_for_is_no_failure(
+async def test_a_requested_rollback_is_not_a_failure(
     core: FakeCore, cluster: ClusterServices
 ) -> None:
     core.services.views["web"].update(ready=3)

@@ -250,7 +250,7 @@ def test_a_script_from_windows_runs_and_other_bytes_stay() -> None:
 @pytest.mark.parametrize(
     "content", [b"", b"echo", b"\n#!/bin/sh", b"#!\n", "#!/x".encode("utf-16")]
 )
-def test_what_is_no_script_is_refused(content: bytes) -> None:
+def test_an_invalid_script_is_rejected(content: bytes) -> None:
     with pytest.raises(ConfigError, match=r"^job\.sh.*(interpreter|UTF-8)"):
         read_script(content, "job.sh")
 

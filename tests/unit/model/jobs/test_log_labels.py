@@ -17,7 +17,7 @@ BLOCKS = [
 ]
 
 
-def test_what_is_from_no_task_names_its_node(capfd: pytest.CaptureFixture[str]) -> None:
+def test_output_without_a_task_is_labelled_with_its_node(capfd: pytest.CaptureFixture[str]) -> None:
     print_run_blocks(Format.TABLE, BLOCKS)
     out, err = capfd.readouterr()
     assert out == "train on w1 * ready for tasks\ntrain.0 | epoch 1\n"

@@ -1,4 +1,4 @@
-"""Lines out of pieces, for each replica and stream."""
+"""Assembling lines from chunks of output, for each replica and stream."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_line_without_an_end_is_not_kept_for_ever() -> None:
     assert [*lines.end()] == []
 
 
-def test_what_is_missing_is_said_once() -> None:
+def test_missing_output_is_reported_once() -> None:
     lines = OutputLines()
     error = {"replica": "web.0", "node_name": "w0", "text": "its worker is not connected"}
     (told,) = lines.take([], [error, error])  # type: ignore[list-item]

@@ -46,7 +46,9 @@ def view(**fields: Any) -> dict[str, Any]:
         ({"intent": "remove", "running": 0}, False),
     ],
 )
-def test_it_is_done_when_all_that_is_wanted_is_ready(fields: dict[str, Any], is_done: bool) -> None:
+def test_a_rollout_is_done_when_all_wanted_replicas_are_ready(
+    fields: dict[str, Any], is_done: bool
+) -> None:
     assert rollout.is_done(view(**fields), version=2) is is_done
 
 
@@ -65,7 +67,7 @@ def test_it_is_done_when_all_that_is_wanted_is_ready(fields: dict[str, Any], is_
         ({"phase": "held"}, "web is held: `resume` continues it"),
     ],
 )
-def test_a_failure_is_told(fields: dict[str, Any], told: str | None) -> None:
+def test_a_failed_rollout_gives_its_reason(fields: dict[str, Any], told: str | None) -> None:
     assert rollout.failure(view(**fields), version=2) == told
 
 
@@ -103,5 +105,5 @@ def test_without_a_version_every_return_is_a_failure() -> None:
         ({"intent": "stop"}, "2 replicas still run"),
     ],
 )
-def test_what_is_waited_for(fields: dict[str, Any], told: str) -> None:
+def test_a_pending_rollout_says_what_it_waits_for(fields: dict[str, Any], told: str) -> None:
     assert rollout.awaited(view(**fields)) == told

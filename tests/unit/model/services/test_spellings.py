@@ -1,4 +1,4 @@
-"""Service files as people type them: what is read, what gets the right spelling, what a warning."""
+"""Alternative spellings in service files: which are accepted, corrected or warned about."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The blocking twin has every method of the asynchronous classes, with the same parameters."""
+"""The blocking API has every method of the asynchronous classes, with the same parameters."""
 
 from __future__ import annotations
 

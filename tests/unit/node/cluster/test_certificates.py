@@ -83,7 +83,7 @@ async def test_each_server_is_asked_for_what_it_shows(tmp_path: Path) -> None:
         assert ("http", 2) not in by_owner(await shown_certificates(own, None))
 
 
-async def test_what_was_not_seen_is_said(tmp_path: Path) -> None:
+async def test_a_certificate_that_could_not_be_fetched_is_reported(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "ca")
     stranger = Authority.create(tmp_path / "strange").issue_server(2)
     stranger.save(tmp_path / "other.pem")

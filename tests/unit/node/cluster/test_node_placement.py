@@ -49,7 +49,7 @@ def commands(core: FakeCore) -> list[dict[str, Any]]:
     return [one["command"] for one in core.proposed]
 
 
-async def test_what_is_proposed(tmp_path: Path) -> None:
+async def test_node_operations_propose_the_expected_commands(tmp_path: Path) -> None:
     core = FakeCore()
     running = cluster(core, tmp_path)
     await running.cordon(7)

@@ -57,7 +57,7 @@ async def renew(tmp_path: Path, moves: list[timedelta], authority: Authority | N
 NOTHING = timedelta()
 
 
-async def test_it_is_renewed_once_at_half_of_its_life(tmp_path: Path) -> None:
+async def test_the_certificate_is_renewed_once_at_half_of_its_lifetime(tmp_path: Path) -> None:
     assert await renew(tmp_path, [NOTHING] * 60 * 11) == 0
     assert await renew(tmp_path, [NOTHING] * 60 * 13, Authority.open(tmp_path / "c")) == 1
 
@@ -67,7 +67,7 @@ async def test_after_a_suspend_it_is_renewed_within_a_minute(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("ahead", [timedelta(hours=3), timedelta(days=2), timedelta(days=3000)])
-async def test_one_that_a_clock_ahead_made_is_replaced_when_it_is_right(
+async def test_a_future_dated_certificate_is_replaced_once_the_clock_is_right(
     tmp_path: Path, ahead: timedelta
 ) -> None:
     # The clock jumps past half of the life, so that a certificate of the future is made.
@@ -75,7 +75,7 @@ async def test_one_that_a_clock_ahead_made_is_replaced_when_it_is_right(
     assert await renew(tmp_path, [jump, -jump, NOTHING, NOTHING]) == 2
 
 
-async def test_a_failure_is_told_and_tried_again(
+async def test_a_failed_renewal_is_reported_and_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     authority = Authority.create(tmp_path / "c", now=lambda: NOW)

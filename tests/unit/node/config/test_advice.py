@@ -1,4 +1,4 @@
-"""What works, and will hurt later."""
+"""Warnings about valid settings that are likely to cause trouble later."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ FAILOVER: list[tuple[dict[str, Any], tuple[int, int] | None]] = [
 
 
 @pytest.mark.parametrize(("changes", "limit"), FAILOVER)
-def test_the_fleet_from_which_on_the_failover_ttl_is_too_short(
+def test_advice_gives_the_fleet_size_at_which_the_failover_ttl_is_too_short(
     changes: dict[str, Any], limit: tuple[int, int] | None
 ) -> None:
     block = bent(SERVER, **changes)

@@ -1,4 +1,4 @@
-"""The block `ca`: one source of the passphrase, and a command that is one."""
+"""The `ca` block: validation of the passphrase source."""
 
 from __future__ import annotations
 
@@ -30,5 +30,7 @@ def test_a_command_is_kept_as_it_is_written(tmp_path: Path) -> None:
         ({"passphrase": "x"}, "ca.passphrase: unknown key"),
     ],
 )
-def test_what_is_no_source_is_named(tmp_path: Path, block: dict[str, Any], says: str) -> None:
+def test_an_invalid_passphrase_source_is_rejected(
+    tmp_path: Path, block: dict[str, Any], says: str
+) -> None:
     assert says in str(refused_document(tmp_path, {"ca": block}))

@@ -207,7 +207,7 @@ DOCUMENTS: list[tuple[dict[str, Any], list[str]]] = [
 
 
 @pytest.mark.parametrize(("document", "lines"), DOCUMENTS)
-def test_what_is_wrong_around_the_cluster(
+def test_invalid_keys_outside_the_cluster_block_are_reported(
     tmp_path: Path, document: dict[str, Any], lines: list[str]
 ) -> None:
     found = refused_document(tmp_path, document)

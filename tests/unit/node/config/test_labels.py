@@ -79,7 +79,7 @@ def test_labels_of_machines_as_they_are() -> None:
     assert cluster.labels == labels
 
 
-def test_the_reserved_prefix_is_a_rule_that_bites(tmp_path: Path) -> None:
+def test_a_label_with_the_reserved_prefix_is_rejected(tmp_path: Path) -> None:
     problems = refused(
         tmp_path / "a.yaml",
         "cluster: {mode: worker-tier, role: worker, servers: ['a:1'], labels: {zlayer.io/a: b}}",

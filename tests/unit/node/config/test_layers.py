@@ -277,7 +277,7 @@ def test_a_flag_that_is_no_key_is_a_problem(tmp_path: Path, key: str) -> None:
     assert any("flag" in line for line in _problems(_file(tmp_path), flags={key: "x"}))
 
 
-def test_a_block_over_a_value_does_not_hide_that_it_is_none(tmp_path: Path) -> None:
+def test_an_override_does_not_hide_an_invalid_block(tmp_path: Path) -> None:
     path = tmp_path / "zlayerd.yaml"
     path.write_text("cluster: 5\n")
     env = {"ZLAYER_CLUSTER__SERVERS": "a:1"}

@@ -23,7 +23,7 @@ def test_a_level_and_modules() -> None:
 @pytest.mark.parametrize(
     "text", ["", "loud", "info,debug", "a b=info", "a=", "=info", "a=loud", ",", "[x]=info"]
 )
-def test_what_is_none_is_refused(text: str) -> None:
+def test_an_invalid_log_level_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"level|module"):
         LogLevel.parse(text)
 

@@ -154,7 +154,7 @@ def test_the_ttl_is_made_of_the_five_fields() -> None:
     assert cluster.adaptive_ttl_config() == AdaptiveTtlConfig(11, 601, 0, 51, 300)
 
 
-def test_the_base_of_the_modes_is_none_itself() -> None:
+def test_the_base_class_of_the_modes_cannot_be_instantiated() -> None:
     with pytest.raises(TypeError, match="the class of a specific mode"):
         ClusterMode()
 

@@ -66,7 +66,7 @@ def test_there_are_fourteen() -> None:
 
 
 @pytest.mark.parametrize("role", ROLES)
-def test_a_block_of_all_fields_is_the_same_as_the_least_one(tmp_path: Path, role: str) -> None:
+def test_a_block_with_all_fields_equals_the_minimal_block(tmp_path: Path, role: str) -> None:
     whole = {**FOURTEEN, **ROLES[role], **QUIET}
     least = {**ROLES[role], **QUIET}
     assert zl.ClusterMode.parse(whole) == zl.ClusterMode.parse(least)
@@ -119,7 +119,7 @@ def test_a_key_that_no_role_knows_is_an_error(tmp_path: Path, role: str) -> None
 
 
 @pytest.mark.parametrize("role", ROLES)
-def test_the_class_of_the_mode_makes_that_of_the_role(role: str) -> None:
+def test_the_worker_tier_constructor_builds_the_config_of_the_role(role: str) -> None:
     made = zl.WorkerTier(**ROLES[role])
     assert made == zl.ClusterMode.parse(ROLES[role])
     assert pickle.loads(pickle.dumps(made)) == made

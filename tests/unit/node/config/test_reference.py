@@ -32,7 +32,7 @@ def test_every_key_is_there_with_the_version_that_it_came_with(keys: list[Key]) 
 @pytest.mark.parametrize(
     ("name", "kind"), [("cluster.token_max_ttl", "duration"), ("cluster.node_id", "integer")]
 )
-def test_a_range_is_the_one_that_is_held(keys: list[Key], name: str, kind: str) -> None:
+def test_documented_ranges_are_enforced(keys: list[Key], name: str, kind: str) -> None:
     key = next(key for key in keys if key.key == name)
     assert key.kind == kind
     low, high = map(int, key.values.removesuffix(" seconds").split(".."))

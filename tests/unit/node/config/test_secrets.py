@@ -71,7 +71,9 @@ def test_a_pasted_secret_is_refused_and_not_repeated(
 @pytest.mark.parametrize(
     "name", ["CLUSTER__TOKEN_FILE", "CLUSTER__SERVERS", "CLUSTER__LABELS", "NAME", "TOKN"]
 )
-def test_nor_is_one_in_a_variable(tmp_path: Path, secret: str, name: str) -> None:
+def test_a_secret_in_a_variable_is_rejected_and_not_echoed(
+    tmp_path: Path, secret: str, name: str
+) -> None:
     path = tmp_path / "a.json"
     path.write_text(json.dumps({"cluster": WORKER}))
     with pytest.raises(ConfigError) as caught:
@@ -80,7 +82,7 @@ def test_nor_is_one_in_a_variable(tmp_path: Path, secret: str, name: str) -> Non
 
 
 @pytest.mark.parametrize("secret", SECRETS)
-def test_nor_is_one_in_place_of_the_files_name(secret: str) -> None:
+def test_a_secret_given_as_the_file_name_is_rejected_and_not_echoed(secret: str) -> None:
     with pytest.raises(ConfigError) as caught:
         load_config(secret, env={})
     _never(secret, str(caught.value))

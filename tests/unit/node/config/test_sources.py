@@ -57,7 +57,7 @@ def test_the_languages_are_known_by_name_or_by_content(
     assert config.name == "srv-1"
 
 
-def test_a_name_that_lies_is_told(tmp_path: Path) -> None:
+def test_content_that_does_not_match_the_file_extension_is_reported(tmp_path: Path) -> None:
     assert refused(tmp_path / "a.json", "name: x")[0].startswith("a.json:1: name is not JSON")
     assert refused(tmp_path / "a.toml", "name: x")[0].startswith("a.toml:1: not TOML, expected '='")
     assert refused(tmp_path / "a.yaml", "name = 'x'")[0].startswith("a.yaml:1: got \"name = 'x'\"")
@@ -90,7 +90,7 @@ def test_json_is_read_as_the_standard_library_reads_it(
 
 @settings(max_examples=200, deadline=None)
 @given(st.text('{}[]",:0123456789.eE+-truefalsn\\u \n', max_size=30))
-def test_what_is_no_json_is_refused_by_both(text: str) -> None:
+def test_invalid_json_is_rejected_as_by_the_standard_library(text: str) -> None:
     def constant(name: str) -> Any:
         raise ValueError(name)
 

@@ -99,7 +99,7 @@ def test_servers_of_a_cluster_need_its_ca(tmp_path: Path, cluster: dict[str, Any
         ("data/api-tokens.json", lambda path: path.write_text("{"), "api-tokens.json: "),
     ],
 )
-def test_what_a_start_of_a_server_refuses_is_a_problem(
+def test_validate_reports_what_a_server_start_would_reject(
     tmp_path: Path, name: str, change: Any, told: str
 ) -> None:
     authority = Authority.create(tmp_path / "data" / "cluster")
@@ -113,7 +113,7 @@ def test_what_a_start_of_a_server_refuses_is_a_problem(
     assert told in found[0]
 
 
-def test_what_a_start_sets_right_is_no_problem(tmp_path: Path) -> None:
+def test_validate_accepts_what_a_start_would_repair(tmp_path: Path) -> None:
     Authority.create(tmp_path / "data" / "cluster")
     for path in (tmp_path / "data").rglob("*"):
         path.chmod(path.stat().st_mode | 0o070)

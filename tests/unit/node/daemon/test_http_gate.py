@@ -1,4 +1,4 @@
-"""Who is admitted to the HTTP port, and who has to go."""
+"""Admission control on the HTTP port: which connections are accepted, and which are closed."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_those_with_a_request_stay_and_an_idle_one_goes_last() -> None:
     assert crowd.aborted == ["silent"]
 
 
-def test_where_all_are_busy_the_reserve_is_left() -> None:
+def test_the_reserve_admits_connections_when_all_others_are_busy() -> None:
     crowd = Crowd(total_max=3, source_max=2, reserve_max=2)
     for name, source in (("a0", "a"), ("a1", "a"), ("b0", "b")):
         assert not busy(crowd.come(name, source)).is_reserve

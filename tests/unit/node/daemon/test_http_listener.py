@@ -133,7 +133,9 @@ async def test_a_name_is_listened_on_at_all_its_addresses_that_are_here(
             await listener.stop()
 
 
-async def test_who_says_nothing_or_half_a_head_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_connection_with_no_request_or_half_a_header_is_closed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setitem(http_gate._LIMITS, Phase.OPENING, (0.3, "no_request"))
     monkeypatch.setitem(http_gate._LIMITS, Phase.HEAD, (0.3, "slow_head"))
     async with running() as server:

@@ -47,7 +47,7 @@ def test_a_terminal_gets_colours(terminal: Terminal) -> None:
 
 
 @pytest.mark.parametrize(("variable", "value"), [("NO_COLOR", "1"), ("TERM", "dumb")])
-def test_and_none_where_they_are_unwanted(
+def test_colours_can_be_disabled_by_a_variable(
     terminal: Terminal, monkeypatch: pytest.MonkeyPatch, variable: str, value: str
 ) -> None:
     monkeypatch.setenv(variable, value)

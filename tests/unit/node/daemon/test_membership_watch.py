@@ -1,4 +1,4 @@
-"""What a server says of its own membership."""
+"""A server's warnings about its own cluster membership."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OTHER = {"id": 2, "raft_addr": "10.0.0.2:3671", "refused": None}
         (None, [{**OTHER, "refused": "server 1 was removed"}], "(server 1 was removed)"),
     ],
 )
-def test_what_is_missing_is_said_in_one_line(
+def test_missing_membership_is_reported_in_one_line(
     leader: int | None, members: list[dict[str, Any]], says: str
 ) -> None:
     told = missing({"leader": leader, "items": members}, 1, ADDR)
@@ -41,7 +41,7 @@ def test_what_is_missing_is_said_in_one_line(
         ("here", [], "can't be resolved"),
     ],
 )
-def test_a_name_that_leads_to_this_machine_alone_is_said(
+def test_a_name_that_resolves_only_to_this_machine_is_reported(
     monkeypatch: pytest.MonkeyPatch, host: str, found: list[str] | None, says: str
 ) -> None:
     def lookup(*_: Any, **__: Any) -> list[tuple[Any, ...]]:

@@ -1,4 +1,4 @@
-"""What was turned away is summed up once a minute, and nothing is said about nothing."""
+"""Rejected requests are summarized in the log once a minute, if there were any."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.captured_logs import capture_logs
 from zlayer_native.node.daemon.refusal_summary import summarize_refusals
 
 
-async def test_a_line_a_minute_says_what_was_turned_away() -> None:
+async def test_rejections_are_summarized_once_a_minute() -> None:
     counts = {"sessions_refused_total_unknown": 5.0, "beats_total": 9.0}
     minutes = 0
 

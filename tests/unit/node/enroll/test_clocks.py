@@ -51,7 +51,7 @@ async def test_a_machine_with_another_clock_is_told_and_no_use_is_counted(
 
 
 @pytest.mark.parametrize("server_ahead_s", [-20 * 3600.0, -60.0, 60.0, 200.0])
-async def test_a_difference_that_certificates_bear_is_no_reason(
+async def test_a_small_clock_skew_does_not_prevent_enrolment(
     tmp_path: Path, server_ahead_s: float
 ) -> None:
     async with running_cluster(tmp_path, clock_ahead_s=server_ahead_s) as cluster:

@@ -198,7 +198,7 @@ async def test_an_authority_that_is_not_the_token_s_is_not_written(
         assert Authority.open(folder).export() == cluster.authority.export()
 
 
-async def test_a_handed_over_authority_that_is_none_writes_nothing(
+async def test_an_invalid_received_authority_writes_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with running_cluster(tmp_path) as cluster:

@@ -95,7 +95,7 @@ async def test_a_cluster_that_is_being_upgraded_is_asked_again(tmp_path: Path) -
         assert refused.value.retryable
 
 
-async def test_a_name_changes_if_it_is_one(tmp_path: Path) -> None:
+async def test_a_node_is_renamed_only_to_a_valid_name(tmp_path: Path) -> None:
     async with running_cluster(tmp_path) as cluster:
         identity = await enrolled(cluster, tmp_path)
         for name in ("", "a b"):

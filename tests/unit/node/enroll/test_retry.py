@@ -72,14 +72,14 @@ async def test_pauses_double_up_to_their_limit_and_are_drawn() -> None:
     assert script.slept == [0.5, 1.0, 2.0, 2.5, 2.5, 2.5, 2.5]
 
 
-async def test_a_hint_is_the_least_pause() -> None:
+async def test_a_retry_hint_sets_the_minimum_pause() -> None:
     script = Script(RetryAfter("later", retry_after_s=7.0), busy(), busy(), "done", draw=0.5)
     retry = script.retry(pause_secs=1.0, total_secs=None)
     await try_servers(["a:1", "b:1"], retry, script.attempt)
     assert script.slept == [7.5]
 
 
-async def test_the_end_is_the_last_error() -> None:
+async def test_the_last_error_is_raised_at_the_deadline() -> None:
     script = Script(*(busy() for _ in range(100)), draw=1.0)
     retry = script.retry(total_secs=60.0, pause_secs=1.0, pause_secs_max=15.0)
     with pytest.raises(EnrollmentError, match="busy"):
@@ -88,14 +88,14 @@ async def test_the_end_is_the_last_error() -> None:
     assert sum(script.slept) <= 60
 
 
-async def test_what_a_repeat_would_not_change_ends_it() -> None:
+async def test_a_permanent_error_is_not_retried() -> None:
     script = Script(EnrollmentError("no", code="UNAUTHENTICATED"))
     with pytest.raises(EnrollmentError, match="no"):
         await try_servers(THREE, script.retry(), script.attempt)
     assert len(script.asked) == 1
 
 
-async def test_a_wrong_server_among_others_may_be_put_right() -> None:
+async def test_one_wrong_server_among_others_is_retried() -> None:
     script = Script(WrongServer("wrong"), busy(), busy(), "done")
     await try_servers(THREE, script.retry(total_secs=None), script.attempt)
     assert script.asked == ["a:1", "b:1", "c:1", "a:1"]
@@ -131,7 +131,7 @@ async def test_a_clock_that_stays_wrong_is_asked_about_at_the_usual_pace() -> No
     assert script.slept == [1.0, 1.0, 1.0, 0.5]
 
 
-async def test_only_wrong_servers_end_it() -> None:
+async def test_retries_stop_when_all_servers_are_wrong() -> None:
     script = Script(*(WrongServer(f"wrong {n}") for n in range(3)))
     with pytest.raises(WrongServer, match="wrong 2"):
         await try_servers(THREE, script.retry(total_secs=None), script.attempt)

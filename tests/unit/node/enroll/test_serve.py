@@ -82,7 +82,7 @@ async def test_the_socket_of_a_killed_process_is_replaced(tmp_path: Path) -> Non
     assert not path.exists()
 
 
-async def test_what_stands_in_its_place_is_not_removed(tmp_path: Path) -> None:
+async def test_a_regular_file_at_the_socket_path_is_not_removed(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "cluster")
     service, path = service_of(authority), tmp_path / "run" / "j"
     path.parent.mkdir(mode=0o700)

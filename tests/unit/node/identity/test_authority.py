@@ -126,7 +126,9 @@ class TestServerCertificates:
         authority = Authority.open_or_create(tmp_path / "cluster", now=lambda: now)
         return ServerCertificates(authority, tmp_path / "cluster", node_id, lambda: now)
 
-    def test_they_survive_a_restart_and_are_renewed_at_half_life(self, tmp_path: Path) -> None:
+    def test_certificates_survive_a_restart_and_are_renewed_at_half_life(
+        self, tmp_path: Path
+    ) -> None:
         begin = datetime.now(UTC)
         first = self.make(tmp_path, begin)
         server, join = first.server(), first.join()
@@ -141,7 +143,7 @@ class TestServerCertificates:
     @pytest.mark.parametrize(
         "ahead", [timedelta(hours=3), timedelta(days=40), timedelta(days=3000)]
     )
-    def test_one_of_the_future_is_replaced_once_the_clock_is_right(
+    def test_a_future_dated_certificate_is_replaced_once_the_clock_is_right(
         self, tmp_path: Path, ahead: timedelta
     ) -> None:
         now = datetime.now(UTC)

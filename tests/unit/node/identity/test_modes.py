@@ -1,4 +1,4 @@
-"""Modes that volumes and service managers set are set right; secrets that got out are refused."""
+"""Permissions changed by volumes or service managers are repaired; exposed secrets are refused."""
 
 from __future__ import annotations
 

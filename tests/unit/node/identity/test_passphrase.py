@@ -104,7 +104,7 @@ def test_where_the_passphrase_comes_from(tmp_path: Path, monkeypatch: pytest.Mon
         (None, 0, "No such file"),
     ],
 )
-def test_a_file_that_holds_none(
+def test_an_unusable_passphrase_file_is_rejected(
     tmp_path: Path, content: bytes | None, mode: int, says: str
 ) -> None:
     file = tmp_path / "passphrase"
@@ -126,7 +126,7 @@ def test_a_file_that_holds_none(
         (f"{sys.executable} -c 'print(1)'", "one line of 20 to"),
     ],
 )
-def test_a_command_that_prints_none(
+def test_a_command_that_gives_no_passphrase_is_rejected(
     monkeypatch: pytest.MonkeyPatch, command: str, says: str
 ) -> None:
     if "sleep" in command:

@@ -236,7 +236,7 @@ def test_the_clusters_time_that_went_back_is_followed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("years", [1, 75])
-def test_a_ca_that_a_clock_ahead_made_is_of_use_once_it_is_right(
+def test_a_ca_created_under_a_fast_clock_works_once_the_clock_is_right(
     tmp_path: Path, years: int
 ) -> None:
     now = [NOW + timedelta(days=365 * years)]

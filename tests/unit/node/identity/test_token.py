@@ -1,4 +1,4 @@
-"""What is put into a token line comes out of it, on the machine and on the server."""
+"""Join tokens: encoding, and decoding on the joining machine and on the server."""
 
 from __future__ import annotations
 

@@ -161,7 +161,7 @@ async def test_its_state_is_the_session_s_in_our_words(running: Running):
     assert running.agent.state().lease_left_ms is None
 
 
-async def test_to_cancel_it_is_to_leave(running: Running):
+async def test_cancelling_the_agent_leaves_the_cluster(running: Running):
     session = await running.connected()
     await running.cancelled()
     assert session.goodbyes == [5.0]
@@ -181,7 +181,7 @@ async def test_the_session_ends_even_if_stopping_the_services_is_cancelled(runni
     assert session.goodbyes == []  # Its replicas may still run.
 
 
-async def test_a_goodbye_that_hardly_anybody_hears_is_short(running: Running):
+async def test_the_goodbye_timeout_is_short_without_a_connection(running: Running):
     await running.agent.enrolled.wait()
     await running.cancelled()
     assert running.session.goodbyes == [1.0]
@@ -211,9 +211,7 @@ async def test_the_goodbye_comes_after_the_last_handler_or_not_at_all(
     may_end.set()
 
 
-async def test_to_cancel_it_before_it_has_entered_leaves_nothing_behind(
-    tmp_path: Path, issuer: Issuer
-):
+async def test_cancelling_during_enrolment_leaves_nothing_behind(tmp_path: Path, issuer: Issuer):
     running = Running(tmp_path)
     entering = asyncio.Event()
 
@@ -319,7 +317,7 @@ async def test_a_renewal_that_learns_of_the_removal_ends_it_too(tmp_path: Path, 
     assert running.agent.state().phase is Phase.REMOVED
 
 
-async def test_to_leave_from_another_thread_is_no_error_here(running: Running):
+async def test_leaving_from_another_thread_is_not_an_error(running: Running):
     session = await running.connected()
     await asyncio.to_thread(running.agent.leave_blocking, 2.0)
     session.end()  # As the real one does then.

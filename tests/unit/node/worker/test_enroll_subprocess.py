@@ -59,7 +59,9 @@ def no_child_stays(monkeypatch: pytest.MonkeyPatch) -> Any:
     assert children() == []
 
 
-async def test_the_order_goes_in_and_the_answer_comes_out(child: Callable[[str], None]):
+async def test_the_subprocess_receives_the_request_and_returns_its_response(
+    child: Callable[[str], None],
+):
     child(_READ + "print(json.dumps({'done': [json.loads(sys.stdin.readline()), paths]}))")
     request = {"verb": "enrol", "token": "secret"}
     found, paths = await run_enroll_subprocess(request, no_failure)  # type: ignore[misc]  # the fake's answer
@@ -111,7 +113,7 @@ async def test_a_child_that_ends_without_an_answer_is_quoted(
     assert type(ended.value) is ZLayerError
 
 
-async def test_an_interpreter_that_is_none_is_named(monkeypatch: pytest.MonkeyPatch):
+async def test_a_missing_interpreter_is_named_in_the_error(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("multiprocessing.spawn.get_executable", lambda: b"/no/such/python")
     with pytest.raises(ZLayerError, match="/no/such/python"):
         await run_enroll_subprocess({}, no_failure)
@@ -147,7 +149,7 @@ async def test_a_child_that_does_not_end_after_its_answer_blocks_no_loop(
     assert has_turned[0]  # It went on while the child was waited for.
 
 
-async def test_to_cancel_it_ends_the_child(child: Callable[[str], None]):
+async def test_cancelling_ends_the_subprocess(child: Callable[[str], None]):
     async with hanging(child) as task:
         assert len(children()) == 1
         task.cancel()
@@ -156,7 +158,7 @@ async def test_to_cancel_it_ends_the_child(child: Callable[[str], None]):
     assert children() == []
 
 
-async def test_to_cancel_it_while_the_child_exits_leaves_no_child(
+async def test_cancelling_during_its_exit_leaves_no_subprocess(
     child: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
 ):
     """Its answer has come, so the child is waited for, and the worker is stopped just then."""
@@ -179,7 +181,7 @@ async def test_to_cancel_it_while_the_child_exits_leaves_no_child(
             await asyncio.to_thread(thread.join, 10)
 
 
-async def test_a_terminal_s_interrupt_is_not_the_child_s(child: Callable[[str], None]):
+async def test_the_subprocess_runs_in_its_own_session(child: Callable[[str], None]):
     async with hanging(child) as task:
         (process,) = children()
         assert os.getsid(process.pid) != os.getsid(0)
@@ -238,7 +240,7 @@ async def test_the_real_child_ends_with_the_process_that_it_works_for(tmp_path: 
 
 
 @pytest.mark.parametrize("kind", [kind for kind in vars(errors).values() if isinstance(kind, type)])
-def test_every_public_error_crosses(kind: type[ZLayerError]):
+def test_every_public_error_is_passed_to_the_parent(kind: type[ZLayerError]):
     if not issubclass(kind, ZLayerError):
         return
     error = kind("what happened")

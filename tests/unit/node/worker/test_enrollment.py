@@ -249,7 +249,7 @@ async def test_an_expired_certificate_is_renewed_before_anything_else(
     assert registrar.asked == [("renew", None)]
 
 
-async def test_one_beyond_its_grace_says_to_enrol_again_and_what_to_delete(
+async def test_a_certificate_past_its_grace_period_gives_reenrolment_instructions(
     issuer: Issuer, store: IdentityStore
 ):
     store.save(issuer.identity())
@@ -264,7 +264,9 @@ async def test_one_beyond_its_grace_says_to_enrol_again_and_what_to_delete(
     assert store.load() is not None
 
 
-async def test_one_beyond_its_grace_comes_back_with_its_token(issuer: Issuer, store: IdentityStore):
+async def test_a_worker_past_the_grace_period_reenrols_with_its_token(
+    issuer: Issuer, store: IdentityStore
+):
     store.save(issuer.identity())
     too_old = CallRefused("expired too long ago", reason="certificate_too_old")
     answers = (too_old, CallRefused("no uses left"), too_old, issuer.identity())

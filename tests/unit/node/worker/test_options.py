@@ -1,4 +1,4 @@
-"""What a `Worker` can be made with."""
+"""Validation of the arguments of `Worker`."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_the_identity_is_below_the_data_folder_unless_it_is_set():
         ({"labels": {f"k{n}": "v" for n in range(33)}}, "at most 32"),
     ],
 )
-def test_what_can_t_be_used_is_named(changes: dict[str, Any], told: str):
+def test_an_invalid_option_is_named_in_the_error(changes: dict[str, Any], told: str):
     with pytest.raises(ConfigError) as refused:
         settings(**changes)
     assert told in str(refused.value)
@@ -104,7 +104,7 @@ def test_a_start_without_identity_and_token_raises_and_may_be_repeated(tmp_path:
     assert "no token" in str(worker.state().last_error)
 
 
-async def test_so_does_one_in_a_coroutine(tmp_path: Path):
+async def test_an_async_start_without_a_token_raises_and_can_be_repeated(tmp_path: Path):
     worker = zl.Worker(servers=["a:1"], data_dir=tmp_path)
     for _ in range(2):
         with pytest.raises(ConfigError, match="no token"):

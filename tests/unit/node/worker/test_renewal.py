@@ -70,7 +70,7 @@ class RenewerRun:
 @pytest.mark.parametrize(
     ("draw", "share"), [(0.0, 0.4), (0.5, 0.5), (1.0, 0.6)], ids=["early", "middle", "late"]
 )
-async def test_it_is_renewed_at_half_of_its_life_give_or_take_a_tenth(
+async def test_a_certificate_is_renewed_at_half_life_with_ten_percent_jitter(
     real: Identity, draw: float, share: float
 ):
     run = RenewerRun(real, Clock(draw=draw), DAY)
@@ -85,7 +85,7 @@ async def test_a_machine_that_slept_notices_within_a_minute(real: Identity):
     assert max(run.clock.naps) <= 60
 
 
-async def test_an_overdue_one_is_renewed_at_once_but_not_by_a_whole_fleet_together(real: Identity):
+async def test_an_overdue_certificate_is_renewed_after_a_short_random_delay(real: Identity):
     tries = []
     for draw in (0.0, 1.0):
         run = RenewerRun(real, Clock(draw=draw))
@@ -94,13 +94,13 @@ async def test_an_overdue_one_is_renewed_at_once_but_not_by_a_whole_fleet_togeth
     assert tries == [timedelta(), timedelta(seconds=15)]
 
 
-async def test_an_expired_one_does_not_wait(real: Identity):
+async def test_an_expired_certificate_is_renewed_immediately(real: Identity):
     run = RenewerRun(real, Clock(draw=1.0))
     await run.run(DAY, age=2 * DAY)
     assert run.tries == [timedelta()]
 
 
-async def test_one_that_is_half_over_when_it_comes_is_not_renewed_in_a_loop(real: Identity):
+async def test_a_certificate_issued_past_its_half_life_is_not_renewed_in_a_loop(real: Identity):
     # Certificates are dated back five minutes, so a very short one is always past its half.
     life = timedelta(seconds=20)
     run = RenewerRun(real, Clock(), life, life, backdate=timedelta(minutes=5))
@@ -109,7 +109,7 @@ async def test_one_that_is_half_over_when_it_comes_is_not_renewed_in_a_loop(real
     assert gaps == [timedelta(seconds=5)] * 2
 
 
-async def test_failures_are_repeated_ever_more_slowly_and_a_success_starts_over(real: Identity):
+async def test_retries_back_off_and_a_success_resets_the_delay(real: Identity):
     failures: list[timedelta | ZLayerError] = [AWAY] * 12
     run = RenewerRun(real, Clock(draw=0.5), *failures, DAY, AWAY)
     await run.run(DAY)
@@ -121,7 +121,7 @@ async def test_failures_are_repeated_ever_more_slowly_and_a_success_starts_over(
     assert seconds[13] == 45
 
 
-async def test_what_a_repeat_would_not_change_is_repeated_while_the_certificate_is_good(
+async def test_permanent_errors_are_retried_while_the_certificate_is_valid(
     real: Identity,
 ):
     run = RenewerRun(real, Clock(), *([TOO_OLD] * 3), IdentityError("disk full"), DAY)
@@ -138,7 +138,7 @@ async def test_it_ends_once_the_certificate_has_expired_and_is_refused(real: Ide
     assert run.tries[-2] < DAY
 
 
-async def test_an_expired_one_is_tried_on_while_nobody_answers(real: Identity):
+async def test_an_expired_certificate_is_retried_while_no_server_responds(real: Identity):
     run = RenewerRun(real, Clock(), *([AWAY] * 100))
     await run.run(DAY, age=2 * DAY)
     assert len(run.tries) == 101

@@ -49,7 +49,7 @@ def test_cpu_is_the_mean_since_the_last_sample_in_thousandths_of_a_core():
 @pytest.mark.parametrize(
     "then", [(0.0, 0.0), (0.01, 0.01), (-1.0, 40.0)], ids=["no time", "one tick", "steps back"]
 )
-def test_counters_that_say_nothing_are_no_load(then: tuple[float, float]):
+def test_unusable_cpu_counters_give_zero_load(then: tuple[float, float]):
     cpu = Counters()
     sampler_under_test = sampler(cpu)
     cpu.at = then

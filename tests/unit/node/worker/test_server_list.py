@@ -33,13 +33,15 @@ def test_it_is_what_was_saved_last_and_private(folder: Path):
     "content",
     ["", "{", "[]", "{}", '{"servers": 3}', '{"servers": [3]}', '{"servers": ["a"]}', "\x00"],
 )
-def test_a_damaged_one_is_none(folder: Path, content: str, caplog: pytest.LogCaptureFixture):
+def test_a_damaged_server_list_reads_as_empty(
+    folder: Path, content: str, caplog: pytest.LogCaptureFixture
+):
     files.write_private(folder / "servers.json", content.encode())
     assert ServerList(folder).read() == []
     assert "can't be read" in caplog.text
 
 
-def test_one_that_can_t_be_written_ends_nothing(tmp_path: Path, caplog: pytest.LogCaptureFixture):
+def test_a_failed_save_is_only_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture):
     ServerList(tmp_path / "gone").save(["a:1"])
     assert "can't be saved" in caplog.text
 

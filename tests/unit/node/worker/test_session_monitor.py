@@ -63,7 +63,7 @@ async def test_a_worker_whose_identity_was_copied_is_told_to_set_its_folder_asid
     assert not ended.value.retryable
 
 
-async def test_dials_that_come_to_nothing_are_told_of_once_a_minute(
+async def test_failed_connection_attempts_are_logged_once_a_minute(
     caplog: pytest.LogCaptureFixture,
 ):
     session, clock = FakeSession({}), Clock()

@@ -68,7 +68,7 @@ def test_an_event_that_comes_is_seen(work: Work, thread: LoopThread):
     assert thread.wait_for(work.event, WITHIN)
 
 
-def test_the_time_is_kept_and_nothing_stays_on_the_loop(work: Work, thread: LoopThread):
+def test_a_wait_times_out_and_leaves_no_task_on_the_loop(work: Work, thread: LoopThread):
     for _ in range(20):
         assert not thread.wait_for(work.event, 0.01)
     assert not thread.ended.done()
@@ -78,9 +78,7 @@ def test_the_time_is_kept_and_nothing_stays_on_the_loop(work: Work, thread: Loop
 
 
 @pytest.mark.parametrize("error", [None, LookupError("mine")])
-def test_an_end_ends_the_wait_and_is_there_by_then(
-    work: Work, thread: LoopThread, error: Exception | None
-):
+def test_a_wait_returns_when_the_work_ends(work: Work, thread: LoopThread, error: Exception | None):
     work.error = error
     work.call(lambda: work.loop.call_later(0.05, work.end.set))
     assert not thread.wait_for(work.event)
@@ -89,7 +87,7 @@ def test_an_end_ends_the_wait_and_is_there_by_then(
     assert not thread.wait_for(work.event, WITHIN)  # Also when the loop is closed.
 
 
-def test_to_cancel_it_is_no_error(work: Work, thread: LoopThread):
+def test_cancelling_the_thread_is_not_an_error(work: Work, thread: LoopThread):
     assert not thread.wait_for(work.event, 0)
     thread.cancel()
     assert thread.join(WITHIN)
@@ -98,7 +96,7 @@ def test_to_cancel_it_is_no_error(work: Work, thread: LoopThread):
     thread.cancel()
 
 
-def test_a_coroutine_that_can_t_even_start_is_an_end():
+def test_a_coroutine_that_fails_to_start_ends_the_thread():
     def broken() -> Awaitable[None]:
         raise LookupError("mine")
 

@@ -42,7 +42,9 @@ def naming(way: str, home: Path) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("way", ["workdir", "link", "project", "volume", "sandbox"])
-async def test_before_the_start(node: Node, mount: HangingMount, tmp_path: Path, way: str) -> None:
+async def test_a_hang_before_the_start_blocks_no_other_replica(
+    node: Node, mount: HangingMount, tmp_path: Path, way: str
+) -> None:
     keys = naming(way, mount.path / "home")
     mount.hang(is_killable=False)
     fences = [node.add(f"touch {tmp_path}/ran", job={}, name=f"x{n}", **keys) for n in range(12)]
@@ -71,7 +73,9 @@ async def test_a_task_blames_the_node_at_the_deadline_and_starts_when_the_mount_
 
 
 @pytest.mark.parametrize("way", ["workdir", "volume"])
-async def test_during_a_task(node: Node, mount: HangingMount, way: str) -> None:
+async def test_a_hang_during_a_task_blocks_no_other_replica(
+    node: Node, mount: HangingMount, way: str
+) -> None:
     home = mount.path / "home"
     fence = node.add(f"while :; do : >{home}/ran; sleep 0.05; done", job={}, **naming(way, home))
     await node.so((mount.source / "home/ran").exists)
@@ -83,7 +87,7 @@ async def test_during_a_task(node: Node, mount: HangingMount, way: str) -> None:
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])
-async def test_before_its_outputs_are_stored(
+async def test_a_hang_before_outputs_are_stored_is_reported(
     node: Node, mount: HangingMount, monkeypatch: pytest.MonkeyPatch, is_cancelled: bool
 ) -> None:
     ready, go = mount.source / "ready", mount.source / "go"

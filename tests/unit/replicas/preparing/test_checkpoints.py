@@ -106,7 +106,7 @@ def test_a_link_that_leads_outside_is_named_and_never_followed(tmp_path: Path, t
     assert b"theirs" not in left.with_suffix(".tar").read_bytes()
 
 
-def test_one_that_lacks_a_file_replaces_no_other(
+def test_an_incomplete_checkpoint_replaces_no_other(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     left = write_tree(tmp_path / "left", {"ckpt/step": "7", "ckpt/weights": "w"})

@@ -129,14 +129,14 @@ def test_a_missing_git_is_a_fault_of_the_worker(worker, monkeypatch):
     assert (cause, "Git executable not found" in text) == ("node", True), text
 
 
-def test_one_hash_asks_for_all(worker):
+def test_one_hash_makes_hashes_required_for_all_packages(worker):
     data = (worker.index.root / "main/web/web-1-py3-none-any.whl").read_bytes()
     worker.write({"r.txt": f"web==1 \\\n  --hash=sha256:{hashlib.sha256(data).hexdigest()}"})
     cause, text = worker.failure("r.txt")
     assert (cause, "hash" in text) == ("version", True), text
 
 
-def test_what_uv_cannot_do_is_said(worker):
+def test_unsupported_or_invalid_pip_settings_are_reported(worker):
     worker.write({CONF: f"{MAIN}prefer-binary = true"})
     worker.prepare(["aa"])
     assert "pip setting prefer-binary" in worker.log

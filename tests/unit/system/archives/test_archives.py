@@ -1,4 +1,4 @@
-"""Archives that no honest `tar` of a replica writes, and folders as programs leave them."""
+"""Malicious tar archives, and packing folders with unusual or changing contents."""
 
 from __future__ import annotations
 

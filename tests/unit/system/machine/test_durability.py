@@ -1,4 +1,4 @@
-"""Folders whose contents will be lost."""
+"""Detection of folders on file systems that do not persist."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ what is this
         ("/data/stacked/zlayer", None),
     ],
 )
-def test_what_is_lost(tmp_path: Path, folder: str, kind: str | None):
+def test_non_persistent_file_systems_are_detected(tmp_path: Path, folder: str, kind: str | None):
     mounts = tmp_path / "mountinfo"
     mounts.write_text(MOUNTS)
     why = why_passing(Path(folder), mounts)
     assert (why is None) if kind is None else (why is not None and f"({kind})" in why)
 
 
-def test_without_a_table_nothing_is_said(tmp_path: Path):
+def test_a_missing_mount_table_gives_no_warning(tmp_path: Path):
     assert why_passing(tmp_path, tmp_path / "none") is None

@@ -127,7 +127,7 @@ async def test_a_driver_that_hangs_holds_nothing_up(
     assert not [words for words in left if "zlayer_native.system.machine.nvml" in words]
 
 
-async def test_the_extra_is_missed_only_beside_a_driver(
+async def test_a_missing_gpu_library_is_logged_only_if_a_driver_exists(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
     monkeypatch.setattr("importlib.util.find_spec", lambda _: None)

@@ -38,14 +38,14 @@ def _proxy(monkeypatch: pytest.MonkeyPatch) -> None:
         (",, ///,10.0.0.0/99", URL, False),
     ],
 )
-def test_what_no_proxy_takes_out(
+def test_no_proxy_entries_bypass_the_proxy(
     monkeypatch: pytest.MonkeyPatch, no_proxy: str, url: str, direct: bool
 ) -> None:
     monkeypatch.setenv("no_proxy", no_proxy)
     assert find_proxy(url) == (None if direct else "http://proxy:8080")
 
 
-def test_each_scheme_has_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_scheme_has_its_own_proxy_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     assert find_proxy("http://10.9.0.1:3669") is None
     monkeypatch.setenv("all_proxy", "other:1")
     assert find_proxy("http://10.9.0.1:3669") == "http://other:1"

@@ -1,4 +1,4 @@
-"""Imports without what a library can do without."""
+"""Skipping and deferring the imports that a library does not need."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_a_module_is_not_there_within_the_block_and_is_afterwards(
     assert importlib.import_module(NAME).__name__ == NAME
 
 
-def test_one_that_is_loaded_stays() -> None:
+def test_an_already_imported_module_stays_available() -> None:
     with without("json"):
         assert importlib.import_module("json") is sys.modules["json"] is not None
 

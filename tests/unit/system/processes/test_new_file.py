@@ -43,7 +43,7 @@ def test_a_file_that_is_there_is_not_replaced(folder: Path) -> None:
     assert (folder / "b").read_bytes() == b"old"
 
 
-def test_what_breaks_off_leaves_nothing(folder: Path) -> None:
+def test_an_interrupted_write_leaves_no_file(folder: Path) -> None:
     def break_off() -> None:
         with NewFile(folder / "b") as new:
             new.write(b"half")

@@ -50,7 +50,7 @@ def test_a_replaced_package_is_found_as_it_was(kept: KeptPackage, installed: Pat
     assert kept.find_spec("other.parts.late", [str(installed / "parts")]) is None
 
 
-def test_so_is_one_that_pip_has_only_removed_yet(kept: KeptPackage, installed: Path):
+def test_a_package_that_pip_has_removed_is_still_found(kept: KeptPackage, installed: Path):
     shutil.rmtree(installed)
     assert kept.current(installed / "parts" / "late.py").read_text() == "old"
 

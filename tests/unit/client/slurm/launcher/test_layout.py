@@ -71,7 +71,7 @@ def test_steps_fill_the_nodes_and_share_no_gpu():
         ("-J", "no command"),
     ],
 )
-def test_what_cannot_be_done_is_named(words: str, named: str):
+def test_an_impossible_layout_is_rejected_with_its_reason(words: str, named: str):
     with pytest.raises(Refusal, match=named):
         placed(words)
 
