@@ -139,7 +139,7 @@ async def test_a_stop_answers_every_command_and_its_answers_are_true(tmp_path: P
     assert done
 
 
-async def test_stopping_again_or_twice_at_once_is_no_error(tmp_path: Path) -> None:
+async def test_repeated_and_concurrent_stops_succeed(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
         await asyncio.gather(core.server.stop(), core.server.stop())
         await core.server.stop()

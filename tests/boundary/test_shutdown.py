@@ -113,7 +113,7 @@ def test_s26_an_error_ends_a_process_with_that_error(tmp_path: Path) -> None:
     assert ended.ended_within(8), ended
 
 
-def test_s26_what_was_acknowledged_before_the_end_is_there_after_it(tmp_path: Path) -> None:
+def test_s26_acknowledged_writes_survive_interpreter_exit(tmp_path: Path) -> None:
     assert run_ending(tmp_path, "jti = await core.token(); print(jti)").code == 0
     body = "print(sorted(t['jti'] for t in json.loads(server.tokens({}))['items']))"
     first, second = run_ending(tmp_path, "print(await core.token())"), run_ending(tmp_path, body)

@@ -134,7 +134,7 @@ def test_a_member_starts_also_when_no_server_answers(server: LiveServer, options
         assert worker.state().phase is Phase.CONNECTING
 
 
-def test_two_workers_of_one_identity_are_told_apart(options: dict[str, Any]):
+def test_a_second_worker_with_the_same_identity_is_rejected(options: dict[str, Any]):
     with zl.Worker(**options), pytest.raises(IdentityError, match="another Worker"):
         zl.Worker(**options).start()
 
@@ -277,7 +277,7 @@ async def test_a_worker_leaves_when_its_task_is_cancelled(
     assert server.kinds("w1") == ["enrolled", "joined", "left"]
 
 
-async def test_to_cancel_a_start_ends_the_enrolment(options: dict[str, Any]):
+async def test_cancelling_a_start_ends_the_enrolment(options: dict[str, Any]):
     worker = zl.Worker(**{**options, "servers": ["127.0.0.1:1"], "enrol_timeout": None})
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.5):

@@ -82,7 +82,7 @@ def test_a_second_signal_ends_it_at_once(server: LiveServer, start):
     assert daemon.end()[0] == exits.INTERRUPTED
 
 
-def test_it_waits_for_its_first_server(tmp_path: Path, start, server: LiveServer):
+def test_the_daemon_waits_for_its_first_server(tmp_path: Path, start, server: LiveServer):
     """The server comes later; meanwhile systemd is told that this takes time, and people why."""
     address, root = f"127.0.0.1:{free_port()}", tmp_path / "late"
     with live_server(root, listen=address, **TTL) as late:

@@ -149,7 +149,7 @@ def test_a_lost_lock_sets_its_event_and_raises_on_exit(cluster: blocking.Cluster
     assert fences == sorted(set(fences))
 
 
-async def test_it_can_be_used_beside_a_running_loop(tmp_path: Path) -> None:
+async def test_the_blocking_api_works_beside_a_running_loop(tmp_path: Path) -> None:
     (config,) = configs("single-node", tmp_path)
 
     def use() -> bytes | None:

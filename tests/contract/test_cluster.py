@@ -252,7 +252,7 @@ async def test_a_term_that_is_lost_ends_and_the_next_one_comes(voting: list[Clus
     assert fences[0] < fences[1]
 
 
-async def test_what_was_acknowledged_is_there_after_a_restart(tmp_path: Path) -> None:
+async def test_acknowledged_writes_survive_a_restart(tmp_path: Path) -> None:
     for mode in VOTING_MODES:
         async with running(mode, tmp_path) as clusters:
             await clusters[0].values.put("kept", "yes")

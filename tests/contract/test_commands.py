@@ -127,7 +127,7 @@ def unknown_fields(command: dict[str, Any]) -> list[str]:
     return wrong
 
 
-async def test_what_the_api_proposes_is_in_the_golden_story() -> None:
+async def test_commands_proposed_by_the_api_are_in_the_golden_file() -> None:
     async with running_api() as api:
         await api.call("POST", TOKENS, json={"name": "a", "labels": {"b": "c"}})
         await api.call("DELETE", f"{TOKENS}/{'0' * 32}")
@@ -160,7 +160,7 @@ class Recording(CoreControlState):
         return await super().propose(command)
 
 
-async def test_what_enrolment_proposes_is_understood_by_the_core(tmp_path: Path) -> None:
+async def test_the_core_accepts_the_commands_that_enrolment_proposes(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
         records = Recording(core)
         clocks = {"now": time.time, "monotonic": time.monotonic}

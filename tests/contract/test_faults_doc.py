@@ -32,7 +32,7 @@ def test_a_row_names_tests_that_exist(row: str) -> None:
 
 
 @pytest.mark.parametrize("row", ROWS)
-def test_its_other_names_are_faults_scenarios_or_invariants(row: str) -> None:
+def test_other_names_in_the_table_are_faults_scenarios_or_invariants(row: str) -> None:
     rest = FILE.sub("", ROWS[row])
     assert set(re.findall(r'"([^"]+)"', rest)) <= set(FAULTS)
     simulator = ROOT / "rust/zlayer-sim/src"

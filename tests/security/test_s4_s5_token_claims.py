@@ -196,7 +196,7 @@ async def test_s5_a_revoked_token_is_refused_also_within_the_records_age(
     assert cluster.state.proposed == []
 
 
-async def test_s5_a_token_of_another_cluster_is_told_apart(
+async def test_s5_a_token_of_another_cluster_gets_wrong_cluster(
     cluster: RunningCluster, tmp_path: Path
 ) -> None:
     other = Authority.create(tmp_path / "other")
@@ -207,7 +207,7 @@ async def test_s5_a_token_of_another_cluster_is_told_apart(
     assert cluster.state.proposed == []
 
 
-async def test_s5_our_own_signature_for_another_cluster_is_told_apart(
+async def test_s5_our_own_signature_for_another_cluster_gets_wrong_cluster(
     cluster: RunningCluster,
 ) -> None:
     line = encode(
@@ -250,7 +250,7 @@ def test_s5_a_former_signer_is_refused(authority: Authority) -> None:
         authority.token_signer.verify(line, NOW)
 
 
-async def test_s6_an_operators_bearer_token_is_no_join_token(cluster: RunningCluster) -> None:
+async def test_s6_an_api_token_is_rejected_as_a_join_token(cluster: RunningCluster) -> None:
     for line in (secrets.token_urlsafe(32), f"zla_{secrets.token_urlsafe(32)}"):
         with pytest.raises(Refusal) as refused:
             await register(cluster, line)

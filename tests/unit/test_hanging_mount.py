@@ -14,7 +14,7 @@ from tests.patience import PATIENCE
 
 
 @pytest.mark.parametrize("is_killable", [True, False])
-def test_it_serves_hangs_resumes_and_releases_its_callers(
+def test_the_mount_serves_hangs_resumes_and_releases_its_callers(
     tmp_path: Path, is_killable: bool
 ) -> None:
     with HangingMount(tmp_path) as mount:

@@ -27,7 +27,7 @@ def build(source: Path, out: Path) -> Path:
     return out / done.stdout.splitlines()[-1]
 
 
-def test_it_has_all_sources_and_gives_the_same_again_outside_git(tmp_path: Path, monkeypatch):
+def test_the_sdist_has_all_sources_and_is_reproducible_outside_git(tmp_path: Path, monkeypatch):
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")  # For maturin.
     first = build(ROOT, tmp_path / "first")
     with tarfile.open(first) as archive:

@@ -105,7 +105,7 @@ class Held:
         return self.now_s
 
 
-def test_an_expired_secret_is_told_apart(tmp_path: Path) -> None:
+def test_an_expired_token_gets_a_distinct_error(tmp_path: Path) -> None:
     held = Held()
     found = Callers(TokenFile(tmp_path / "none"), held, 1)
     assert found.authenticate("a secret") is not None

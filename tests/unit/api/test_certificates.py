@@ -26,7 +26,7 @@ async def shown() -> list[ShownCertificate]:
     ]
 
 
-async def test_who_renews_each_and_when() -> None:
+async def test_each_certificate_lists_who_renews_it_and_when() -> None:
     async with running_api(certificates=shown) as api:
         api.core.node_views[7] = node_view(7, "w7", certificate_not_after_ms=2 * DAY_MS)
         items = (await api.get(PATH, Scope.READ))["items"]

@@ -189,7 +189,7 @@ async def test_a_service_without_a_place_comes_first_and_says_why(running: Runni
     assert (why["counts"], why["next_offset"]) == ({reason["reason"]: 3}, 2)
 
 
-async def test_jobs_are_listed_by_state_and_their_changes_are_told(running: Running) -> None:
+async def test_jobs_are_listed_by_state_and_their_changes_are_streamed(running: Running) -> None:
     yearly = {"exec": ["a"], "schedule": {"cron": "0 0 29 2 *"}}
     await change(running, "PUT", "/api/v1/jobs/later", yearly)
     await change(running, "PUT", "/api/v1/jobs/now", {"exec": ["a"]})

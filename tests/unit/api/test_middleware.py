@@ -235,7 +235,7 @@ async def test_a_declared_length_is_enough_to_refuse(api: Api, length: str) -> N
     assert messages[0]["status"] == 413
 
 
-async def test_a_body_that_ends_early_is_no_error_of_ours(api: Api) -> None:
+async def test_a_truncated_body_is_not_a_server_error(api: Api) -> None:
     async def receive() -> dict[str, Any]:
         return {"type": "http.disconnect"}
 

@@ -129,7 +129,7 @@ async def test_an_invalid_query_names_its_field(api: Api, query: str, field: str
     assert api.core.queries == []
 
 
-async def test_one_node(api: Api) -> None:
+async def test_a_node_is_fetched_by_id(api: Api) -> None:
     api.core.node_views[1000] = node_view(1000, "w1")
     assert await api.get(f"{NODES}/1000") == api.core.node_views[1000]
     response = await api.call("GET", f"{NODES}/1001")

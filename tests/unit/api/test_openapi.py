@@ -47,7 +47,7 @@ def test_the_committed_document_is_what_the_routes_give() -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-async def test_it_is_served(api: Api) -> None:
+async def test_the_openapi_document_is_served(api: Api) -> None:
     assert await api.get("/api/v1/openapi.json") == DOCUMENT
 
 
@@ -112,7 +112,7 @@ async def test_fields_of_the_body_are_those_that_the_route_takes(
     assert schema["additionalProperties"] is False
 
 
-def test_what_is_not_documented_fails() -> None:
+def test_the_check_rejects_an_undocumented_response() -> None:
     check("GET", "/health", 200, "application/json", b'{"status": "ok"}')
     for status, kind, body in (
         (200, "application/json", b'{"status": "ok", "more": 1}'),

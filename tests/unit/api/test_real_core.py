@@ -182,7 +182,7 @@ async def test_metrics_of_the_built_core(running: Running) -> None:
     assert all(family.type in ("counter", "gauge", "histogram") for family in families.values())
 
 
-async def test_a_stopped_core_is_said_and_nothing_hangs(running: Running) -> None:
+async def test_a_stopped_core_gives_503_and_nothing_hangs(running: Running) -> None:
     await running.core.server.propose(create_token())
     async with frames(f"{running.url}{EVENTS}?follow=true", running.headers) as stream:
         assert [frame.event for frame in await stream.events(1)] == ["token_created"]

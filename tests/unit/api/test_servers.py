@@ -101,7 +101,7 @@ async def test_leadership_goes_to_the_one_asked_for(api: Api) -> None:
     assert api.core.asked == [{"transfer": {"to": 3}}]
 
 
-async def test_the_core_says_who_leads_when_nobody_is_asked_for(api: Api) -> None:
+async def test_a_transfer_without_a_target_returns_the_new_leader(api: Api) -> None:
     answer = await api.call("POST", f"{RAFT}/leader", json={})
     assert answer.json() == {"leader": 3}
     assert api.core.asked == [{"transfer": {"to": None}}]
@@ -142,7 +142,7 @@ async def test_a_backup_that_is_given_up_leaves_nothing_behind(
     assert await asyncio.to_thread(lambda: list(api.options.scratch.iterdir())) == []
 
 
-def test_what_an_earlier_process_left_is_removed(tmp_path: Path) -> None:
+def test_files_left_by_an_earlier_process_are_removed(tmp_path: Path) -> None:
     (tmp_path / "backup-0123").touch()
     (tmp_path / "server.json").touch()
     remove_backups(tmp_path)

@@ -50,7 +50,7 @@ async def test_published_ports_are_listed(api: Api) -> None:
     assert (await api.get("/api/v1/dashboard/services/web"))["publish"] == ["8080:80"]
 
 
-async def test_what_is_shown_can_be_declared_again(api: Api) -> None:
+async def test_a_returned_spec_can_be_applied_again(api: Api) -> None:
     service = parse_service(DECLARED)
     api.core.services.add("web", dict(to_spec(service)), wanted=3)
     found = await api.get(WEB)

@@ -25,7 +25,7 @@ def item(**changes: object) -> str:
     return json.dumps(document)
 
 
-def test_what_is_written_is_read() -> None:
+def test_tokens_survive_a_round_trip_through_json() -> None:
     other = ApiToken.of_secret(new_secret(), name="admin", scope=Scope.ADMIN)
     tokens = ApiTokens.from_json(ApiTokens([GOOD, other]).to_json())
     assert tokens.authenticate(SECRET, 0) == GOOD

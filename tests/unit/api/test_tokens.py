@@ -15,7 +15,7 @@ from zlayer_native.errors import InvalidRequest, LimitReached, TokenNotFound
 from zlayer_native.node.identity import claims
 
 
-def test_its_limits_are_those_of_a_token_line() -> None:
+def test_api_limits_match_those_of_the_token_format() -> None:
     assert (TTL_DEFAULT, TTL_MAX) == (claims.TTL_SECS_DEFAULT, claims.TTL_SECS_MAX)
     assert USES_MAX == claims.USES_MAX
     assert 0 < TTL_MIN < TTL_DEFAULT

@@ -51,7 +51,9 @@ async def test_only_the_page_may_call_the_other_servers(client: httpx.AsyncClien
 @pytest.mark.parametrize(
     ("accepted", "encoding"), [("br, gzip", "gzip"), ("gzip;q=0", None), ("identity", None)]
 )
-async def test_compression(client: httpx.AsyncClient, accepted: str, encoding: str | None) -> None:
+async def test_files_are_served_in_the_accepted_encoding(
+    client: httpx.AsyncClient, accepted: str, encoding: str | None
+) -> None:
     script = await client.get("/ui/lib/a.js", headers={"accept-encoding": accepted})
     assert (script.text, script.headers.get("content-encoding")) == (SCRIPT, encoding)
     assert script.headers["content-type"] == "text/javascript; charset=utf-8"

@@ -71,7 +71,7 @@ def test_something_measures_every_bar() -> None:
 
 
 @pytest.mark.parametrize(("elections", "is_met"), [(0, True), (1, False)])
-def test_what_may_not_happen_at_all_is_a_bar_too(elections: float, is_met: bool) -> None:
+def test_a_target_of_zero_is_checked_too(elections: float, is_met: bool) -> None:
     seen = Seen(elections, elections, elections, 1)
     assert (seen.by_limit(Bar("elections", "at most 0", "elections", path()))[0] <= 1) is is_met
 

@@ -97,7 +97,7 @@ def test_the_newest_events_of_an_old_server_are_read_forwards(at_old):
     assert at_old(answers, "events", "--limit", 2, "-o", "name").out.split() == ["2", "3"]
 
 
-def test_a_gap_in_the_events_of_an_old_server_is_told(at_old):
+def test_a_gap_in_the_events_of_an_old_server_is_reported(at_old):
     lost = {"after": 1, "resumes_after": 7, "revision": 9, "why": "no_longer_kept"}
     assert "from 2 to 7" in at_old([page(lost=lost)], "events", "--after", 1).err
 
@@ -122,6 +122,6 @@ def test_an_error_of_an_old_server_keeps_its_text_and_exit_code(at_old):
         (said({"node_id": 1}), ("clock",), "the clocks"),
     ],
 )
-def test_what_an_old_server_lacks_is_put_down_to_its_age(at_old, reply, args, lacking):
+def test_a_missing_feature_is_attributed_to_an_old_server(at_old, reply, args, lacking):
     told = at_old([reply], *args, code=1).err
     assert f"the server is older than this command line: it does not know {lacking}" in told

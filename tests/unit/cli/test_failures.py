@@ -132,7 +132,7 @@ def test_an_argument_that_is_not_utf8_is_named(zlayerd: Zlayerd) -> None:
     assert "argument 4 is not valid UTF-8" in done.err
 
 
-def test_nobody_listens(zlayerd: Zlayerd) -> None:
+def test_a_refused_connection_gives_a_hint(zlayerd: Zlayerd) -> None:
     done = zlayerd("token", "ls", "--addr", "http://127.0.0.1:1", code=6)
     assert "can't connect to http://127.0.0.1:1: connection refused" in done.err
     assert "hint: is `zlayerd server` running there?" in done.err
@@ -255,7 +255,7 @@ def test_a_proxy_for_the_outside_is_not_asked_for_loopback(zlayerd: Zlayerd) -> 
     assert f"authorization: bearer {SECRET}" in server.heads[0].lower()
 
 
-def test_a_proxy_that_can_not_be_used_is_no_traceback(zlayerd: Zlayerd) -> None:
+def test_an_unusable_proxy_gives_an_error_without_a_traceback(zlayerd: Zlayerd) -> None:
     zlayerd.monkeypatch.setenv("ALL_PROXY", "gopher://x")
     assert "proxy variable" in zlayerd("token", "ls", "--addr", "https://srv-1", code=1).err
 

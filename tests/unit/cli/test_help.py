@@ -51,7 +51,7 @@ SUBVERBS = [
 
 
 @pytest.mark.parametrize("verb", [(name,) for name, _, _ in VERBS] + SUBVERBS, ids=" ".join)
-def test_help(verb: tuple[str, ...]) -> None:
+def test_help_prints_usage_and_imports_no_heavy_modules(verb: tuple[str, ...]) -> None:
     text, loaded, _ = help_of(*verb)
     assert text.lower().startswith(f"usage: zlayerd {' '.join(verb)} ")
     assert loaded == "[]"

@@ -16,7 +16,7 @@ from zlayer_native.cli.verbs.slurm.running import run_command
 from zlayer_native.errors import ConfigError
 
 
-def test_they_are_replaced_and_run_from_a_path_with_spaces(
+def test_programs_are_replaced_and_run_from_a_path_with_spaces(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write_programs(folder := tmp_path / "new/bin")

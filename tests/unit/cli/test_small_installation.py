@@ -40,7 +40,7 @@ def zlayerd(folder: Path, missing: frozenset[str], *args: str) -> tuple[int, str
         (OF_SERVERS, ["systemd", "print", "server"]),
     ],
 )
-def test_what_is_missing_is_named_in_a_line(
+def test_a_missing_package_is_named_in_one_line(
     tmp_path: Path, missing: frozenset[str], args: list[str]
 ):
     code, out, err = zlayerd(tmp_path, missing, *args)
@@ -51,7 +51,7 @@ def test_what_is_missing_is_named_in_a_line(
     assert [path.name for path in tmp_path.iterdir()] == ["blocked"]
 
 
-def test_the_list_of_verbs_needs_none(tmp_path: Path):
+def test_top_level_help_needs_no_omitted_package(tmp_path: Path):
     code, out, err = zlayerd(tmp_path, LEFT_OUT, "--help")
     assert (code, err) == (0, "")
     assert "Run a worker." in out

@@ -29,11 +29,11 @@ from zlayer_native.model.text.text_table import display_width
         (1e15, "11574074d1h"),
     ],
 )
-def test_span(ms: float | None, said: str) -> None:
+def test_durations_are_formatted(ms: float | None, said: str) -> None:
     assert text.span(ms) == said
 
 
-def test_times_are_said_from_now(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_times_are_formatted_relative_to_now(monkeypatch: pytest.MonkeyPatch) -> None:
     now_ms = 1_800_000_000_000
     monkeypatch.setattr(text.cluster_clock, "now", lambda: now_ms / 1000)
     assert text.since(now_ms - 12_100) == "12s ago"
@@ -44,7 +44,7 @@ def test_times_are_said_from_now(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("unix_ms", [1e30, -1e30, float("inf"), float("nan")])
-def test_a_time_beyond_calendars_is_no_crash(unix_ms: float) -> None:
+def test_an_out_of_range_timestamp_is_shown_in_milliseconds(unix_ms: float) -> None:
     assert text.local_time(unix_ms).endswith("ms")
 
 
@@ -53,7 +53,7 @@ def test_a_time_beyond_calendars_is_no_crash(unix_ms: float) -> None:
     [(None, "-"), (0, "0B"), (1023, "1023B"), (1536, "1.5KiB"), (200 << 20, "200MiB"),
      (1 << 34, "16.0GiB"), (1 << 60, "1048576TiB")],
 )  # fmt: skip
-def test_size(count: float | None, said: str) -> None:
+def test_sizes_are_formatted(count: float | None, said: str) -> None:
     assert text.size(count) == said
 
 

@@ -101,7 +101,7 @@ async def test_a_handler_gets_its_assignment_and_is_healthy_once_it_calls_ready(
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-async def test_an_error_is_told_and_the_handler_is_called_again(
+async def test_a_handler_error_is_reported_and_the_handler_is_called_again(
     programs: list[Program], is_async: bool
 ) -> None:
     calls: list[Assignment] = []
@@ -141,7 +141,7 @@ async def test_a_return_ends_a_replica_that_is_not_restarted(programs: list[Prog
     assert failed["detail"] == "ZeroDivisionError: division by zero"
 
 
-async def test_a_service_that_nobody_asked_for_ends_at_once(programs: list[Program]) -> None:
+async def test_a_service_without_a_handler_ends_at_once(programs: list[Program]) -> None:
     programs.append(program := Program(web=serve))
     program.assign(attached(1, service="db"))
     (found,) = await program.until("ended")
@@ -193,7 +193,7 @@ async def test_a_fenced_replica_does_not_outlive_the_lease(programs: list[Progra
     assert found["detail"] == "stopped: the worker's lease has ended"
 
 
-async def test_its_output_is_the_program_s_own(programs: list[Program]) -> None:
+async def test_an_attached_replica_has_no_log_of_its_own(programs: list[Program]) -> None:
     programs.append(program := Program(web=serve))
     asked: Any = {"id": 3, "service": "web", "slot": 0, "fence": 1, "cursor": 0}
     await program.runner.send_logs(asked)

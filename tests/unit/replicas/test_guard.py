@@ -43,7 +43,7 @@ async def until_ended(client: GuardClient) -> dict[str, object]:
     raise AssertionError
 
 
-async def test_a_replica_runs_and_its_output_and_end_are_told(client: GuardClient) -> None:
+async def test_a_replica_runs_and_its_output_and_exit_are_reported(client: GuardClient) -> None:
     await client.start(script("echo out; echo err >&2; exit 3"))
     state = await until_ended(client)
     assert state["exit"]["code"] == 3
@@ -69,7 +69,7 @@ async def test_a_new_daemon_adopts_what_runs(client: GuardClient, tmp_path: Path
     await second.close()
 
 
-def test_what_a_daemon_left_open_is_not_held_by_its_guard(tmp_path: Path) -> None:
+def test_the_guard_does_not_hold_descriptors_of_its_daemon(tmp_path: Path) -> None:
     reading, writing = os.pipe()
     command = [find_guard(), "start", "--dir", tmp_path]
     subprocess.run(command, check=True, pass_fds=[writing], timeout=60)
@@ -176,7 +176,7 @@ async def test_a_variable_that_is_not_utf8_does_not_end_the_guard(
     await client.close()
 
 
-async def test_a_guard_that_cannot_start_names_the_cause_and_the_way_out(
+async def test_a_guard_that_cannot_start_gives_the_cause_and_a_hint(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(ZLayerError, match="is not UTF-8: use a path"):

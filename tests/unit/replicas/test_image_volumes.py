@@ -42,7 +42,7 @@ def mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
-def test_a_copy_that_is_cut_short_is_no_volume(
+def test_an_interrupted_copy_does_not_become_a_volume(
     layer: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def only_one(source: Path, target: Path, **_: Any) -> None:

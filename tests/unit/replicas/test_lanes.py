@@ -176,7 +176,7 @@ async def test_a_timeout_kills_a_task_that_ignores_the_signal(worker: Worker) ->
     assert await worker.ended(0, 1) == ["timed_out", "timed_out"]
 
 
-async def test_what_a_task_leaves_behind_ends_before_the_next_task(worker: Worker) -> None:
+async def test_leftover_processes_of_a_task_end_before_the_next_task(worker: Worker) -> None:
     is_left = "[ -e pid ] && grep -qs '^State:.[^Z]' /proc/$(cat pid)/status"
     script = f"{is_left} && exit 1; setsid sleep 1000 & echo $! > pid"
     worker.submit(script, 4, stop={"timeout": "1s"})

@@ -161,7 +161,7 @@ async def test_a_new_job_does_not_find_the_files_of_a_removed_one(
     assert (worker.folder / "work/seen").read_text() == ""
 
 
-async def test_a_deleted_log_is_told_from_one_that_never_was(worker: Worker) -> None:
+async def test_a_deleted_log_is_distinguished_from_an_unknown_one(worker: Worker) -> None:
     await worker.run(1, is_lane=True)
     delete_tree(worker.folder / "logs/x.0.1")
     for fence in (1, 2):

@@ -62,7 +62,7 @@ def test_without_a_tmpfs_they_are_in_the_workers_folder(
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_they_belong_to_the_replicas_user(folders: PrivateFolders) -> None:
+def test_private_files_belong_to_the_replicas_user(folders: PrivateFolders) -> None:
     path = folders.write(1, {"a": b"1"}, Ids(65534, 65533, []))
     found = [one.stat() for one in (path.parent, path, path / "a")]
     assert [(one.st_uid, one.st_mode & 0o777) for one in found] == [

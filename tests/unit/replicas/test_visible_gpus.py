@@ -63,7 +63,7 @@ def test_a_shared_gpu_is_listed_once_and_the_position_wraps_around():
 @pytest.mark.parametrize(
     ("gpu", "gang", "is_told"), [(0.5, True, 1), (1, True, 0), (0.5, False, 0)]
 )
-def test_a_gang_with_shares_is_told_of_that(gpu, gang, is_told):
+def test_a_gang_with_gpu_shares_gets_advice_about_local_rank(gpu, gang, is_told):
     job = Job(name="a", exec=["a"], count=2, gang=gang, resources={"devices": {"gpu": gpu}})
     assert sum("LOCAL_RANK" in line for line in advise(job)) == is_told
 

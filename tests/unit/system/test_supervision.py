@@ -54,7 +54,9 @@ async def test_an_error_in_the_background_is_logged(caplog: pytest.LogCaptureFix
         assert "the clock stepped back" in caplog.text
 
 
-async def test_a_task_that_is_cancelled_is_no_failure(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_cancelled_task_is_not_logged_as_a_failure(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     task = spawn(asyncio.Event().wait(), "waiter")
     task.cancel()
     await asyncio.wait({task})

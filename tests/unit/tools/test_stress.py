@@ -51,7 +51,7 @@ def test_a_name_that_selects_no_test_does_not_pass(tmp_path: Path):
     assert (done.returncode, "no test ran for: name" in done.stdout) == (2, True)
 
 
-def test_it_stops_by_itself(tmp_path: Path):
+def test_stress_stops_at_its_time_limit(tmp_path: Path):
     hangs = "#!/bin/bash\n[[ $* == *--no-run* ]] || exec sleep 600"
     done = stress(tmp_path, hangs, "--minutes", "0.01")
     assert (done.returncode, "cut off after 0.01 minutes" in done.stdout) == (2, True)

@@ -95,7 +95,7 @@ def test_local_is_this_machines_own_server(zlayerd: Zlayerd) -> None:
     assert "no-server-here/admin.token" in zlayerd("status", code=5).err
 
 
-def test_its_secret_does_not_cross_a_network_in_the_clear(zlayerd: Zlayerd) -> None:
+def test_a_contexts_token_is_never_sent_unencrypted_over_a_network(zlayerd: Zlayerd) -> None:
     zlayerd("context", "add", "a", "http://10.0.0.1", "--token-file", "-", stdin=SECRET)
     assert "is not sent to http://10.0.0.1" in zlayerd("status", "--context", "a", code=1).err
 

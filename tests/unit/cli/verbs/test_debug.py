@@ -24,7 +24,7 @@ def unpacked(path: Path) -> dict[str, str]:
         return found
 
 
-def test_it_has_the_cluster_the_machine_and_logs_but_no_secret(
+def test_a_bundle_has_cluster_machine_and_log_data_but_no_secret(
     zlayerd: Zlayerd, cluster: FakeCluster, tmp_path: Path
 ) -> None:
     cluster.state.add_node(1000, "w00")
@@ -85,7 +85,7 @@ def test_the_data_folder_is_listed_although_an_entry_vanishes(
     assert [line.split()[-1] for line in lines] == ["lasting", "lasting/inner"]
 
 
-def test_it_replaces_no_file(alone: Zlayerd, tmp_path: Path) -> None:
+def test_a_bundle_never_overwrites_a_file(alone: Zlayerd, tmp_path: Path) -> None:
     file = tmp_path / "bundle.tar.gz"
     file.write_text("mine")
     assert "exists" in alone("debug", "bundle", file, code=1).err

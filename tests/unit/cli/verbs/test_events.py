@@ -18,7 +18,7 @@ def revisions(zlayerd: Zlayerd, *args: object) -> list[int]:
     return [item["revision"] for item in page["items"]]
 
 
-def test_table(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_events_are_printed_as_a_table(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.add_event("joined")
     cluster.state.add_event("token_created", node_id=0, node_name="", reason=None, detail="rack-7")
     rows = zlayerd("events").rows
@@ -95,9 +95,7 @@ def test_a_class_is_asked_for(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert "'audits' is not one of" in zlayerd("events", "--class", "audits", code=2).err
 
 
-def test_who_did_it_and_what_is_not_listed_are_shown(
-    zlayerd: Zlayerd, cluster: FakeCluster
-) -> None:
+def test_the_actor_and_omitted_changes_are_shown(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     cluster.state.add_event("drain_started", actor="alice", reason=None)
     cluster.state.add_event("suspect", folded=7)
     rows = zlayerd("events").rows

@@ -107,7 +107,7 @@ def shown(done: Done) -> list[int]:
     return [json.loads(line)["revision"] for line in done.out.splitlines()]
 
 
-def test_it_resumes_where_the_stream_was_cut(script: Zlayerd) -> None:
+def test_following_resumes_where_the_stream_was_cut(script: Zlayerd) -> None:
     cut = frame(4)[:-2]
     answers = [
         stream(frame(1), frame(2)),
@@ -132,7 +132,7 @@ def test_a_first_connection_that_fails_is_an_error(script: Zlayerd) -> None:
     assert follow(script, [busy], "--after", 0, code=6)[0].err == "error: 64\nhint: close\n"
 
 
-def test_a_gap_is_said_and_passed(script: Zlayerd) -> None:
+def test_a_gap_is_reported_and_skipped(script: Zlayerd) -> None:
     gap = {
         "after": 2,
         "resumes_after": 2,

@@ -37,7 +37,7 @@ def test_no_line_begins_with_what_roff_would_act_on(texts: dict[str, str]) -> No
         assert not line.startswith(".") or line.split()[0] in requests, line
 
 
-def test_one_is_printed_and_all_are_written(
+def test_man_prints_one_page_or_writes_all_pages(
     alone: Zlayerd, texts: dict[str, str], tmp_path: Path
 ) -> None:
     assert alone("man", "version").out == texts["man1/zlayerd-version.1"]

@@ -207,14 +207,12 @@ def test_drain_and_undrain(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert cluster.state.nodes[1000]["draining"] is False
 
 
-def test_remove_needs_a_yes_where_nobody_can_be_asked(
-    zlayerd: Zlayerd, cluster: FakeCluster
-) -> None:
+def test_remove_requires_yes_without_a_terminal(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert "pass --yes" in zlayerd("node", "remove", 1000, stdin="y\n", code=2).err
     assert 1000 in cluster.state.nodes
 
 
-def test_remove(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_remove_deletes_a_node_by_id_or_name(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert zlayerd("node", "remove", 1000, "--yes").out == "removed 1000 (w00)\n"
     assert list(cluster.state.nodes) == [1001, 1002]
     done = zlayerd("node", "remove", "w01", "-y", "-o", "json")

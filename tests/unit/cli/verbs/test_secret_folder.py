@@ -37,7 +37,7 @@ def test_links_are_followed_and_what_tools_leave_behind_is_named(tmp_path: Path)
     ],
     ids=["empty", "name", "large", "link", "pipe", "none"],
 )
-def test_a_file_that_is_no_secret_is_refused(
+def test_a_file_that_is_invalid_as_a_secret_is_rejected(
     tmp_path: Path, name: str, content: bytes | str, why: str
 ) -> None:
     if isinstance(content, bytes):
@@ -50,7 +50,7 @@ def test_a_file_that_is_no_secret_is_refused(
         read_folder(tmp_path)
 
 
-def test_one_step_has_limits(tmp_path: Path) -> None:
+def test_the_number_and_size_of_secrets_are_limited(tmp_path: Path) -> None:
     for number in range(65):
         (tmp_path / f"key-{number}").write_text("x")
     with pytest.raises(ConfigError, match="more than the 64 secrets"):

@@ -351,7 +351,7 @@ def test_diff_of_a_new_service_and_of_a_wrong_file(
         ("web=-1", {"scale_by": {"by": -1}}, 1),
     ],
 )
-def test_scale(
+def test_scale_changes_the_number_of_replicas(
     zlayerd: Zlayerd, services: FakeServices, wanted: str, verb: dict[str, Any], count: int
 ) -> None:
     assert f"web: version 1, {count} wanted" in zlayerd("service", "scale", wanted).out
@@ -388,7 +388,7 @@ def test_each_subcommand_requests_its_change(
     assert [change["verb"] for change in services.changes] == [verb]
 
 
-def test_rm_needs_a_yes_where_nobody_can_be_asked(zlayerd: Zlayerd, services: FakeServices) -> None:
+def test_rm_requires_yes_without_a_terminal(zlayerd: Zlayerd, services: FakeServices) -> None:
     assert "pass --yes" in zlayerd("service", "rm", "web", stdin="y\n", code=2).err
     assert list(services.views) == ["web"]
 

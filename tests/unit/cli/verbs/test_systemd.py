@@ -166,7 +166,7 @@ def test_a_worker_keeps_the_folder_of_a_server_and_is_warned(alone: Zlayerd):
 
 
 @pytest.mark.parametrize("user", ["me\nNice=5", "me\r", "%h", "me\\", ""])
-def test_a_user_that_is_no_name_is_refused(alone: Zlayerd, user: str):
+def test_an_invalid_user_name_is_rejected(alone: Zlayerd, user: str):
     assert "--user" in alone("systemd", "print", "worker", *SERVER, "--user", user, code=1).err
 
 

@@ -54,7 +54,7 @@ def test_a_server_joins_with_another_command(zlayerd: Zlayerd) -> None:
     ]  # fmt: skip
 
 
-def test_what_a_server_answers_is_quoted_for_the_shell(
+def test_text_from_the_server_is_quoted_for_the_shell(
     zlayerd: Zlayerd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = {
@@ -126,7 +126,9 @@ def test_invalid_create_options_give_an_error_and_no_token(
     assert not cluster.state.tokens
 
 
-def test_list(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_ls_shows_each_token_with_its_state_and_uses(
+    zlayerd: Zlayerd, cluster: FakeCluster
+) -> None:
     cluster.state.add_token(ONE, name="rack-7", labels={"gpu": "a100"}, nodes=[1000])
     cluster.state.add_token(TWO, revoked=True)
     cluster.state.add_token(OTHER, expires_ms=1000, uses_max=1, labels_allowed=["zone"])

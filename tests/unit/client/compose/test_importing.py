@@ -299,6 +299,6 @@ def test_a_rule_that_a_route_would_widen_gives_no_route():
         ({"web": {"image": "app:"}}, "web: .*image"),
     ],
 )
-def test_what_cannot_be_declared_is_refused(services: dict[str, Any], message: str):
+def test_an_unsupported_compose_service_is_rejected(services: dict[str, Any], message: str):
     with pytest.raises(ConfigError, match=message):
         imported(services)

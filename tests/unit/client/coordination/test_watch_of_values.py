@@ -55,7 +55,7 @@ async def test_a_broken_listing_is_not_joined_with_changes_of_the_same_revision(
     assert [(await anext(changes)).key for _ in range(2)] == ["a", "0"]
 
 
-async def test_another_value_under_the_same_revision_is_told_after_a_restore() -> None:
+async def test_a_changed_value_at_the_same_revision_is_reported_after_a_restore() -> None:
     restored = ("a", b"2", 1)
     core = _Core(
         {"changes": [_value("a", 1)], "revision": 2, "reset": True, "more": False},

@@ -55,6 +55,6 @@ def test_the_servers_user_and_root_may_listen(
         check_listener(3669, secret)
 
 
-def test_a_port_that_nobody_listens_on_is_no_fault(tmp_path: Path) -> None:
+def test_a_port_without_a_listener_passes_the_check(tmp_path: Path) -> None:
     (tmp_path / "admin.token").touch()
     check_listener(1, tmp_path / "admin.token")

@@ -56,7 +56,7 @@ def test_a_write_that_may_be_done_is_not_sent_again(answer: bytes) -> None:
     assert second.targets == ["/unused"]
 
 
-def test_a_refusal_is_told_where_the_other_servers_are_down() -> None:
+def test_a_refusal_is_raised_when_the_other_servers_are_down() -> None:
     with (
         scripted([problem(503, "no_quorum", "server 2 does not answer")]) as first,
         client(first.port, free_port()) as api,

@@ -34,7 +34,7 @@ from zlayer_native.errors import ConfigError
         ("http://0.0.0.0:3669", "http://0.0.0.0:3669", False),
     ],
 )
-def test_addresses(given: str, url: str, loopback: bool) -> None:
+def test_addresses_are_parsed_or_rejected(given: str, url: str, loopback: bool) -> None:
     if not url:
         with pytest.raises(ConfigError):
             parse_address(given)

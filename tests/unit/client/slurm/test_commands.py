@@ -156,7 +156,7 @@ def site() -> Site:
         ("scontrol show hostlist a08,a09,a10,a12,b,c1", "a[08-10,12],b,c1"),
     ],
 )
-def test_output(site: Site, line: str, expected: str) -> None:
+def test_commands_print_the_expected_output(site: Site, line: str, expected: str) -> None:
     assert site(line) == expected.split()
 
 
@@ -216,7 +216,7 @@ def test_a_refusal_names_its_cause_and_changes_nothing(site: Site, line: str, na
         ("scontrol requeue 12", [("12/retry", {})]),
     ],
 )
-def test_changes(site: Site, line: str, changes: list[Any]) -> None:
+def test_commands_request_the_expected_changes(site: Site, line: str, changes: list[Any]) -> None:
     assert site(line) == []
     assert site.changes == changes
 
@@ -273,5 +273,5 @@ def test_many_jobs_take_a_request_for_each_page() -> None:
     [("now-2days", 48), ("now-1hour", 1), ("today", 12), ("09:00", 3), ("01/14", 36), ("0114", 36),
      ("2027-01-14", 36), ("2027-01-15T10:00", 2), ("01/15/27-11:00:00", 1)],
 )  # fmt: skip
-def test_times(text: str, hours_ago: int) -> None:
+def test_time_arguments_are_parsed(text: str, hours_ago: int) -> None:
     assert notation.read_moment(text, "-S", NOW_MS) == NOW_MS - hours_ago * 3_600_000

@@ -192,7 +192,7 @@ def test_a_bad_directive_is_refused_with_its_line(directive: str, part: str) -> 
     assert part in str(refused.value)
 
 
-def test_what_is_ignored_is_named() -> None:
+def test_ignored_options_get_a_note() -> None:
     made = request("--mail-type=ALL", "--mail-user a@b -p any", "--signal=USR1", typed="-Ax")
     assert placement(made, [{"labels": {}}])["select"] is None
     assert made.notes == [

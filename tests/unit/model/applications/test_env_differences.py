@@ -39,7 +39,7 @@ def test_a_difference_is_named_without_the_value(tmp_path: Path, written: str, s
     assert "ter2" not in warning.partition("a.env")[2]
 
 
-def test_what_both_read_alike_gets_no_warning(tmp_path: Path) -> None:
+def test_lines_that_compose_reads_the_same_way_get_no_warning(tmp_path: Path) -> None:
     alike = ["${D}", "$${D}", "$${ZLAYER_SLOT}", "'$D $$ ${D}'", "a$", "a$1b", "$${N:-x}", "a #$b"]
     assert warnings(tmp_path, "\n".join(f"K{at}={one}" for at, one in enumerate(alike))) == []
 

@@ -272,7 +272,7 @@ def test_a_compose_file_alone_gets_a_hint():
         Sources(["."], {}, [])
 
 
-def test_the_order_of_keys_is_no_difference():
+def test_the_diff_ignores_the_order_of_keys():
     old = {"volumes": {"h": {"at": "/h", "gone": 1, "host": "/a"}}}
     lines = difference(old, {"volumes": {"h": {"host": "/a", "at": "/h"}}}, ("old", "new"))
     assert [line for line in lines[3:] if line[0] != " "] == ["-    gone: 1"]

@@ -54,7 +54,7 @@ def test_a_mistake_is_one_problem_with_its_line(tmp_path: Path, text: str, told:
     assert told in problem
 
 
-def test_a_job_is_no_service_whatever_its_other_keys(tmp_path: Path) -> None:
+def test_a_job_file_is_rejected_as_a_service(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as raised:
         read_services(written(tmp_path, f"{HEAD}count: 3\nretries: 1"))
     (problem,) = raised.value.problems
@@ -62,7 +62,7 @@ def test_a_job_is_no_service_whatever_its_other_keys(tmp_path: Path) -> None:
     assert "zlayerd job apply" in problem
 
 
-def test_what_is_shown_can_be_declared_again() -> None:
+def test_a_shown_job_can_be_declared_again() -> None:
     job = Job(
         name="a",
         python="a:main",

@@ -182,7 +182,7 @@ def test_names_are_compared_as_the_repository_says(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("fault", ["index", "owner", "missing"])
-def test_if_git_fails_that_is_said_and_ignored_files_stay(
+def test_a_git_failure_gives_a_warning_and_sends_no_ignored_files(
     tmp_path: Path, home: Path, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
     later = {".gitignore": "a", ".git/info/exclude": "b", "a": "", "b": "", "c": ""}

@@ -66,7 +66,7 @@ async def test_parts_are_small_and_make_up_the_log(records: list[bytes], replica
     assert texts == {log.fence: log.written("stdout") for log in core.logs}
 
 
-async def test_a_rotation_in_the_middle_of_a_read_is_told_and_hides_nothing() -> None:
+async def test_a_rotation_during_a_read_is_reported_and_hides_nothing() -> None:
     core = Logs(ESCAPES)
     cursors = (await core.part(""))["cursors"]
     core.logs[0].oldest = 3

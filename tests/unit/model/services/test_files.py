@@ -17,7 +17,7 @@ def read(folder: Path, keys: str) -> Service:
     return read_services(str(folder / "s.yaml"))[0]
 
 
-def test_what_is_shown_can_be_applied_again(tmp_path: Path) -> None:
+def test_shown_files_can_be_applied_again(tmp_path: Path) -> None:
     (tmp_path / "text").write_text("größe = 7\r\n", newline="")
     (tmp_path / "bytes").write_bytes(b"\xff\0")
     service = read(tmp_path, "files: {a: {from: text}, b: {from: bytes}, c: {secret: key}}")

@@ -51,7 +51,7 @@ def test_ports_belong_to_the_network():
         {"stop": {"unready_first": "0s"}},
     ],
 )
-def test_what_is_shown_can_be_declared_again(keys: dict[str, Any]):
+def test_a_shown_network_spec_can_be_declared_again(keys: dict[str, Any]):
     assert to_spec(parse_service(normalized(service(**keys)))) == to_spec(service(**keys))
 
 
@@ -59,7 +59,7 @@ def test_another_spelling_is_the_same_version():
     assert service(publish=["0.0.0.0:81:81/tcp", 80]).publish == ("80-81:80-81",)
 
 
-def test_an_unquoted_mapping_is_no_number_in_base_60(tmp_path: Path):
+def test_an_unquoted_port_mapping_is_not_parsed_as_base_60(tmp_path: Path):
     (file := tmp_path / "a.yaml").write_text("{name: a, image: a, network: a, publish: [22:22]}")
     (document,) = Sources([str(file)], {}, []).documents
     assert parse_service(document.data).publish == ("22:22",)

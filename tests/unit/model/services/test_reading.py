@@ -139,14 +139,14 @@ def test_a_service_needs_a_name(file: Path) -> None:
     assert problems(file) == ["1: name: missing (expected a value, every service needs it)"]
 
 
-def test_all_problems_of_all_documents_are_told_at_once(file: Path) -> None:
+def test_all_problems_of_all_documents_are_reported_together(file: Path) -> None:
     file.write_text("name: a\nexec: x\nport: {}\n---\nname: b\n---\nname: c\nexec: [c]\nlogs: 3\n")
     found = problems(file)
     assert [line.split(":")[0] for line in found] == ["2", "3", "5", "9"]
 
 
 @pytest.mark.parametrize("content", [b"", b"# nothing\n", b"---\n---\n", b"null"])
-def test_a_file_without_a_service_is_no_success(file: Path, content: bytes) -> None:
+def test_a_file_without_a_service_is_rejected(file: Path, content: bytes) -> None:
     file.write_bytes(content)
     with pytest.raises(ConfigError, match="contains no service definition"):
         read_services(str(file))
@@ -160,7 +160,7 @@ def test_a_file_without_a_service_is_no_success(file: Path, content: bytes) -> N
     ],
     ids=["bytes", "size"],
 )
-def test_a_file_that_is_no_text_is_named(file: Path, content: bytes, told: str) -> None:
+def test_a_non_text_file_is_rejected_by_name(file: Path, content: bytes, told: str) -> None:
     file.write_bytes(content)
     with pytest.raises(ConfigError) as raised:
         read_services(str(file))

@@ -32,7 +32,7 @@ def test_a_declaration_survives_the_way_to_the_core_and_back(data: dict[str, Any
 
 @settings(deadline=None)
 @given(DECLARED)
-def test_what_the_cli_sends_is_what_was_declared(data: dict[str, Any]) -> None:
+def test_the_cli_sends_exactly_the_declared_keys(data: dict[str, Any]) -> None:
     service = parse_service(data)
     sent = service.model_dump(mode="json", exclude_unset=True)
     assert sent.keys() == data.keys()

@@ -100,7 +100,9 @@ def test_only_a_plain_merge_key_merges(read: Read) -> None:
         ("x-a: &a {cpu: many}\nresources: *a", ":4: resources.cpu: not a number"),
     ],
 )
-def test_what_is_ambiguous_gets_the_right_spelling(read: Read, typed: str, told: str) -> None:
+def test_an_ambiguous_value_is_rejected_with_the_correct_spelling(
+    read: Read, typed: str, told: str
+) -> None:
     with pytest.raises(ConfigError) as raised:
         read(typed)
     assert told in str(raised.value)
@@ -128,7 +130,7 @@ def test_a_command_with_a_password_is_not_spelled_out(read: Read) -> None:
         ("needs: [db]\nenv: {A: '${DB_HOSTNAME}'}", "env.A: ${DB_HOSTNAME} is passed on"),
     ],
 )
-def test_what_is_valid_but_surprising_gets_a_warning(read: Read, typed: str, told: str) -> None:
+def test_a_valid_but_surprising_value_gets_a_warning(read: Read, typed: str, told: str) -> None:
     (warning,) = advise(read(typed))
     assert told in warning
 

@@ -50,7 +50,9 @@ def test_a_job_has_no_named_volume() -> None:
 
 
 @pytest.mark.parametrize(("stop", "delay"), [({}, 5000), ({"unready_first": "0s"}, None)])
-def test_what_is_shown_can_be_declared_again(stop: dict[str, str], delay: int | None) -> None:
+def test_shown_volumes_and_routes_can_be_declared_again(
+    stop: dict[str, str], delay: int | None
+) -> None:
     service = Service(
         **WEB,
         artifact=ARTIFACT,

@@ -13,7 +13,7 @@ from zlayer_native.node.cluster.server_runtime import raise_open_files_limit
 @pytest.mark.parametrize(
     ("hard", "is_told"), [(4096, True), (65_536, False), (resource.RLIM_INFINITY, False)]
 )
-def test_a_limit_that_is_too_low_for_a_fleet_is_told(
+def test_a_low_open_file_limit_gets_a_warning(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, hard: int, is_told: bool
 ) -> None:
     limits = [(1024, hard)]

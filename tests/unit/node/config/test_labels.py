@@ -60,7 +60,7 @@ def test_toml_and_yaml_agree_on_what_only_they_have(tmp_path: Path, written: str
     assert yaml.cluster.peers[0].labels == {"x": written}
 
 
-def test_what_a_program_gives_becomes_what_json_writes() -> None:
+def test_non_string_label_values_are_converted_as_in_json() -> None:
     given = {"a": 4, "b": True, "c": False, "d": 1.5, "e": "x"}
     cluster = zl.ClusterMode.parse(bent(WORKER, labels=given))
     assert isinstance(cluster, zl.WorkerTier)
@@ -93,6 +93,6 @@ def test_a_name_may_have_upper_case(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("huge", [10**5000, -(10**5000)], ids=["positive", "negative"])
-def test_a_huge_number_is_no_label(huge: Any) -> None:
+def test_a_huge_integer_is_rejected_as_a_label(huge: Any) -> None:
     with pytest.raises(zl.ConfigError, match="a huge integer"):
         zl.ClusterMode.parse(bent(WORKER, labels={"x": huge}))

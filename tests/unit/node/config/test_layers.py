@@ -71,9 +71,7 @@ def test_without_a_path_the_environment_of_the_process_is_read(
 
 
 @pytest.mark.parametrize("source", ["file", "env", "flag"])
-def test_what_is_implied_counts_only_when_nothing_sets_the_mode(
-    tmp_path: Path, source: str
-) -> None:
+def test_implied_values_apply_only_when_no_mode_is_set(tmp_path: Path, source: str) -> None:
     least = {"env": {}, "flags": {"cluster.servers": ["a:1"]}, "implied": IMPLIED}
     assert isinstance(load_config(**least).cluster, WorkerTierWorker)
     assert str(resolve(**least).origin_of(("cluster", "role"))) == "implied"
@@ -87,7 +85,7 @@ def test_what_is_implied_counts_only_when_nothing_sets_the_mode(
     assert load_config(**given).cluster == SingleNode()
 
 
-def test_what_is_implied_is_under_everything_else(tmp_path: Path) -> None:
+def test_implied_values_yield_to_the_other_sources(tmp_path: Path) -> None:
     implied = {
         "cluster.mode": "worker-tier",
         "cluster.role": "server",
@@ -217,7 +215,7 @@ def test_labels_of_a_variable_are_added_and_lists_replace(tmp_path: Path) -> Non
         ),
     ],
 )
-def test_what_is_wrong_with_a_variable_names_it(
+def test_an_invalid_variable_is_named_in_the_error(
     tmp_path: Path, name: str, text: str, line: str
 ) -> None:
     found = _problems(_file(tmp_path), env={name: text})
@@ -261,7 +259,7 @@ def test_flags_are_typed_values_or_text(tmp_path: Path) -> None:
     )
 
 
-def test_a_flag_is_told_by_its_name(tmp_path: Path) -> None:
+def test_an_invalid_flag_is_named_in_the_error(tmp_path: Path) -> None:
     flags = {"cluster.servers": Flag("--server", ["x"]), "cluster.heartbeat_grace": -1}
     first, second = _problems(_file(tmp_path), flags=flags)
     assert first.startswith("--server: cluster.servers[0]: 'x' is not an address")
@@ -273,7 +271,7 @@ def test_a_flag_is_told_by_its_name(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("key", ["clster.mode", "cluster.mode.x", "", ".", "cluster.", "http"])
-def test_a_flag_that_is_no_key_is_a_problem(tmp_path: Path, key: str) -> None:
+def test_a_flag_for_an_unknown_key_is_rejected(tmp_path: Path, key: str) -> None:
     assert any("flag" in line for line in _problems(_file(tmp_path), flags={key: "x"}))
 
 

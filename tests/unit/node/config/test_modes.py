@@ -376,7 +376,7 @@ def test_every_check_names_key_problem_and_expectation(
 
 
 @pytest.mark.parametrize("block", [None, 5, "raft", [], [RAFT], True])
-def test_a_cluster_that_is_no_block_is_refused(tmp_path: Path, block: object) -> None:
+def test_a_cluster_value_that_is_not_a_mapping_is_rejected(tmp_path: Path, block: object) -> None:
     if block is None:  # All of its keys may be comments.
         assert load_document(tmp_path, {"cluster": block}).cluster == SingleNode()
         return

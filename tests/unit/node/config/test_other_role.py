@@ -90,7 +90,7 @@ def test_every_attribute_can_be_read_whatever_the_role(role: str) -> None:
 
 @pytest.mark.parametrize("bad", [False, True], ids=["valid", "invalid"])
 @pytest.mark.parametrize("role", ROLES)
-def test_what_the_other_role_has_is_ignored_and_said_once(
+def test_keys_of_the_other_role_are_ignored_with_one_warning(
     tmp_path: Path, role: str, bad: bool
 ) -> None:
     foreign = {key: 1.5 if bad else value for key, value in FOREIGN[role].items()}
@@ -137,7 +137,7 @@ def test_the_class_of_the_mode_wants_a_role() -> None:
 
 @pytest.mark.parametrize("format", ["yaml", "toml", "json"])
 @pytest.mark.parametrize("role", ROLES)
-def test_what_is_written_back_loads_again(tmp_path: Path, role: str, format: str) -> None:
+def test_a_serialized_configuration_loads_again(tmp_path: Path, role: str, format: str) -> None:
     config = load_document(tmp_path, {"cluster": {**FOURTEEN, **ROLES[role], **FOREIGN[role]}})
     text = render(config, format)  # type: ignore[arg-type]
     assert load(tmp_path / f"again.{format}", text) == config

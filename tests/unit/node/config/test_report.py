@@ -193,7 +193,7 @@ def test_near_misses_are_seen_through_case_and_hyphens(word: str) -> None:
         ClusterMode.parse({"mode": "worker-tier", "role": "worker", "servers": ["a:1"], word: 1})
 
 
-def test_the_problems_that_are_told_are_the_first_ones(tmp_path: Path) -> None:
+def test_a_truncated_report_keeps_the_first_problems(tmp_path: Path) -> None:
     unknown = "".join(f"k{n}: 1\n" for n in range(110))
     peers = "".join(f"    - {{id: x{n}, api_addr: h{n}:1}}\n" for n in range(110))
     found = refused(
@@ -203,7 +203,7 @@ def test_the_problems_that_are_told_are_the_first_ones(tmp_path: Path) -> None:
     assert [line.split(":")[1] for line in found[:100]] == [str(n) for n in range(1, 101)]
 
 
-def test_a_value_that_was_replaced_is_no_place(tmp_path: Path) -> None:
+def test_a_problem_is_not_attributed_to_an_overridden_value(tmp_path: Path) -> None:
     (line,) = refused(
         tmp_path / "a.yaml",
         "cluster:\n  mode: static\n  node_id: 1\n  peers:\n    - {id: 1, api_addr: a:1}\n",

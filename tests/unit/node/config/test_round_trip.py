@@ -172,7 +172,7 @@ def test_any_reader_reads_what_we_write(document: dict[str, Any]) -> None:
 
 @settings(max_examples=50, deadline=None)
 @given(documents())
-def test_what_show_resolved_prints_loads_again(document: dict[str, Any]) -> None:
+def test_the_output_of_show_resolved_loads_again(document: dict[str, Any]) -> None:
     with tempfile.NamedTemporaryFile(suffix=".json") as file:
         file.write(json.dumps(document).encode())
         file.flush()

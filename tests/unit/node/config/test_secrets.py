@@ -111,5 +111,5 @@ def test_paths_that_only_look_long_are_paths(path: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "srv-1", "a" * 63, "0123456789abcdef" * 4, "10.0.0.1:3670"])
-def test_what_a_message_may_quote(text: str) -> None:
+def test_ordinary_text_is_not_mistaken_for_a_secret(text: str) -> None:
     assert not looks_secret(text)

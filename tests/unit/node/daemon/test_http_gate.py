@@ -55,7 +55,7 @@ def test_over_the_total_the_source_with_the_most_gives_way() -> None:
     assert crowd.gate.closed == {"port_limit": 1}
 
 
-def test_those_with_a_request_stay_and_an_idle_one_goes_last() -> None:
+def test_busy_connections_stay_and_idle_ones_are_closed_last() -> None:
     crowd = Crowd(total_max=10, source_max=3)
     busy(crowd.come("busy"))
     crowd.come("idle").enter(Phase.IDLE, crowd.now)
@@ -75,7 +75,7 @@ def test_the_reserve_admits_connections_when_all_others_are_busy() -> None:
     assert crowd.gate.closed == {"reserve_limit": 1}
 
 
-def test_beyond_the_reserve_nobody_is_admitted_and_it_is_counted() -> None:
+def test_connections_beyond_the_reserve_are_refused_and_counted() -> None:
     crowd = Crowd(total_max=2, source_max=1, reserve_max=1)
     for name in ("a", "b", "c"):
         busy(crowd.come(name, name))
@@ -129,5 +129,5 @@ def test_a_client_that_does_not_read_is_closed_though_its_request_is_under_way()
         ("fe80::1%eth0", "fe80::/64"),
     ],
 )
-def test_what_counts_as_one_source(address: str, source: str) -> None:
+def test_addresses_are_grouped_into_sources(address: str, source: str) -> None:
     assert source_of(address) == source

@@ -93,7 +93,7 @@ def many_files() -> Iterator[None]:
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-async def test_silent_sockets_shut_nobody_out(many_files: None) -> None:
+async def test_silent_sockets_do_not_block_other_clients(many_files: None) -> None:
     async with running(HttpGate(total_max=512, source_max=128)) as server:
         sources = ["127.0.0.1"] * 600 + [f"127.0.0.{n}" for n in (2, 3, 4) for _ in range(64)]
         with contextlib.ExitStack() as held:
@@ -172,7 +172,9 @@ async def test_health_answers_while_every_connection_is_busy() -> None:
         assert (await server.get(NODES, Scope.READ)).status_code == 200
 
 
-async def test_a_stream_that_nobody_reads_is_really_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_unread_stream_is_closed_and_frees_its_connection(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(events, "SEND_TIMEOUT", 0.3)
     monkeypatch.setitem(http_gate._LIMITS, Phase.CLOSING, (0.3, "unread"))
     async with running() as server:
@@ -232,7 +234,7 @@ async def test_a_new_certificate_is_served_without_a_restart(tmp_path: Path) -> 
         assert told["certificate_http_expires_seconds"] == ends.timestamp()
 
 
-def test_a_key_with_a_passphrase_is_refused_and_nobody_is_asked(tmp_path: Path) -> None:
+def test_an_encrypted_key_is_rejected_without_a_prompt(tmp_path: Path) -> None:
     cert_file, key_file = self_signed(tmp_path, "api")
     key = serialization.load_pem_private_key(key_file.read_bytes(), None)
     sealed = serialization.BestAvailableEncryption(b"secret")

@@ -67,7 +67,7 @@ async def test_an_address_that_others_cannot_use_is_named(
         ([], [2], "failed", "server 2 can't reach this server at 10.0.0.1:3671"),
     ],
 )
-async def test_a_closed_port_is_told_from_a_server_that_is_down(
+async def test_a_closed_port_is_distinguished_from_a_server_that_is_down(
     closed: set[str], ports: list[int], unreached_by: list[int], status: str, cause: str
 ):
     closed.update(f"10.0.0.2:{port}" for port in ports)

@@ -36,7 +36,7 @@ def uses(cluster: RunningCluster) -> int:
         (-40 * DAY_S, "its certificate has expired: is this machine's clock right"),
     ],
 )
-async def test_a_machine_with_another_clock_is_told_and_no_use_is_counted(
+async def test_a_wrong_clock_is_reported_and_uses_no_token(
     tmp_path: Path, server_ahead_s: float, says: str
 ) -> None:
     async with running_cluster(tmp_path, clock_ahead_s=server_ahead_s) as cluster:
@@ -59,7 +59,7 @@ async def test_a_small_clock_skew_does_not_prevent_enrolment(
         await enroll([cluster.address], line, IdentityStore(tmp_path / "i"), retry=QUICK_RETRY)
 
 
-async def test_it_joins_in_the_same_call_once_the_clock_is_set(tmp_path: Path) -> None:
+async def test_enrolment_succeeds_in_the_same_call_once_the_clock_is_set(tmp_path: Path) -> None:
     policy = EnrollmentPolicy(certificate_life=timedelta(hours=2))
     async with running_cluster(tmp_path, policy=policy, clock_ahead_s=-3 * 3600.0) as cluster:
         line = await cluster.token(ttl_s=24 * 3600)

@@ -140,7 +140,7 @@ async def test_a_bad_place_is_named(tmp_path: Path, place: ServerDescription, sa
         ("10.0.0.1:3671", "127.0.0.1:3671", "can't be reached by the server at 10.0.0.1:3671"),
     ],
 )
-async def test_servers_that_could_not_reach_each_other_are_told(
+async def test_a_join_is_refused_if_the_servers_could_not_reach_each_other(
     tmp_path: Path, known: str, raft_addr: str, says: str
 ) -> None:
     async with running_cluster(tmp_path, raft_addresses=lambda: [known]) as cluster:

@@ -150,7 +150,7 @@ async def test_an_attempt_that_hangs_is_given_up() -> None:
     assert failed.value.code == "DEADLINE_EXCEEDED"
 
 
-async def test_it_can_be_cancelled() -> None:
+async def test_retries_can_be_cancelled() -> None:
     started = asyncio.Event()
 
     async def hang(server: str) -> str:

@@ -45,7 +45,7 @@ async def test_only_this_user_reaches_the_socket(tmp_path: Path) -> None:
         assert stat.S_ISSOCK(cluster.socket.stat().st_mode)
 
 
-async def test_it_says_that_it_is_healthy(tmp_path: Path) -> None:
+async def test_the_health_check_reports_serving(tmp_path: Path) -> None:
     async with running_cluster(tmp_path) as cluster, channel_to(cluster) as channel:
         stub = health_pb2_grpc.HealthStub(channel)
         for name in ("", SERVICE_NAME):
@@ -53,7 +53,7 @@ async def test_it_says_that_it_is_healthy(tmp_path: Path) -> None:
             assert answer.status == health_pb2.HealthCheckResponse.SERVING
 
 
-async def test_it_describes_itself(tmp_path: Path) -> None:
+async def test_reflection_lists_the_service(tmp_path: Path) -> None:
     async with running_cluster(tmp_path) as cluster, channel_to(cluster) as channel:
         stub = reflection_pb2_grpc.ServerReflectionStub(channel)
         requests = [

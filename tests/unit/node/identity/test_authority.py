@@ -18,7 +18,7 @@ from zlayer_native.node.identity.keys import new_key
 from zlayer_native.node.identity.server_certificates import ServerCertificates
 
 
-def test_it_is_the_same_when_it_is_opened_again(tmp_path: Path) -> None:
+def test_an_authority_is_unchanged_when_reopened(tmp_path: Path) -> None:
     made = Authority.create(tmp_path / "cluster")
     opened = Authority.open(tmp_path / "cluster")
     assert opened.cluster_id == made.cluster_id
@@ -26,7 +26,7 @@ def test_it_is_the_same_when_it_is_opened_again(tmp_path: Path) -> None:
     assert Authority.open_or_create(tmp_path / "cluster").ca_pem == made.ca_pem
 
 
-def test_its_files_are_private(tmp_path: Path) -> None:
+def test_the_files_of_an_authority_are_private(tmp_path: Path) -> None:
     Authority.create(tmp_path / "cluster")
     found = {p.name: stat.S_IMODE(p.stat().st_mode) for p in (tmp_path / "cluster").iterdir()}
     assert found == dict.fromkeys(("ca.key", "ca.pem", "token.key", "cluster.json"), 0o600)
@@ -113,7 +113,7 @@ def test_a_retiring_ca_is_still_trusted(tmp_path: Path) -> None:
         Authority.open(tmp_path / "new")
 
 
-def test_its_repr_says_which_cluster_and_no_more(tmp_path: Path) -> None:
+def test_the_repr_of_an_authority_shows_only_the_cluster_id(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "cluster", "c1")
     assert repr(authority) == "Authority('c1')"
     assert repr(authority.token_signer) == "TokenSigner('c1')"
@@ -186,7 +186,7 @@ class TestServerCertificates:
         with pytest.raises(IdentityError, match="too open"):
             self.make(tmp_path, now).server()
 
-    def test_their_keys_are_known_as_the_clusters_own(self, tmp_path: Path) -> None:
+    def test_server_keys_are_recognized_as_the_clusters_own(self, tmp_path: Path) -> None:
         now = datetime.now(UTC)
         self.make(tmp_path, now).server()
         authority = Authority.open(tmp_path / "cluster")

@@ -98,7 +98,7 @@ def test_temporaries_of_a_crash_are_cleared_and_nothing_else(folder: Path) -> No
     assert {path.name for path in folder.iterdir()} == {".profile", "key.pem"}
 
 
-def test_what_is_no_plain_private_file_is_refused(folder: Path) -> None:
+def test_only_a_regular_private_file_is_read(folder: Path) -> None:
     os.mkfifo(folder / "pipe")
     (folder / "dir").mkdir()
     (folder / "link").symlink_to("dangling")
@@ -179,7 +179,7 @@ def test_folders_that_are_not_ours_alone_are_refused(folder: Path, tmp_path: Pat
         files.make_private_dir(plain / "below")
 
 
-def test_a_folder_that_cannot_be_synced_is_no_error_but_a_failed_sync_is(
+def test_unsupported_folder_sync_is_ignored_but_a_failed_sync_raises(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     code = errno.EINVAL

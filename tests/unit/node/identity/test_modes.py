@@ -60,7 +60,7 @@ def test_an_open_folder_alone_exposed_nothing(folder: Path) -> None:
     assert mode(folder / "cluster/ca.pem") == 0o644
 
 
-def test_all_that_is_exposed_is_told_at_once_with_one_command(folder: Path) -> None:
+def test_exposed_files_are_reported_together_with_one_command(folder: Path) -> None:
     (folder / "cluster/ca.key").chmod(0o644)
     (folder / "admin.token").chmod(0o606)
     (folder / "control/LOCK").chmod(0o666)
@@ -87,7 +87,7 @@ def test_links_in_place_of_state_are_refused(folder: Path, tmp_path: Path, name:
         files.make_private_dir(folder)
 
 
-def test_what_belongs_to_somebody_else_is_told_at_once_with_one_command(
+def test_files_of_another_user_are_reported_together_with_one_command(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     user = os.geteuid()
@@ -106,7 +106,7 @@ def test_what_belongs_to_somebody_else_is_told_at_once_with_one_command(
     assert text.endswith(f"chown -R {user} {' '.join(map(str, given))}")
 
 
-def test_the_root_of_a_volume_is_refused_with_a_way_out(
+def test_the_root_of_a_volume_is_rejected_with_a_hint(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)

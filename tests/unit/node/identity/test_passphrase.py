@@ -25,7 +25,7 @@ def sealed(folder: Path) -> list[bool]:
     return ["ENCRYPTED" in (folder / name).read_text() for name in KEYS]
 
 
-def test_it_opens_with_its_passphrase_alone(tmp_path: Path) -> None:
+def test_a_sealed_authority_opens_only_with_its_passphrase(tmp_path: Path) -> None:
     made = Authority.create(tmp_path / "c", passphrase=ONE)
     assert sealed(tmp_path / "c") == [True, True]
     assert Authority.open(tmp_path / "c", passphrase=ONE).ca_pem == made.ca_pem

@@ -13,7 +13,7 @@ from zlayer_native.node.identity.keys import new_key
 PARTS = ("c1", b"old certificate", b"csr", b"n" * proof.NONCE_BYTES)
 
 
-def test_what_is_signed_is_what_the_contract_says() -> None:
+def test_the_signed_bytes_match_the_specification() -> None:
     assert proof.signed_bytes(*PARTS) == (
         b"zlayer-renew-v1\0c1\0"
         + hashlib.sha256(b"old certificate").digest()

@@ -49,7 +49,7 @@ def test_there_is_none_before_the_first_enrolment(store: IdentityStore) -> None:
     assert not store.has_pending_key()
 
 
-def test_it_is_read_as_it_was_saved(authority: Authority, store: IdentityStore) -> None:
+def test_an_identity_loads_as_it_was_saved(authority: Authority, store: IdentityStore) -> None:
     identity = identity_of(authority, 4711)
     store.save(identity)
     assert IdentityStore(store.folder).load(authority.cluster_id) == identity

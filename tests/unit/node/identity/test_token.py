@@ -32,7 +32,7 @@ NAMES = st.from_regex(r"[a-z0-9]([-a-z0-9_]{0,20}[a-z0-9])?", fullmatch=True)
     labels=st.dictionaries(NAMES, NAMES, max_size=8),
     allowed=st.lists(NAMES, max_size=8),
 )
-def test_it_is_read_as_it_was_made(
+def test_a_token_decodes_to_its_original_claims(
     authority: Authority, ttl: int, uses: int, labels: dict[str, str], allowed: list[str]
 ) -> None:
     made = claims(expires_s=NOW + ttl, uses_max=uses, labels=labels, labels_allowed=tuple(allowed))
@@ -93,7 +93,7 @@ def test_claims_out_of_range_are_not_issued(
         authority.token_signer.issue(claims(**{field: value}))
 
 
-def test_a_machine_is_told_what_is_wrong_with_its_line(authority: Authority) -> None:
+def test_a_damaged_token_is_rejected_with_the_reason(authority: Authority) -> None:
     line = authority.token_signer.issue(claims())
     for damaged, why in (
         (f"{line}\n", "white space"),

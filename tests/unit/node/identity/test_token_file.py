@@ -37,7 +37,7 @@ def test_standard_input_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
         (b"a" * 5000, "is longer"),
     ],
 )
-def test_other_content_is_refused_without_being_told(
+def test_invalid_content_is_rejected_without_being_echoed(
     tmp_path: Path, content: bytes, why: str
 ) -> None:
     path = tmp_path / "token"

@@ -70,7 +70,7 @@ def worker(tmp_path: Path) -> Worker:
         (lambda _, second: second.node.update(inventory=None), "w .* inventory, at s2"),
     ],
 )
-def test_what_is_missing_is_waited_for(
+def test_a_timeout_names_the_missing_condition(
     two: list[Server], worker: Worker, change: Callable[[Server, Server], object], missing: str
 ):
     wait_settled(two, [worker], 0)

@@ -102,7 +102,7 @@ async def running(tmp_path: Path, issuer: Issuer) -> AsyncIterator[Running]:
     await asyncio.gather(agent.task, return_exceptions=True)
 
 
-async def test_it_enrols_starts_a_session_and_reports(running: Running):
+async def test_the_agent_enrols_starts_a_session_and_reports(running: Running):
     session = await running.connected()
     member = running.agent.member
     assert member is not None
@@ -132,9 +132,7 @@ async def test_other_labels_are_asked_for_once_a_server_answers(tmp_path: Path, 
     await again.cancelled()
 
 
-async def test_the_servers_that_it_is_told_of_are_there_at_the_next_start(
-    running: Running, tmp_path: Path
-):
+async def test_learned_servers_are_kept_for_the_next_start(running: Running, tmp_path: Path):
     session = await running.connected()
     assert session.options["learned"] == []
     session.emit(type="servers", servers=["b:1", "c:1"])
@@ -149,7 +147,7 @@ async def test_the_servers_that_it_is_told_of_are_there_at_the_next_start(
     await again.cancelled()
 
 
-async def test_its_state_is_the_session_s_in_our_words(running: Running):
+async def test_the_agents_state_reflects_its_session(running: Running):
     await running.connected()
     state = running.agent.state()
     assert state.phase is Phase.CONNECTED

@@ -79,7 +79,7 @@ async def test_the_token_is_in_no_argument_and_no_environment(
     assert "NOTIFY_SOCKET" not in environment
 
 
-async def test_failed_rounds_are_told_before_the_answer(child: Callable[[str], None]):
+async def test_failed_rounds_are_reported_before_the_response(child: Callable[[str], None]):
     failed = {"failed": encode_error(RetryAfter("a:1: busy", code="UNAVAILABLE"))}
     child(f"print('''{json.dumps(failed)}\\n''' * 2 + '''{json.dumps({'done': {}})}''')")
     told: list[ZLayerError] = []
@@ -189,7 +189,7 @@ async def test_the_subprocess_runs_in_its_own_session(child: Callable[[str], Non
         await asyncio.gather(task, return_exceptions=True)
 
 
-def test_it_runs_on_uvloop_too(child: Callable[[str], None]):
+def test_the_subprocess_works_under_uvloop(child: Callable[[str], None]):
     child(_READ + "print(json.dumps({'done': {'on': 'uvloop'}}))")
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         assert runner.run(run_enroll_subprocess({}, no_failure)) == {"on": "uvloop"}

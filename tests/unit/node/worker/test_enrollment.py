@@ -114,7 +114,7 @@ async def test_a_change_of_labels_that_takes_long_is_logged(
     assert told == []
 
 
-async def test_a_refused_label_is_told_at_each_start_and_the_old_ones_stay(
+async def test_a_refused_label_is_logged_at_each_start_and_the_old_labels_stay(
     issuer: Issuer, store: IdentityStore, caplog: pytest.LogCaptureFixture
 ):
     first, _ = make_enroller(store, issuer.identity(), labels={"zone": "a"})
@@ -148,7 +148,7 @@ async def test_another_name_is_asked_for_until_it_is_taken(
     assert registrar.names == ["gpu-7", "gpu-7"]
 
 
-async def test_a_clients_other_name_is_told_once_with_the_command_that_applies_it(
+async def test_a_changed_client_name_is_logged_once_with_the_rename_command(
     issuer: Issuer, store: IdentityStore, caplog: pytest.LogCaptureFixture
 ):
     first, _ = make_enroller(store, issuer.identity(), labels={"zone": "a"})
@@ -288,7 +288,7 @@ async def test_a_removed_node_is_told_what_to_delete(issuer: Issuer, store: Iden
     assert store.load() is not None
 
 
-async def test_each_round_that_failed_is_told_but_logged_once(
+async def test_each_failed_round_is_reported_but_logged_once(
     issuer: Issuer, store: IdentityStore, caplog: pytest.LogCaptureFixture
 ):
     reported: list[str] = []

@@ -28,7 +28,7 @@ def manager(
         yield listener
 
 
-def test_systemd_is_told(manager: socket.socket):
+def test_notifications_are_sent_to_systemd(manager: socket.socket):
     notify.still_starting(1.5)
     notify.ready("node 1000")
     notify.status("two\nlines")

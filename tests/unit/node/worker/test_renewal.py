@@ -130,7 +130,7 @@ async def test_permanent_errors_are_retried_while_the_certificate_is_valid(
     assert len(run.used) == 1
 
 
-async def test_it_ends_once_the_certificate_has_expired_and_is_refused(real: Identity):
+async def test_renewal_stops_once_an_expired_certificate_is_refused(real: Identity):
     run = RenewerRun(real, Clock(), *([TOO_OLD] * 1000))
     with pytest.raises(EnrollmentError, match="too long ago"):
         await run.run(DAY)

@@ -19,7 +19,7 @@ def folder(tmp_path: Path) -> Path:
     return folder
 
 
-def test_it_is_what_was_saved_last_and_private(folder: Path):
+def test_the_server_list_is_private_and_holds_the_last_save(folder: Path):
     servers = ServerList(folder)
     assert servers.read() == []
     servers.save(["a:1"])

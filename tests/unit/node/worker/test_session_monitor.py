@@ -28,7 +28,9 @@ async def monitored(*events: dict[str, object]) -> tuple[SessionMonitor, list[bo
     return monitor, seen
 
 
-async def test_it_knows_whether_the_cluster_answers(caplog: pytest.LogCaptureFixture):
+async def test_the_monitor_tracks_whether_the_session_is_connected(
+    caplog: pytest.LogCaptureFixture,
+):
     caplog.set_level(logging.INFO, "zlayer_native")
     _, seen = await monitored(
         {"type": "connected", "server": "a:1"},

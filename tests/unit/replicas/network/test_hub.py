@@ -275,7 +275,7 @@ def test_a_running_replica_gets_its_network_back_after_the_namespaces_were_delet
         assert visit(node.replica(1), (outsider.address, 80), outsider.host) == node.address
 
 
-def test_a_tunnel_carries_its_network_alone_and_its_silence_is_told(machines):
+def test_a_tunnel_carries_only_its_network_and_its_silence_is_reported(machines):
     first, second = machines
     # The first node believes that replica 3 is in its network. The second knows better.
     first.apply([1], {"shop": [1, 2, 3]}, services=service(2), peers=[second.as_peer(2, 3)])

@@ -47,7 +47,7 @@ def test_only_a_synced_entry_outlives_a_restart_of_the_machine(cache, tmp_path, 
     assert kept(Cache(tmp_path / "guard/work/cache", 100)) == "a"
 
 
-def test_what_is_used_stays_and_the_rest_goes_by_age_and_size(cache):
+def test_entries_in_use_stay_and_others_are_evicted_by_age_and_size(cache):
     for key, size, hours in (("a", 30, 999), ("b", 60, 1), ("c", 60, 2)):
         add(cache, key, size, hours)
     cache.claim(7, "a")
@@ -65,7 +65,7 @@ def test_what_is_used_stays_and_the_rest_goes_by_age_and_size(cache):
     assert kept(cache) == ""
 
 
-def test_what_is_in_use_takes_its_room_first(cache):
+def test_entries_in_use_count_first_against_the_size_limit(cache):
     add(cache, "a", 999, hours=999)
     add(cache, "b", 1, hours=1)
     add(cache, "c", 1)

@@ -23,7 +23,7 @@ def packed(folder: Path, patterns: list[str], **more: Any) -> Path | None:
 
 
 @pytest.mark.parametrize("patterns", [["ckpt/"], ["ckpt/*"], ["ckpt/**", "ckpt/new"], ["."], ["*"]])
-def test_it_replaces_what_the_artifact_has_under_its_names(
+def test_a_checkpoint_replaces_artifact_files_of_the_same_name(
     tmp_path: Path, patterns: list[str]
 ) -> None:
     left = write_tree(tmp_path / "left", {"code": "x", "ckpt/new/state": "7", "ckpt/best": "6"})
@@ -33,7 +33,7 @@ def test_it_replaces_what_the_artifact_has_under_its_names(
     assert (tree(clean), (tmp_path / "s").exists()) == (tree(left), False)
 
 
-def test_it_is_not_written_through_a_link_that_leads_outside(tmp_path: Path) -> None:
+def test_a_checkpoint_is_not_written_through_an_escaping_link(tmp_path: Path) -> None:
     left, other = write_tree(tmp_path / "left", {"out/state": "7"}), tmp_path / "other"
     write_tree(other, {"state": "theirs"})
     (clean := tmp_path / "clean").mkdir()

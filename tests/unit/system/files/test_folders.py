@@ -61,7 +61,7 @@ def test_only_regular_files_within_the_folder_are_read(top: Folder) -> None:
             top.read(name)
 
 
-def test_it_stays_the_same_folder_when_its_path_is_replaced(top: Folder) -> None:
+def test_a_folder_handle_survives_replacement_of_its_path(top: Folder) -> None:
     with top.folder("sub") as sub:
         (top.path / "sub").rename(top.path / "old")
         (top.path / "sub").symlink_to("../outside")

@@ -79,7 +79,7 @@ def test_version_1(tree: Tree):
     assert (cpu.cores, cpu.seconds()[0]) == (0.5, 2.5)
 
 
-def test_without_a_limit_there_is_none(tree: Tree):
+def test_an_unlimited_cgroup_reports_no_limit(tree: Tree):
     where = tree.mount("", "/")
     write(where, {"cpu.stat": "usage_usec 1"})
     at = tree.mount("cpu", "/")
@@ -97,7 +97,7 @@ def test_a_group_outside_of_the_mounted_part_is_its_root(tree: Tree):
     assert memory.limit_bytes == 77
 
 
-def test_no_proc_is_no_limit(tmp_path: Path):
+def test_a_missing_proc_folder_reports_no_limit(tmp_path: Path):
     assert cgroup.memory_limit(tmp_path / "none") is None
     assert cgroup.cpu_limit(tmp_path / "none") is None
 

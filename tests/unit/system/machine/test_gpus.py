@@ -108,7 +108,7 @@ async def test_a_lost_gpu_does_not_take_the_others_along(
         ("import os; os.abort()", "exited with -6"),
     ],
 )
-async def test_without_a_driver_there_are_none(
+async def test_no_gpus_are_found_without_a_driver(
     install: Install, caplog: pytest.LogCaptureFixture, code: str, why: str
 ):
     install(code)

@@ -27,7 +27,7 @@ def test_a_program_that_embeds_python_is_not_started_again(monkeypatch: pytest.M
     assert Path(found).name.startswith("python")
 
 
-def test_what_the_program_has_set_is_believed():
+def test_an_executable_set_by_the_program_is_used():
     multiprocessing.spawn.set_executable("/opt/app/interpreter")
     try:
         assert find_interpreter() == "/opt/app/interpreter"

@@ -54,7 +54,7 @@ def test_an_interrupted_write_leaves_no_file(folder: Path) -> None:
     assert list(folder.iterdir()) == []
 
 
-def test_a_file_that_somebody_prepared_is_not_used(folder: Path) -> None:
+def test_a_planted_file_is_not_reused(folder: Path) -> None:
     prepared = folder / ".b.part"
     prepared.touch(mode=0o666)
     inode = prepared.stat().st_ino

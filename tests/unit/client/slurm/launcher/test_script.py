@@ -95,7 +95,7 @@ def test_a_task_requeues_its_job_without_a_server(job: Job, own: str):
     assert "DUE TO JOB REQUEUE" in job.text("err")
 
 
-def test_a_requeue_at_the_time_limit_is_refused_with_the_way_out(job: Job):
+def test_a_requeue_at_the_time_limit_is_rejected_with_a_hint(job: Job):
     job.start("trap 'scontrol requeue 41; exit' TERM; : >started; sleep 900 & wait", time_limit=1)
     job.wait_for("started")
     job.nodes[0].terminate()
