@@ -20,7 +20,7 @@ from zlayer_native.cli.options import seconds
 from zlayer_native.client.http import context_file
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, TIMEOUT_SECS, Remote
 from zlayer_native.client.http.context_file import LOCAL_ADDR
-from zlayer_native.model.text import suggested
+from zlayer_native.model.text import suggested, text
 
 #: Minimum `--timeout` in seconds. Responses over a network take at least this long.
 _TIMEOUT_MIN = 0.1
@@ -45,7 +45,7 @@ _TokenFile = Annotated[
         envvar="ZLAYER_TOKEN_FILE",
         metavar="FILE",
         help="File with the API secret. Defaults to the secret in ZLAYER_TOKEN, then to the"
-        " admin.token of this machine's own server.",
+        " admin.token of this machine's own server, then to that of your running `zlayerd dev`.",
     ),
 ]
 _Ca = Annotated[
@@ -168,7 +168,9 @@ def with_connection_options(function: Callable[..., Any]) -> Callable[..., Any]:
         timeout = default.seconds if "timeout" in own_parameters else given["timeout"]
         remote = remote_of(given["context"], timeout)
         remote, local = projects.split_names(remote, {name: given[name] for name in names})
-        remote, given = replace(remote, ignores_project=is_of_cluster), given | local
+        # Cached, so that a command that connects repeatedly prints the message once.
+        remote = replace(remote, ignores_project=is_of_cluster, notify=functools.cache(text.note))
+        given |= local
         suggested.begin(remote.typed_options(), remote.project, remote.is_default_implied)
         return function(remote=remote, **{name: given[name] for name in own_parameters})
 

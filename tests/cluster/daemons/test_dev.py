@@ -14,6 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.cluster.support.dev import running_dev, zlayerd
 from tests.harness import ZLAYERD, Process, command_of, eventually, guards
 from tests.patience import PATIENCE
 from zlayer_native import blocking
@@ -23,20 +24,17 @@ pytestmark = pytest.mark.cluster
 _FOLDER = re.compile(r"data in (\S+)")
 
 
+@pytest.fixture(autouse=True)
+def _own_contexts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep the commands of other tests from finding a `dev` of these."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+
+
 @pytest.fixture
 def dev(tmp_path: Path) -> Iterator[Process]:
     """A `dev` with all its workers Ready."""
-    process = Process(["dev"], tmp_path / "dev.log")
-    try:
-        eventually(
-            lambda: process.text().count(": Ready") >= 3 or process.popen.poll() is not None,
-            within=60,
-            what="three workers are Ready",
-        )
-        assert process.popen.poll() is None, process.text()
+    with running_dev(tmp_path / "dev.log", workers=3) as process:
         yield process
-    finally:
-        process.close()
 
 
 def family(process: Process) -> list[psutil.Process]:
@@ -84,6 +82,7 @@ def test_dev_stops_by_itself_after_the_given_seconds(tmp_path: Path):
         timeout=60,
     )
     assert "2 of 2 Ready" in done.stdout
+    assert "Suspect" not in done.stdout
     assert done.stdout.endswith("all stopped, nothing left behind\n")
 
 
@@ -122,6 +121,46 @@ def test_the_death_of_a_worker_is_shown(dev: Process):
     dev.signal(signal.SIGTERM)
     assert dev.wait(PATIENCE) == 0, dev.text()
     assert guards(data) == []
+
+
+@pytest.mark.timeout(300)
+def test_a_data_folder_keeps_the_cluster_through_a_stop_and_a_kill(tmp_path: Path):
+    data = tmp_path / "data"
+    file = tmp_path / "counter.yaml"
+    file.write_text(
+        "name: counter\nvolumes: {data: {}}\nupdate: {healthy_for: 0s}\n"
+        "exec: [sh, -c, 'echo start >> $VOLUME_DATA/starts; exec sleep 600']\n"
+    )
+
+    def starts() -> int:
+        return sum(len(path.read_text().split()) for path in data.rglob("starts"))
+
+    with running_dev(tmp_path / "1.log", "--data-dir", str(data)) as first:
+        eventually(lambda: "demo.0" in first.text(), within=PATIENCE, what="the demo is deployed")
+        notice = zlayerd("apply", str(file), "--wait").stderr.splitlines()[0]
+        assert notice.startswith("using the dev cluster at http://127.0.0.1:")
+        zlayerd("service", "rm", "demo", "--yes", "--wait")
+        assert "is in use by another" in zlayerd("dev", "--data-dir", str(data), code=1).stderr
+        first.signal(signal.SIGINT)
+        assert first.wait(PATIENCE) == 0, first.text()
+    with running_dev(tmp_path / "2.log", "--data-dir", str(data)) as second:
+        eventually(lambda: starts() == 2, within=PATIENCE, what="the replica starts again")
+        children = psutil.Process(second.pid).children()
+        second.kill()
+        eventually(
+            lambda: not any(map(command_of, children)), within=PATIENCE, what="its children end"
+        )
+    assert guards(data) == []
+    with running_dev(tmp_path / "3.log", "--data-dir", str(data)):
+        eventually(lambda: starts() == 3, within=PATIENCE, what="the replica starts again")
+        listed = zlayerd("service", "ls", "-o", "name")
+        assert (listed.stdout, listed.stderr.splitlines()) == ("counter\n", [notice])
+
+
+def test_a_folder_with_other_files_is_refused_and_left_alone(tmp_path: Path):
+    (tmp_path / "notes.txt").write_text("mine")
+    assert "not from `zlayerd dev`" in zlayerd("dev", "--data-dir", str(tmp_path), code=1).stderr
+    assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 
 
 @pytest.mark.timeout(300)

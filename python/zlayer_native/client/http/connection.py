@@ -1,7 +1,8 @@
 """Resolves the servers, the API secret and the CA that a command uses.
 
 The servers come from the first of `--addr`, `--context`, `ZLAYER_ADDR`, `ZLAYER_CONTEXT`, the
-current context, and this machine's own server. The environment variables for the secret and the CA
+current context, and this machine's own server. If there is no secret either, the user's running
+`zlayerd dev` takes the place of that server. The environment variables for the secret and the CA
 go with `ZLAYER_ADDR`. Only options override a context's own secret and CA, so that one cluster
 never receives the secret of another.
 """
@@ -9,9 +10,10 @@ never receives the secret of another.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from zlayer_native.client.http import context_file
 from zlayer_native.client.http.client import Api
@@ -21,6 +23,7 @@ from zlayer_native.client.http.target import (
     Secret,
     check_secrecy,
     find_secret,
+    has_default_secret,
     parse_addresses,
 )
 from zlayer_native.errors import ConfigError
@@ -30,6 +33,9 @@ from zlayer_native.model.scalars.projects import (
     PROJECT_VARIABLE,
     is_project_name,
 )
+
+if TYPE_CHECKING:
+    from zlayer_native.client.http.dev_clusters import DevCluster
 
 CONTEXT_VARIABLE = "ZLAYER_CONTEXT"
 #: Default of `--timeout`, in seconds. A server waits up to 5 for a leader, and 15 for its answer.
@@ -61,6 +67,7 @@ class Remote:
         token: a secret that a program has given; it wins over all others.
         project: `--project`; it wins over ZLAYERD_PROJECT, and that over the context's.
         ignores_project: omit the project from requests, because they concern the whole cluster.
+        notify: gets the message that the cluster of `zlayerd dev` is used.
     """
 
     addr: str | None = None
@@ -72,6 +79,7 @@ class Remote:
     token: str | None = field(default=None, repr=False)
     project: str | None = None
     ignores_project: bool = False
+    notify: Callable[[str], object] | None = field(default=None, compare=False)
 
     def connect(self, timeout: float | None = None, *, all_projects: bool = False) -> Api:
         """Make a client of the API. Nothing is sent yet.
@@ -107,6 +115,16 @@ class Remote:
         except ConfigError:
             return False
 
+    def dev_cluster(self) -> DevCluster | None:
+        """Return the user's running `zlayerd dev`, unless anything names another cluster."""
+        if self.addr is not None or self.token or self.token_file or self._context_name():
+            return None
+        if has_default_secret():
+            return None
+        from zlayer_native.client.http import dev_clusters
+
+        return dev_clusters.find()
+
     def _context_name(self) -> str | None:
         if self.context is None and self.addr is None:
             return os.environ.get(CONTEXT_VARIABLE) or context_file.load().current
@@ -122,6 +140,11 @@ class Remote:
 
     def _resolve(self) -> tuple[tuple[Address, ...], Secret, Path | None]:
         if not (name := self._context_name()):
+            if dev := self.dev_cluster():
+                if self.notify:
+                    self.notify(f"using the dev cluster at {dev.addr}")
+                addresses = parse_addresses(dev.addr)
+                return addresses, find_secret(dev.token_file, addresses), self.ca
             addresses = parse_addresses(LOCAL_ADDR if self.addr is None else self.addr)
             return (
                 addresses,

@@ -132,6 +132,15 @@ def find_secret(
     return secret
 
 
+def has_default_secret() -> bool:
+    """Whether ZLAYER_TOKEN is set, or this machine's own server has an admin secret."""
+    if os.environ.get(SECRET_VARIABLE):
+        return True
+    from zlayer_native.system.files.data_dir import default_data_dir
+
+    return os.path.lexists(default_data_dir() / ADMIN_FILE)
+
+
 def check_secrecy(addresses: Sequence[Address]) -> None:
     """Check that the connection to each address is encrypted or local.
 
@@ -164,7 +173,10 @@ def _look(token_file: Path | None, addresses: Sequence[Address], value: str | No
         with path.open("rb") as file:
             return secret_in(file, str(path))
     except OSError as error:
-        raise _missing(f"{path}: {error.strerror}") from error
+        missing = _missing(f"{path}: {error.strerror}")
+        if isinstance(error, FileNotFoundError) and sys.platform == "linux":
+            missing.add_note("to try things out, leave `zlayerd dev` running in another terminal")
+        raise missing from error
 
 
 def _check_listeners(addresses: Sequence[Address], secret_file: Path) -> None:
@@ -220,7 +232,7 @@ def checked_secret(value: str, source: str) -> Secret:
             f"{source} does not hold an API secret: expected one word of at most 256 characters",
             status=401,
             code="no_token",
-            hint=_HINT,
+            hint=f"`zlayerd api-token create NAME --out FILE` writes such a file; or {_HINT}",
         )
     return Secret(value, source)
 

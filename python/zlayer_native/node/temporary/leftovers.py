@@ -13,9 +13,11 @@ import tempfile
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import TextIO
 
 import psutil
 
+from zlayer_native.node.temporary import kept_folder
 from zlayer_native.replicas.guard import end_guard
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
@@ -32,23 +34,33 @@ _CLEANER = """\
 import sys
 started = sys.stdin.readlines()
 from zlayer_native.node.temporary.leftovers import clean_up
-clean_up(sys.argv[1], started)
+clean_up(sys.argv[1], started, is_kept=sys.argv[2:] == ["keep"])
 """
 
 
 class OwnedFolder:
-    """A private temporary folder that is removed, with its daemons, however this process ends."""
+    """A private temporary folder that is removed, with its daemons, however this process ends.
 
-    def __init__(self) -> None:
+    Args:
+        kept: a folder to use instead. Its daemons are ended in the same way, but its files stay.
+    """
+
+    def __init__(self, kept: Path | None = None) -> None:
         remove_leftovers(Path(tempfile.gettempdir()))
-        self.path = Path(tempfile.mkdtemp(prefix=_PREFIX))
-        self._owner = (self.path / _OWNER).open("w")
-        fcntl.flock(self._owner, fcntl.LOCK_EX)
-        print(os.getpid(), file=self._owner, flush=True)
+        self.is_kept = kept is not None
+        if kept is None:
+            self.path = Path(tempfile.mkdtemp(prefix=_PREFIX))
+            self._owner: TextIO = (self.path / _OWNER).open("w")
+            fcntl.flock(self._owner, fcntl.LOCK_EX)
+            print(os.getpid(), file=self._owner, flush=True)
+        else:
+            # It gets no `_OWNER` file, so `remove_leftovers` skips it whatever its name is.
+            self.path = kept.resolve()
+            self._owner = kept_folder.claim(self.path)
         # The cleaner keeps none of our output open, and signals to our process group do not reach
         # it.
         self._cleaner = subprocess.Popen(  # noqa: S603 - our own program
-            [sys.executable, "-c", _CLEANER, str(self.path)],
+            [sys.executable, "-c", _CLEANER, str(self.path), "keep" if self.is_kept else "delete"],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -64,9 +76,10 @@ class OwnedFolder:
                 self._cleaner.stdin.write(f"{pid} {_start_ticks(pid)}\n".encode())
 
     def remove(self) -> None:
-        """End the guards and remove the folder; the daemons must have ended."""
+        """End the guards and remove the folder unless it is kept; the daemons must have ended."""
         end_guards(self.path.iterdir() if self.path.is_dir() else ())
-        try_delete_tree(self.path)
+        if not self.is_kept:
+            try_delete_tree(self.path)
         self._cleaner.kill()
         self._cleaner.wait()
         if self._cleaner.stdin is not None:
@@ -101,8 +114,8 @@ def _remove_networks(guard_folders: Iterable[Path]) -> None:
                 remove_network(guard_folder)
 
 
-def clean_up(folder: str, started: Iterable[str]) -> None:
-    """Kill the processes that `OwnedFolder.adopt` has named, and remove their folder."""
+def clean_up(folder: str, started: Iterable[str], *, is_kept: bool = False) -> None:
+    """Kill the processes that `OwnedFolder.adopt` has named; remove their folder unless kept."""
     killed = []
     for line in started:
         pid, ticks = line.split()
@@ -115,7 +128,8 @@ def clean_up(folder: str, started: Iterable[str]) -> None:
     try:
         end_guards(Path(folder).iterdir())
     finally:
-        try_delete_tree(folder)
+        if not is_kept:
+            try_delete_tree(folder)
 
 
 def _start_ticks(pid: int) -> str:

@@ -10,6 +10,7 @@ import httpx
 
 from zlayer_native.errors import CoreError
 from zlayer_native.node.daemon.addresses import Addresses
+from zlayer_native.node.temporary import kept_folder
 from zlayer_native.node.temporary.leftovers import OwnedFolder
 from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer, LocalWorker
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts, shared_block
@@ -47,6 +48,7 @@ class LocalCluster:
         settings: configuration by dotted key, over the defaults of `zlayerd server`.
         servers: number of servers; the others join the first.
         start_secs: how long a server may take to start, and the cluster to settle.
+        kept: a folder that keeps the cluster between runs, in place of a temporary one.
     """
 
     def __init__(
@@ -55,15 +57,18 @@ class LocalCluster:
         *,
         servers: int = 1,
         start_secs: float = _START_SECS,
+        kept: Path | None = None,
     ) -> None:
         self._settings = dict(settings or {})
         self._count = servers
         self._start_secs = start_secs
-        self._owned = OwnedFolder()
+        self._owned = OwnedFolder(kept)
         self.folder = self._owned.path
         self.servers: dict[str, _Server] = {}
         self.workers: dict[str, LocalWorker] = {}
-        self._ports = ReservedPorts()
+        self._ports = ReservedPorts(kept_folder.read_ports(self.folder))
+        #: Whether the folder has no cluster of an earlier run.
+        self.is_new = not (self.folder / _FIRST).exists()
 
     def __enter__(self) -> Self:
         try:
@@ -88,7 +93,8 @@ class LocalCluster:
             wait_settled(list(self.servers.values()), [], self._start_secs)
 
     def _start_server(self, name: str, *join: str) -> None:
-        addresses = (f"127.0.0.1:{self._ports.port()}" for _ in range(3))
+        ports = (self._ports.port(f"{name}.{use}") for use in ("http", "workers", "raft"))
+        addresses = (f"127.0.0.1:{port}" for port in ports)
         server = _Server(name, self.folder / name, self.folder / f"{name}.log", addresses)
         server.args = server.flags(*join, *_as_flags(self._settings))
         self.run(server)
@@ -96,6 +102,8 @@ class LocalCluster:
 
     def run(self, daemon: Daemon) -> None:
         """Start a server's or worker's process, or restart it with the same data and ports."""
+        if self._owned.is_kept:
+            kept_folder.write_ports(self.folder, self._ports.by_purpose)
         daemon.start()
         self._owned.adopt(daemon.pid)
 
@@ -191,8 +199,8 @@ class LocalCluster:
         # Workers share one machine, so they need distinct ports. They all stop together, so there
         # is nowhere to move replicas.
         worker_settings = {
-            "services.ports": self._ports.block() or shared_block(),
-            "services.network.port": self._ports.udp_port(),
+            "services.ports": self._ports.block(f"{name}.replicas") or shared_block(),
+            "services.network.port": self._ports.udp_port(f"{name}.network"),
             "services.stop_timeout": 0,
             **settings,
         }
@@ -211,7 +219,7 @@ class LocalCluster:
         return token
 
     def close(self) -> None:
-        """Stop the workers, then the servers, and remove the folder."""
+        """Stop the workers, then the servers, and remove the folder unless it is kept."""
         servers = list(self.servers.values())
         for server in servers:
             server.forget_client()

@@ -1,28 +1,34 @@
-"""`zlayerd dev`: a temporary cluster on this machine, with a live table."""
+"""`zlayerd dev`: a cluster on this machine, with a live table."""
 
 from __future__ import annotations
 
+import contextlib
 import math
+import os
+import shlex
 import signal
 import sys
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.http import dev_clusters
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.connection import TIMEOUT_SECS
+from zlayer_native.client.http.connection import TIMEOUT_SECS, Remote
 from zlayer_native.client.http.target import parse_address, read_secret
-from zlayer_native.errors import ApiError, CoreError
+from zlayer_native.errors import ApiError, ConfigError, CoreError
 
 if TYPE_CHECKING:
     from rich.table import Table
 
     from zlayer_native.client.generated.documents import Node, ReplicaView, Service, Status
     from zlayer_native.node.temporary.local_cluster import LocalCluster
+    from zlayer_native.node.temporary.local_daemons import LocalWorker
 
 app = options.new_app()
 
@@ -43,26 +49,35 @@ def dev(
             metavar="SECONDS", min=0, help="Exit once all workers have been Ready for this long."
         ),
     ] = None,
+    data_dir: Annotated[
+        Path | None,
+        options.folder("Keep the cluster in this folder, and continue with it at the next start."),
+    ] = None,
 ) -> None:
-    """Run a server and workers in a temporary directory, with a live status table.
+    """Run a server and workers on this machine, with a live status table.
 
-    Ctrl-C stops all of them.
+    Commands in your other terminals use this cluster, unless they have a context, an address or an
+    API secret. Ctrl-C stops everything, and deletes the cluster unless you give --data-dir.
 
-    Example:
+    Examples:
         zlayerd dev --workers 5
+        zlayerd dev --data-dir ~/dev-cluster
     """
     from zlayer_native.node.temporary.local_cluster import LocalCluster
     from zlayer_native.system.files.mount_points import mounts_within
 
-    names = [f"worker-{number}" for number in range(1, workers + 1)]
     # They end it as Ctrl-C does: the block below stops what was started.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     folder = None
     try:
-        with LocalCluster(_SETTINGS) as cluster, _connect(cluster) as api:
+        with (
+            LocalCluster(_SETTINGS, kept=data_dir) as cluster,
+            _connect(cluster) as api,
+            _announced(cluster),
+        ):
             folder = cluster.folder
-            cluster.start_workers(names)
+            cluster.start_workers(_worker_names(folder, workers))
             _print_intro(cluster, api)
             if output.on_terminal():
                 _watch_live(cluster, _views(cluster, api, seconds))
@@ -70,7 +85,9 @@ def dev(
                 _watch_plain(_views(cluster, api, seconds))
     except KeyboardInterrupt:
         pass
-    if folder is not None and (mounts := mounts_within(folder.resolve())):
+    if data_dir is not None:
+        print(f"all stopped; `zlayerd dev --data-dir {shlex.quote(str(data_dir))}` continues")
+    elif folder is not None and (mounts := mounts_within(folder.resolve())):
         print(f"all stopped; {folder} stays until {mounts[0]} is unmounted and `dev` runs again")
     else:
         print("all stopped, nothing left behind")
@@ -81,16 +98,58 @@ def _connect(cluster: LocalCluster) -> Api:
     return Api([address], read_secret(cluster.token_file), timeout=TIMEOUT_SECS)
 
 
+def _worker_names(folder: Path, wanted: int) -> list[str]:
+    """Name the workers to start. Those of an earlier run all start, as they may have volumes."""
+    names = (f"worker-{number}" for number in range(1, _WORKERS_MAX + 1))
+    return [name for index, name in enumerate(names) if index < wanted or (folder / name).exists()]
+
+
+def _record_of(cluster: LocalCluster) -> dev_clusters.DevCluster:
+    return dev_clusters.DevCluster(cluster.addresses.api, cluster.token_file)
+
+
+@contextlib.contextmanager
+def _announced(cluster: LocalCluster) -> Iterator[None]:
+    """Let the user's other commands find the cluster, if that is possible."""
+    with contextlib.ExitStack() as stack:
+        try:
+            stack.enter_context(dev_clusters.announced(_record_of(cluster)))
+        except (OSError, RuntimeError) as error:
+            output.note(f"warning: other terminals can't find this cluster by themselves: {error}")
+        yield
+
+
+def _is_default(cluster: LocalCluster) -> bool:
+    """Whether a command without connection options, in a shell like this one, uses the cluster."""
+    if any(map(os.environ.get, ("ZLAYER_ADDR", "ZLAYER_TOKEN_FILE"))):
+        return False
+    try:
+        return Remote().dev_cluster() == _record_of(cluster)
+    except (ConfigError, RuntimeError):  # The file of contexts can't be read.
+        return False
+
+
 def _print_intro(cluster: LocalCluster, api: Api) -> None:
     print(f"server  pid {cluster.server.pid}, API {cluster.addresses.api}")
     print(f"        workers dial {cluster.addresses.workers}, data in {cluster.folder}")
     code = api.sign_in_new_code({})["code"]
     print(f"dashboard: {cluster.addresses.api}/ui/#code={code}")
     print("        the link works once; `zlayerd ui` makes another")
-    print("in another terminal:")
-    print(f"  export ZLAYER_ADDR={cluster.addresses.api} ZLAYER_TOKEN_FILE={cluster.token_file}")
-    print("  zlayerd node ls; zlayerd service ps demo; zlayerd service scale demo=+2")
-    print("  zlayerd events -f; kill -9 <pid of a worker>", flush=True)
+    token_file = shlex.quote(str(cluster.token_file))
+    export = f"  export ZLAYER_ADDR={cluster.addresses.api} ZLAYER_TOKEN_FILE={token_file}"
+    examples = (
+        "  zlayerd node ls; zlayerd service ls; zlayerd events -f; kill -9 <pid of a worker>\n"
+        "  zlayerd new; zlayerd apply zlayer.yaml --wait    # in your project's folder"
+    )
+    if _is_default(cluster):
+        lines = ["in another terminal:", examples, "in a shell that uses another cluster:", export]
+    else:
+        lines = [
+            "your commands use another cluster by default, so in another terminal:",
+            export,
+            examples,
+        ]
+    print(*lines, sep="\n", flush=True)
 
 
 class _View(NamedTuple):
@@ -102,19 +161,24 @@ class _View(NamedTuple):
 
 
 def _views(cluster: LocalCluster, api: Api, seconds: float | None) -> Iterator[_View]:
-    """Poll the cluster. Once all workers are Ready, deploy the demo, and stop after `seconds`.
+    """Poll the cluster. Once all workers are Ready, deploy a new cluster's demo.
+
+    The polling ends `seconds` after that.
 
     Raises:
         CoreError: the server has exited. No other failure ends the polling, because the user's
             own services would be deleted with the cluster.
     """
-    is_deployed = False
+    is_deployed = not cluster.is_new
     deadline = math.inf
     last_failure = ""
+    running = dict(cluster.workers)
     while True:
+        for name in [name for name, worker in running.items() if not worker.is_up]:
+            _warn_of_exit(running.pop(name))
         try:
             nodes = api.nodes_index(limit=_WORKERS_MAX)["items"]
-            if sum(node["state"] == "Ready" for node in nodes) >= len(cluster.workers):
+            if sum(map(_is_up, nodes)) >= len(cluster.workers):
                 if seconds is not None:
                     deadline = min(deadline, time.monotonic() + seconds)
                 if not is_deployed:
@@ -134,6 +198,22 @@ def _views(cluster: LocalCluster, api: Api, seconds: float | None) -> Iterator[_
         if time.monotonic() >= deadline:
             return
         time.sleep(_REFRESH_SECS)
+
+
+def _warn_of_exit(worker: LocalWorker) -> None:
+    """Say why a worker has failed, for example because its node was removed."""
+    if worker.process is not None and worker.process.popen.returncode > 0:
+        output.note(f"warning: {worker.name} has exited: {worker.log_tail(1)}")
+
+
+def _is_up(node: Node) -> bool:
+    return bool(node["connected"]) and node["state"] in ("Ready", "Draining")
+
+
+def _state(node: Node) -> str:
+    """Return a node's state. Until its first connection, a worker is starting and not suspect."""
+    is_starting = node["state"] == "Suspect" and node["reason"] in ("enrolled", "not_reconnected")
+    return "Starting" if is_starting else node["state"]
 
 
 def _deploy_demo(api: Api, replicas: int) -> None:
@@ -178,16 +258,18 @@ def _watch_plain(views: Iterator[_View]) -> None:
     """Print a line for each change of a state, for logs and pipes."""
     seen: dict[str, str] = {}
 
-    def tell(item: Node | ReplicaView, more: str) -> None:
-        if seen.get(item["name"]) != item["state"]:
-            seen[item["name"]] = item["state"]
-            print(f"{item['name']}: {item['state']} {more}", flush=True)
+    def tell(name: str, state: str, details: str) -> None:
+        if seen.get(name) != state:
+            seen[name] = state
+            print(f"{name}: {state} {details}", flush=True)
 
     for view in views:
         for replica in view.replicas:
-            tell(replica, f"on {replica['node_name']}, {_address(replica)}")
+            tell(
+                replica["name"], replica["state"], f"on {replica['node_name']}, {_address(replica)}"
+            )
         for node in view.nodes:
-            tell(node, f"({node['reason']})")
+            tell(node["name"], _state(node), f"({node['reason']})")
     print(_summary(view.status), flush=True)
 
 
@@ -212,12 +294,12 @@ def _table(cluster: LocalCluster, view: _View) -> Table:
         table.add_column(column, justify="left" if is_text else "right", overflow="fold")
     for node in view.nodes:
         child = cluster.workers.get(node["name"])
-        color = _COLORS.get(node["state"], "white")
+        color = _COLORS.get(_state(node), "white")
         table.add_row(
             node["name"],
             str(child.pid) if child else "",
             str(node["id"]),
-            f"[{color}]{node['state']}[/]",
+            f"[{color}]{_state(node)}[/]",
             f"{node['ttl_ms'] / 1000:g} s",
             _secs(node["next_beat_in_ms"]),
             _secs(node["lease_remaining_ms"]),

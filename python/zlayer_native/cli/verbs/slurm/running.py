@@ -16,7 +16,7 @@ from zlayer_native.client.slurm.commands.context import Context
 from zlayer_native.client.slurm.facts import login_name
 from zlayer_native.client.slurm.options import version_line
 from zlayer_native.errors import ZLayerError
-from zlayer_native.model.text.text import plain
+from zlayer_native.model.text.text import note, plain
 from zlayer_native.system.processes import exits
 
 
@@ -78,4 +78,4 @@ def _run_view(name: str, words: list[str]) -> None:
 def _remote() -> Remote:
     paths = (os.environ.get(name) for name in ("ZLAYER_TOKEN_FILE", "ZLAYER_CACERT"))
     token_file, ca = (Path(path) if path else None for path in paths)
-    return Remote(os.environ.get("ZLAYER_ADDR") or None, token_file, ca)
+    return Remote(os.environ.get("ZLAYER_ADDR") or None, token_file, ca, notify=note)
