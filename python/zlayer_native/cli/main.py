@@ -9,6 +9,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from zlayer_native.cli import habits
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
 from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes, overview
 from zlayer_native.system.processes import exits
@@ -17,18 +18,7 @@ from zlayer_native.system.processes import exits
 COMPLETE_VARIABLE = "_ZLAYERD_COMPLETE"
 
 
-#: What users of Slurm and Compose type, and its name here. docs/reference/coming-from.md has more.
-_VERBS_ELSEWHERE = {
-    "srun": "run",
-    "squeue": "queue",
-    "sinfo": "node ls",
-    "scancel": "job cancel",
-    "cancel": "job cancel",
-    "up": "apply",
-    "down": "service rm",
-    "ps": "service ls` or `zlayerd job ls",
-    "logs": "service logs` or `zlayerd job logs",
-}
+#: Options of Slurm, and their names in `zlayerd run`.
 _RUN_OPTIONS_ELSEWHERE = {
     "--array": "--count",
     "--gres": "--gpu",
@@ -45,8 +35,8 @@ class _Verbs(TyperGroup):
         return overview()
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if (equivalent := _VERBS_ELSEWHERE.get(args[0])) and not ctx.resilient_parsing:
-            ctx.fail(f"No such command {args[0]!r}. Did you mean `{PROGRAM} {equivalent}`?")
+        if not ctx.resilient_parsing and (hint := habits.verb_hint(args[0], args[1:])):
+            ctx.fail(hint)
         return super().resolve_command(ctx, args)
 
 
@@ -65,6 +55,10 @@ class _Verb(TyperCommand):
         name_variables(command, str(self.name))
         if not extra.get("resilient_parsing"):  # Not during shell completion.
             check_repeats(command, args, parent)
+            if isinstance(command, TyperGroup) and args and args[0] not in command.commands:
+                hint = habits.command_hint(str(self.name), args[0], args[1:], command.commands)
+                if hint:
+                    command.context_class(command, info_name=info_name, parent=parent).fail(hint)
         try:
             return command.make_context(info_name, args, parent=parent, **extra)
         except Exception as error:  # Its class is click's or typer's, depending on the version.

@@ -67,11 +67,28 @@ Settings = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="KEY=VALUE", help="Set any configuration key; repeatable."),
 ]
+FileArguments = Annotated[
+    list[str] | None, typer.Argument(metavar="[FILE]...", help="The same as --file.")
+]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 #: Makes the `app` of a verb.
 new_app = App
+
+
+def files(arguments: list[str] | None, flagged: list[str] | None) -> list[str]:
+    """Return the files that were given with `--file`, followed by those given as arguments.
+
+    Raises:
+        typer.BadParameter: there are none.
+    """
+    if not (arguments or flagged):
+        advice = "name a file or a folder; `zlayerd new` writes zlayer.yaml for your project"
+        if Path("zlayer.yaml").exists():
+            advice = "name a file or a folder, such as zlayer.yaml"
+        raise typer.BadParameter(f"missing; {advice}", param_hint="FILE")
+    return [*(flagged or ()), *(arguments or ())]
 
 
 def labels(values: Sequence[str] | None, option: str) -> dict[str, str]:

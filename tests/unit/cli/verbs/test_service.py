@@ -346,6 +346,7 @@ def test_diff_of_a_new_service_and_of_a_wrong_file(
     ("wanted", "verb", "count"),
     [
         ("web=6", {"scale": {"replicas": 6}}, 6),
+        ("web 3", {"scale": {"replicas": 3}}, 3),
         ("web=0", {"scale": {"replicas": 0}}, 0),
         ("web=+3", {"scale_by": {"by": 3}}, 5),
         ("web=-1", {"scale_by": {"by": -1}}, 1),
@@ -354,7 +355,7 @@ def test_diff_of_a_new_service_and_of_a_wrong_file(
 def test_scale_changes_the_number_of_replicas(
     zlayerd: Zlayerd, services: FakeServices, wanted: str, verb: dict[str, Any], count: int
 ) -> None:
-    assert f"web: version 1, {count} wanted" in zlayerd("service", "scale", wanted).out
+    assert f"web: version 1, {count} wanted" in zlayerd("service", "scale", *wanted.split()).out
     assert services.changes[0]["verb"] == verb
 
 

@@ -21,8 +21,9 @@ app = options.new_app()
 @app.command()
 def command(
     remote: ChangingRemote,
+    paths: options.FileArguments = None,
     file: Annotated[
-        list[str],
+        list[str] | None,
         typer.Option(
             "--file",
             "-f",
@@ -30,7 +31,7 @@ def command(
             help="YAML file with services and jobs, or a directory of such files; - for standard"
             " input; repeatable.",
         ),
-    ],
+    ] = None,
     var: Annotated[
         list[str] | None,
         typer.Option("--var", metavar="NAME=VALUE", help="Set one of the files' vars; repeatable."),
@@ -91,6 +92,7 @@ def command(
     timeout.
 
     Examples:
+        zlayerd apply zlayer.yaml --wait
         zlayerd apply -f shop/ --wait -m "Fix the cart"
         zlayerd apply -f shop/ --app shop --prune --wait
         zlayerd apply -f shop/ --var-file staging.yaml --dry-run
@@ -103,6 +105,7 @@ def command(
     from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.applications.sources import Sources
 
+    file = options.files(paths, file)
     limit = None if timeout is None else options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")

@@ -30,8 +30,9 @@ if TYPE_CHECKING:
 
 def apply(
     remote: ChangingRemote,
+    paths: options.FileArguments = None,
     file: Annotated[
-        list[str],
+        list[str] | None,
         typer.Option(
             "--file",
             "-f",
@@ -40,7 +41,7 @@ def apply(
             help="YAML file with one or more jobs, or a directory of such files; - for standard"
             " input; repeatable.",
         ),
-    ],
+    ] = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would change, without changing anything.")
     ] = False,
@@ -85,7 +86,7 @@ def apply(
     apply_options = How(
         dry_run=dry_run, force=force, only=None if only is None else only_text(only)
     )
-    parts = of_files(file, Job)
+    parts = of_files(options.files(paths, file), Job)
     if pull:
         pull_again(parts)
 
@@ -147,8 +148,9 @@ def retry(
 ) -> None:
     """Run the failed and cancelled tasks of a run again. Successful tasks are skipped.
 
-    The tasks keep their code, and start with their checkpoints; see `job apply --only` for fixed
-    code. The runs of other jobs that were cancelled for this one are queued again.
+    The tasks keep their code, and start with their checkpoints; for corrected code, use
+    `job apply --only failed` or `run --only failed`. The runs of other jobs that were cancelled for
+    this one are queued again.
 
     Example:
         zlayerd job retry shards --wait

@@ -39,6 +39,9 @@ def scale(
             help="Service name and the new replica count, or a change such as +2.",
         ),
     ],
+    replicas: Annotated[
+        str | None, typer.Argument(metavar="[N]", help="The count, if it does not follow a `=`.")
+    ] = None,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
     output_format: options.Output = Format.TABLE,
@@ -47,8 +50,11 @@ def scale(
 
     Examples:
         zlayerd service scale web=6
+        zlayerd service scale web 6
         zlayerd service scale web=+2
     """
+    if replicas is not None:
+        wanted = f"{wanted}{' ' if '=' in wanted else '='}{replicas}"
     match = _SCALE.fullmatch(wanted)
     if match is None:
         raise typer.BadParameter(f"{wanted!r} is not of the form web=6, web=+1 or web=-1")

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import ServiceChanged
 
 
-def unsplit(context: typer.Context, option: typer.CallbackParam, files: list[str]) -> list[str]:
+def unsplit(
+    context: typer.Context, option: typer.CallbackParam, files: list[str] | None
+) -> list[str] | None:
     """Take the option's variable as one path, also where it has spaces."""
     source = context.get_parameter_source(str(option.name))
     is_variable = source is not None and source.name == "ENVIRONMENT"
@@ -33,7 +35,7 @@ def unsplit(context: typer.Context, option: typer.CallbackParam, files: list[str
 
 
 _Files = Annotated[
-    list[str],
+    list[str] | None,
     typer.Option(
         "--file",
         "-f",
@@ -47,7 +49,8 @@ _Files = Annotated[
 
 def apply(
     remote: ChangingRemote,
-    file: _Files,
+    paths: options.FileArguments = None,
+    file: _Files = None,
     dry_run: Annotated[
         bool,
         typer.Option(
@@ -81,7 +84,7 @@ def apply(
     seconds = options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    parts = of_files(file, Service)
+    parts = of_files(options.files(paths, file), Service)
     if pull:
         pull_again(parts)
 
@@ -97,7 +100,7 @@ def apply(
         one_after_another(api, parts, How(dry_run=dry_run), output_format, follow_up)
 
 
-def diff(remote: ChangingRemote, file: _Files) -> None:
+def diff(remote: ChangingRemote, paths: options.FileArguments = None, file: _Files = None) -> None:
     """Compare the services in FILE with those in the cluster, including defaults.
 
     The exit code is 0 if there are no differences, 1 if there are, and 2 or higher on an error.
@@ -106,7 +109,7 @@ def diff(remote: ChangingRemote, file: _Files) -> None:
         zlayerd service diff -f web.yaml
     """
     try:
-        differing = _print_differences(file, remote)
+        differing = _print_differences(options.files(paths, file), remote)
     except ZLayerError as error:
         if exits.code_of(error) != exits.ERROR:
             raise
