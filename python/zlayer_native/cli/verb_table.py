@@ -12,6 +12,8 @@ HELP_OPTIONS = ("-h", "--help")
 _GROUPS = {
     "For everyone": (
         ("dev", "daemons.dev", "Run a server and three workers locally, with a live status table."),
+        ("new", "new", "Write a service or job file for the project in this folder."),
+        ("explain", "explain", "Describe the keys of service and job files."),
         ("status", "status", "Show a summary of the cluster's status."),
         ("ui", "ui", "Open the dashboard in a browser."),
         (
@@ -93,7 +95,8 @@ _EXAMPLES = f"""\
 Examples:
   {PROGRAM} dev
   {PROGRAM} run -n 3 -- hostname
-  {PROGRAM} service apply -f web.yaml --wait"""
+  {PROGRAM} new
+  {PROGRAM} apply zlayer.yaml --wait"""
 
 #: The verbs that an installation for macOS or Windows refuses.
 LINUX_VERBS = frozenset(

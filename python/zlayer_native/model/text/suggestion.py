@@ -11,7 +11,7 @@ _COMMAND = r"(?<=`)zlayerd (?:(?:elect|exec|lock|run)\b[^`\n]*?(?= -- [^`\n]*`)|
 #: The commands that contact no server, and so take no connection options.
 _LOCAL = (
     r"zlayerd (?:bench|completion|config|context|dev|doctor|init|man|server|setup|systemd|worker"
-    r"|import|version|raft recover|raft snapshot (?:inspect|restore))(?: |$)"
+    r"|explain|import|new|version|raft recover|raft snapshot (?:inspect|restore))(?: |$)"
 )
 #: The commands whose names mean something else in each project.
 _IN_PROJECT = (

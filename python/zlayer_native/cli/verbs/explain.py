@@ -1,0 +1,101 @@
+"""`zlayerd explain`: the keys of service and job files."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from zlayer_native.cli import options, output
+from zlayer_native.cli.output import Cell, Format
+
+if TYPE_CHECKING:
+    from zlayer_native.cli.file_keys import FileKey
+
+app = options.new_app()
+
+_WIDTH_MAX = 100
+_INDENT = "    "
+
+
+@app.command()
+def explain(
+    key: Annotated[
+        str,
+        typer.Argument(
+            metavar="KEY", help="`service`, `job`, or one of their keys, such as service.health."
+        ),
+    ] = "service",
+    output_format: options.Output = Format.TABLE,
+) -> None:
+    """Describe the keys of a service or job file, with their defaults.
+
+    A key such as `health.every` is written in a file as `health: {every: 5s}`. For the keys of a
+    daemon's configuration, see `zlayerd config reference`.
+
+    Examples:
+        zlayerd explain service
+        zlayerd explain service.health
+        zlayerd explain job.retries
+    """
+    from zlayer_native.cli.file_keys import file_keys
+    from zlayer_native.model.jobs.declaration import Job
+    from zlayer_native.model.services.declaration import Service
+
+    known = {item.key: item for item in (*file_keys(Service, "service."), *file_keys(Job, "job."))}
+    path = _resolved(key, ["service", "job", *known])
+    items = [item for name, item in known.items() if f"{name}.".startswith(f"{path}.")]
+    document = {"items": [item._asdict() for item in items]}
+    names = [item.key for item in items]
+    output.show(output_format, document, names, lambda wide: _draw(path, items, wide))
+
+
+def _resolved(key: str, paths: list[str]) -> str:
+    """Return the full path of a key, which may lack `service.` or `job.`."""
+    from zlayer_native.model.reporting.problems import nearest, shown
+
+    for path in (key, f"service.{key}", f"job.{key}"):
+        if path in paths:
+            return path
+    kind = "job" if key.startswith("job.") else "service"
+    name = key.removeprefix(f"{kind}.")
+    by_name = {path.partition(".")[2] or path: path for path in reversed(paths)}
+    by_name |= {path.partition(".")[2]: path for path in paths if path.startswith(f"{kind}.")}
+    ending = next((path for path in by_name.values() if path.endswith(f".{name}")), None)
+    closest = by_name.get(name) or ending or by_name.get(nearest(name, by_name) or "")
+    advice = (
+        f"did you mean `zlayerd explain {closest}`?"
+        if closest
+        else f"`zlayerd explain {kind}` lists the keys"
+    )
+    raise typer.BadParameter(f"there is no key {shown(key)}; {advice}")
+
+
+def _draw(path: str, items: list[FileKey], wide: bool) -> None:
+    """Print each key with its meaning. Of a whole file, print only the top level unless `wide`."""
+    import shutil
+    import textwrap
+
+    width = min(shutil.get_terminal_size().columns, _WIDTH_MAX)
+    is_overview = "." not in path and not wide
+    for item in items:
+        if is_overview and item.key.count(".") > 1:
+            continue
+        name = item.key.partition(".")[2]
+        default = [Cell(f"(default: {item.default})")] if item.default else []
+        heading = [Cell(name, "bold"), *default]
+        output.fixed(heading, [0] * len(heading))
+        inner = [key for block, key in map(_split, items) if block == item.key]
+        lists_inner = inner and (is_overview or not item.meaning)
+        for paragraph in (item.meaning, f"keys: {', '.join(inner)}" if lists_inner else ""):
+            for line in textwrap.wrap(paragraph, max(width - len(_INDENT), 20)):
+                output.plain_line(_INDENT + line)
+    if is_overview:
+        other = "job" if path == "service" else "service"
+        output.note(f"`zlayerd explain {path}.resources` describes the keys of one block")
+        output.note(f"`zlayerd explain {other}` describes a {other} file")
+
+
+def _split(item: FileKey) -> tuple[str, str]:
+    block, _, key = item.key.rpartition(".")
+    return block, key

@@ -1,0 +1,48 @@
+"""`zlayerd new`: a first service or job file for the project in the current folder."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from zlayer_native.cli import options, output
+from zlayer_native.errors import ConfigError
+
+app = options.new_app()
+
+
+@app.command()
+def new(
+    job: Annotated[
+        bool, typer.Option("--job", help="Write a job, which runs until it ends, not a service.")
+    ] = False,
+) -> None:
+    """Write zlayer.yaml, a service file for the project in this folder.
+
+    The command that starts the project is taken from its Procfile, its Flask, FastAPI or Django
+    app, or its script. The packages are taken from pyproject.toml or requirements.txt. None of the
+    project's code is run, and an existing file is never overwritten.
+
+    Examples:
+        zlayerd new
+        zlayerd new --job
+    """
+    from zlayer_native.model.scaffolding.first_file import FILE_NAME, FILL_IN, first_file
+
+    file = first_file(Path(), is_job=job)
+    try:
+        with Path(FILE_NAME).open("x", encoding="utf-8", newline="\n") as stream:
+            stream.write(file.text)
+    except FileExistsError:
+        raise ConfigError(f"{FILE_NAME} exists already: edit it, or move it away first") from None
+    except OSError as error:
+        raise ConfigError(f"{FILE_NAME}: can't be written: {error.strerror}") from None
+    written = f"wrote {FILE_NAME}: {'job' if job else 'service'} {file.name}"
+    output.plain_line(f"{written}, which starts {file.subject}" if file.subject else written)
+    for warning in file.warnings:
+        output.note(f"warning: {warning}")
+    if file.subject is None:
+        output.note(f"can't tell how this project starts: complete the line marked {FILL_IN}")
+    output.note(f"next: `zlayerd apply {FILE_NAME} --wait`")
