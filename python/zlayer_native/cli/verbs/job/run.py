@@ -21,7 +21,7 @@ from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
 from zlayer_native.cli.verbs.job import local_files, results, run_keys
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
-from zlayer_native.cli.verbs.job.submitting import submit, uploaded
+from zlayer_native.cli.verbs.job.submitting import repeat_of, submit, uploaded
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 
 app = options.new_app()
@@ -65,6 +65,21 @@ def run(
     ] = 1,
     each: Annotated[
         Path | None, _option("FILE", "Run one task for each line, which it gets in TASK_INPUT.")
+    ] = None,
+    split: Annotated[
+        bool,
+        typer.Option(
+            "--split",
+            help="With --each: append the line's words to COMMAND. Quotes group words.",
+        ),
+    ] = False,
+    only: Annotated[
+        str | None,
+        _option(
+            "TASKS",
+            "Repeat the run called --name with this command and code, for just these tasks:"
+            " `failed`, or indexes such as 166,180-186. The other tasks keep their results.",
+        ),
     ] = None,
     needs: Annotated[
         list[str] | None,
@@ -244,13 +259,21 @@ def run(
     Examples:
         zlayerd run -- hostname
         zlayerd run -n 200 --retries 2 --artifact . -- python3 shard.py
+        zlayerd run --name sweep --each options.txt --split --artifact . -- python3 train.py
+        zlayerd run --name shards --only failed -n 200 --artifact . -- python3 shard.py
         zlayerd run --artifact . --fetch model.pt -- python3 train.py
         zlayerd run -it --like web -- bash
         zlayerd run --gang -n 4 --gpu 1 --detach -- python3 -m train
     """
     if name is not None and not is_name(name):
         raise typer.BadParameter(f"expected {NAME_EXPECTED}", param_hint="--name")
-    of_inputs, inputs = run_keys.inputs_of(each, count)
+    if only is not None and name is None:
+        raise typer.BadParameter("--only needs --name, with the name of the run to repeat")
+    if split and (each is None or args or not command):
+        raise typer.BadParameter(
+            "--split needs --each and a COMMAND, and can't be used with --args"
+        )
+    of_inputs, inputs = run_keys.inputs_of(each, count, split=split)
     count = of_inputs["count"]
     if not (command or image):
         raise typer.BadParameter("missing; name a program, or --image", param_hint="COMMAND")
@@ -262,7 +285,9 @@ def run(
     job: dict[str, Any] = {
         **of_inputs,
         **({"needs": needs} if needs else {}),
-        "args" if args and command else "exec": command or None,
+        "args" if args and command else "exec": [*run_keys.SPLITTER, *(command or ())]
+        if split
+        else command or None,
         "parallel": parallel,
         "retries": retries,
         "timeout": timeout,
@@ -303,20 +328,22 @@ def run(
     local_files.note_backslashes(command or ())
     with remote.connect() as api, contextlib.nullcontext() if has_input else _noting_unused_input():
         run_keys.look_up(api, job, node, like)
+        repeat = None if only is None else repeat_of(api, chosen, only)
         if volume:
             job["volumes"] = job.get("volumes", {}) | run_keys.volumes_of(volume, job)
         if artifact is not None:
             job["artifact"] = uploaded(api, chosen, artifact, dry_run=dry_run)
         if dry_run:
-            submit(api, chosen, job, is_generated=False, dry_run=True)
-            output.plain_line(f"{chosen}: would run {count} task{'s' * (count != 1)}")
+            submit(api, chosen, job, is_generated=False, dry_run=True, repeat=repeat)
+            tasks = f"{count} task{'s' * (count != 1)}" if only is None else _tasks_text(only)
+            output.plain_line(f"{chosen}: would run {tasks}")
             return
         if inputs is not None:
             from zlayer_native.client.http.artifacts import upload
 
             upload(api, inputs, lambda _: None)
         if detach:
-            submit(api, chosen, job, is_generated=name is None)
+            submit(api, chosen, job, is_generated=name is None, repeat=repeat)
             output.plain_line(chosen)
             if keep_for or fetch:
                 results.note_short_life(api, chosen)
@@ -324,7 +351,12 @@ def run(
         signals = Signals()
         with signals.handled():
             job |= {} if has_caller else {"wait_for_reader": True}
-            new = submit(api, chosen, job, is_generated=name is None)
+            new = submit(api, chosen, job, is_generated=name is None, repeat=repeat)
+            if repeat is not None and count > 1:
+                output.note(
+                    f"{chosen}: repeating {_tasks_text(repeat.only)}; the output of the other"
+                    " tasks is from the earlier run"
+                )
             attached = AttachedRun(api, chosen, new, count=count, label=label)
             if has_caller:
                 attached = InteractiveRun(
@@ -333,11 +365,21 @@ def run(
             code = attached.follow(signals)
         if code in _FAILED and not any(map(job.get, ("artifact", "workdir", "image"))):
             local_files.note_not_shipped(command or ())
+        has_failed_tasks = attached.run is not None and attached.run["failed"] > 0
+        if has_failed_tasks and count > 1 and not gang and only is None:
+            flags = "--only failed" if name else f"--name {chosen} --only failed"
+            output.note(
+                f"after a fix, repeat this command with {flags} to run only the failed tasks"
+            )
         if fetch:
             results.fetch_here(api, chosen, (new.run, count), artifact, has_failed=code != 0)
         if attached.run is not None:
             results.note(chosen, attached.run, are_outputs_fetched=True)
     raise SystemExit(code)
+
+
+def _tasks_text(only: str) -> str:
+    return "the failed tasks" if only == "failed" else f"the tasks {only}"
 
 
 @contextlib.contextmanager

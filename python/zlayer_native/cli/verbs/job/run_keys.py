@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import shlex
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,9 @@ _OF_SERVICE = ("artifact", "requirements", "files", "user", "workdir", "umask", 
 _OF_CONTAINER = ("image", "image_digests", "image_secret", "sandbox")
 #: Seconds for which a run without results is kept: attached, and detached.
 _KEPT_SECS = (3600, 86_400)
+#: Runs its arguments, followed by the words of the task's line. `_quoted_words` has quoted each
+#: word, so `eval` expands and executes nothing in them.
+SPLITTER = ("sh", "-c", r'eval exec \"\$@\" "$TASK_INPUT"', "sh")
 
 
 def keeping(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
@@ -75,18 +79,29 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
             )
 
 
-def inputs_of(file: Path | None, count: int) -> tuple[dict[str, Any], Any]:
+def inputs_of(file: Path | None, count: int, *, split: bool = False) -> tuple[dict[str, Any], Any]:
     """Return the keys that say which tasks there are, and the file to upload for `--each`."""
     if file is None:
         return {"count": count}, None
-    from zlayer_native.model.workload.inputs import pack_inputs, read_inputs
+    from zlayer_native.model.workload.inputs import check_inputs, pack_inputs, read_inputs
 
     if count != 1:
         raise typer.BadParameter("--each can't be combined with --count")
     try:
-        return pack_inputs(read_inputs(Path("/dev/stdin") if str(file) == "-" else file))
+        lines = read_inputs(Path("/dev/stdin") if str(file) == "-" else file)
+        if split:
+            lines = tuple(map(_quoted_words, lines))
+            check_inputs(lines, str(file))
+        return pack_inputs(lines)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--each") from None
+
+
+def _quoted_words(line: str) -> str:
+    try:
+        return shlex.join(shlex.split(line))
+    except ValueError as error:
+        raise ValueError(f"can't split {line[:80]!r}: {str(error).lower()}") from None
 
 
 def _is_service(api: Api, name: str) -> bool:

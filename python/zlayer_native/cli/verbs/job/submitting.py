@@ -45,6 +45,31 @@ class Submitted(NamedTuple):
     note: str
 
 
+class Repeat(NamedTuple):
+    """The tasks of an earlier run to repeat, and the revision of its job."""
+
+    only: str
+    revision: int
+
+
+def repeat_of(api: Api, name: str, only: str) -> Repeat:
+    """Check `--only`, and that `name` is a job that `zlayerd run` may replace."""
+    from zlayer_native.model.jobs.only import only_text
+
+    only = only_text(only)
+    try:
+        earlier = api.jobs_show(name, max_lanes=0)
+    except ApiError as error:
+        if error.code != "job_not_found":
+            raise
+        reason = f"there is no run {name}, or it has expired; leave --only out to run all tasks"
+        raise typer.BadParameter(reason, param_hint="--only") from None
+    if not earlier["spec"].get("temporary"):
+        reason = f"{name} is from a job file; use `zlayerd job apply FILE --only {only}`"
+        raise typer.BadParameter(suggested.completed(reason), param_hint="--only")
+    return Repeat(only, earlier["revision"])
+
+
 def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
     """Pack an artifact, and upload it or list its files; return its key."""
     from zlayer_native.cli.following import complete
@@ -62,18 +87,27 @@ def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any
 
 
 def submit(
-    api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool = False
+    api: Api,
+    name: str,
+    job: dict[str, Any],
+    *,
+    is_generated: bool,
+    dry_run: bool = False,
+    repeat: Repeat | None = None,
 ) -> Submitted:
-    """Create the job. An error about a key names its option."""
+    """Create the job, or with `repeat` replace it. An error about a key names its option."""
     try:
-        response = _put(api, name, job, is_generated=is_generated, dry_run=dry_run)
+        response = _put(api, name, job, is_generated=is_generated, dry_run=dry_run, repeat=repeat)
     except UnicodeEncodeError:
         raise typer.BadParameter("the command and its variables must be valid UTF-8") from None
     except ApiError as error:
         if error.code == UNKNOWN_CODE:
             error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
-        if error.code == "revision_mismatch":
-            reason = f"{name} exists already; choose another name, or `zlayerd job rm {name}`"
+        if error.code == "revision_mismatch" and repeat is None:
+            reason = (
+                f"{name} exists already; add --only failed to repeat its failed tasks, choose"
+                f" another name, or `zlayerd job rm {name}`"
+            )
             raise typer.BadParameter(suggested.completed(reason), param_hint="--name") from None
         if error.code != "invalid_request":
             raise
@@ -83,16 +117,23 @@ def submit(
 
 
 def _put(
-    api: Api, name: str, job: dict[str, Any], *, is_generated: bool, dry_run: bool
+    api: Api,
+    name: str,
+    job: dict[str, Any],
+    *,
+    is_generated: bool,
+    dry_run: bool,
+    repeat: Repeat | None,
 ) -> JobChanged:
     """Send the job. While the server rejects it as invalid, retry without one more optional key."""
     optional = [key for key in _OPTIONAL if key in job]
+    only, revision = repeat or (None, 0)
     while True:
         body = cast("Job", job)  # The server validates the keys.
         try:
             if is_generated:  # The same declaration again starts no second run.
                 return api.repeatable().jobs_apply(name, body)
-            return api.jobs_apply(name, body, if_revision=0, dry_run=dry_run)
+            return api.jobs_apply(name, body, if_revision=revision, only=only, dry_run=dry_run)
         except ApiError as error:
             if error.code != "invalid_request" or not optional:
                 raise
@@ -103,7 +144,7 @@ def _put(
 def _as_usage_error(error: ApiError, job: dict[str, Any]) -> typer.BadParameter:
     """Convert a validation error into a usage error that names the option instead of the key."""
     key, problem = key_of(error)
-    if (top := key.partition(".")[0]) not in job:
+    if (top := key.partition(".")[0]) not in (*job, "only"):
         return typer.BadParameter(suggested.completed(str(error)))
     option = _OPTIONS.get(key) or _OPTIONS.get(top, f"--{top}")
     return typer.BadParameter(suggested.completed(problem), param_hint=option)
