@@ -34,6 +34,7 @@ def test_states_have_colours(settings: dict[str, str]) -> None:
     assert f"{RED}Unreachable" in text
     assert COLOUR.sub("", text).splitlines()[0].split() == [
         "ID", "NAME", "STATE", "REASON", "SINCE", "LAST", "BEAT", "TTL", "LABELS", "HEALTH",
+        "CORES", "MEMORY",
     ]  # fmt: skip
 
 
@@ -59,7 +60,9 @@ def test_a_narrow_terminal_folds_and_cuts_nothing(
 ) -> None:
     cluster.state.add_node(1002, "abcdefghij" * 6)
     text = COLOUR.sub("", shown(settings, "node", "ls", columns=60))
-    table, remark, _ = text.partition("no room for TTL, LAST BEAT, LABELS, REASON, SINCE, HEALTH;")
+    table, remark, _ = text.partition(
+        "no room for TTL, LAST BEAT, LABELS, REASON, SINCE, MEMORY, CORES, HEALTH;"
+    )
     assert remark
     assert max(map(len, table.splitlines())) <= 60
     assert "…" not in table
@@ -70,7 +73,7 @@ def test_columns_give_way_in_order(settings: dict[str, str]) -> None:
     def headers(columns: int, *args: str) -> str:
         return COLOUR.sub("", shown(settings, "node", "ls", *args, columns=columns)).splitlines()[0]
 
-    assert headers(108).split() == [
+    assert headers(124).split() == [
         "ID",
         "NAME",
         "STATE",
@@ -81,9 +84,11 @@ def test_columns_give_way_in_order(settings: dict[str, str]) -> None:
         "TTL",
         "LABELS",
         "HEALTH",
+        "CORES",
+        "MEMORY",
     ]
-    assert "TTL" not in headers(98)
-    assert "SINCE" in headers(90)
+    assert "TTL" not in headers(114)
+    assert "SINCE" in headers(106)
     assert headers(30).split() == ["ID", "NAME", "STATE"]
     assert "LABELS" in headers(400, "-o", "wide")
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -47,6 +49,10 @@ app = options.new_app()
 _NO_SECRET = "no_token"  # noqa: S105 - a word, no secret.
 #: Poll interval of `--wait` in seconds. A server starts within a second.
 _LOOK_SECS = 0.1
+#: Seconds for which `--wait` lets nodes make their first connection to a server that has started.
+_CONNECT_SECS = 10.0
+#: Services or jobs that are counted here. Beyond that, the server counts them in its cached list.
+_COUNTED_MAX = 200
 
 #: Alarms whose wording has changed, with the original text that `degraded` keeps for scripts.
 _FOR_PROGRAMS = {"there is no leader": "no server leads"}
@@ -84,19 +90,23 @@ def status(
     """
     if watch and check:
         raise typer.BadParameter("--check can't be combined with --watch")
+    limit = 0 if wait is None else options.seconds(wait, "--wait")
+    deadline = time.monotonic() + limit
     if wait is not None:
-        limit = options.seconds(wait, "--wait")
         _wait_until_ready(remote, limit)
 
     def show(report: _Report) -> None:
-        output.show(output_format, report, [report["cluster_id"]], lambda _: _print(report))
+        def draw(_: bool) -> None:
+            _print(report, _workloads(api) if report["servers"]["leader"] is not None else [])
+
+        output.show(output_format, report, [report["cluster_id"]], draw)
         projects.note_limit(api, all_projects, unless_named=True)
 
     with remote.connect(all_projects=all_projects) as api:
         if watch:
             watching.show(api, watch, output_format, lambda: _fetch(api), show)
-        report = _fetch(api)
-    show(report)
+        report = _fetch_once_connected(api, min(deadline, time.monotonic() + _CONNECT_SECS))
+        show(report)
     leader, health = report["servers"]["leader"], report["health"]
     if check and not health["by_leader"] and report["expiry_held"] is None and leader is not None:
         output.note(f"not checked: whether lease expiry is held; ask the leader, server {leader}")
@@ -136,6 +146,55 @@ def _leader_answers(api: Api) -> bool:
     except ApiError as error:
         return not is_transient(error)
     return True
+
+
+def _fetch_once_connected(api: Api, deadline: float) -> _Report:
+    """Fetch the report. Until the deadline, wait for nodes that are about to connect.
+
+    A server that is also a node is ready a moment before that node has connected to it.
+    """
+    report = _fetch(api)
+    while report["verdict"]["alarm"] and time.monotonic() < deadline:
+        if _has_connecting_nodes(api):
+            time.sleep(_LOOK_SECS)
+        else:
+            deadline = 0  # The node may just have connected, so fetch once more.
+        report = _fetch(api)
+    return report
+
+
+def _has_connecting_nodes(api: Api) -> bool:
+    from zlayer_native.client.http.node_lookup import State, list_nodes
+
+    try:
+        suspects = list_nodes(api, states=[State.SUSPECT])["items"]
+    except ApiError:  # Such as for a token that may not list nodes.
+        return False
+    return any(node["reason"] in ("enrolled", "not_reconnected") for node in suspects)
+
+
+def _workloads(api: Api) -> list[tuple[str, Cell]]:
+    """Count the services by health and the jobs by state; nothing if they can't be listed."""
+    everywhere = None if api.project_query else True
+    try:
+        services = api.services_index(all_projects=everywhere, limit=_COUNTED_MAX)["items"]
+        by_health: Mapping[str, int] = Counter(verdict_of(item)["health"] for item in services)
+        if len(services) == _COUNTED_MAX:
+            by_health = api.services_index(all_projects=everywhere, offset=0, limit=1)["counts"]
+        page = api.jobs_index(all_projects=everywhere, limit=_COUNTED_MAX)
+        by_state: Mapping[str, int] = Counter(
+            job["run"]["state"] if job["run"] else "scheduled" for job in page["items"]
+        )
+        if len(page["items"]) == _COUNTED_MAX or page.get("more"):
+            by_state = api.jobs_index(all_projects=everywhere, offset=0, limit=1)["counts"]
+    except ApiError:  # No leader, an older server, or a token that may only monitor.
+        return []
+    return [("services", _counts(by_health)), ("jobs", _counts(by_state))]
+
+
+def _counts(by_state: Mapping[str, int]) -> Cell:
+    parts = ", ".join(f"{count} {state}" for state, count in sorted(by_state.items()) if count)
+    return Cell(f"{sum(by_state.values())}: {parts}" if parts else 0)
 
 
 def _fetch(api: Api) -> _Report:
@@ -219,7 +278,7 @@ def _nodes(servers: ServerList, down: set[int | None]) -> Cell:
     return Cell(summary, "yellow" if silent else "green")
 
 
-def _print(state: _Report) -> None:
+def _print(state: _Report, workloads: list[tuple[str, Cell]]) -> None:
     servers, health = state["servers"], state["health"]
     judged: list[Member | Finding] = [*servers["items"], *health["servers"]]
     down = {server["id"] for server in judged if verdict_of(server)["health"] == "down"}
@@ -246,6 +305,7 @@ def _print(state: _Report) -> None:
             ("workers", Cell(f"{workers['total']}{connected}")),
             ("states", Cell(by_state)),
             *([("gpus", Cell(text.gpus(gpus["total"], gpus["held"])))] if gpus else []),
+            *workloads,
             ("ttl", Cell(text.span(state["ttl_ms"])) if is_known else unknown),
             ("heartbeats", Cell(beats) if is_known else unknown),
             ("worker port", Cell(state["listen"])),

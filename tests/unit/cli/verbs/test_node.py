@@ -48,11 +48,20 @@ def test_a_list_is_aligned_columns_in_a_pipe(zlayerd: Zlayerd) -> None:
         "TTL",
         "LABELS",
         "HEALTH",
+        "CORES",
+        "MEMORY",
     ]
     assert first[:4] == ["1000", "w00", "Ready", "session_opened"]
-    assert first[4:] == ["12s ago", "1s ago", "10s", "gpu=a100,zone=eu-1", "ok"]
+    assert first[4:9] == ["12s ago", "1s ago", "10s", "gpu=a100,zone=eu-1", "ok"]
     assert second[1:4] == ["w01", "Suspect", "connection_lost"]
     assert third[1:6] == ["w02", "Unreachable", "lease_expired", "12s ago", "-"]
+
+
+def test_a_list_shows_what_each_node_offers(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+    inventory = {"os": "linux", "arch": "x86_64", "cpu_millicores": 3500, "memory_bytes": 8 << 30}
+    inventory |= {"devices": [], "ports": {"first": 20000, "last": 20099}}
+    cluster.state.add_node(1003, "w03", inventory=inventory)
+    assert zlayerd("node", "ls").rows[-1][-2:] == ["3.5", "8.0GiB"]
 
 
 def test_columns_start_at_the_same_place_in_every_line(zlayerd: Zlayerd) -> None:

@@ -6,6 +6,7 @@ Unless a test sets `health`, the leader gives no verdict, so the checks for olde
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -60,6 +61,19 @@ def test_ok_is_never_shown_beside_a_suspect_node(
     monkeypatch.setattr(cluster.state, "status", connect_after_the_read)
     facts = dict(zlayerd("status", "--check").rows)
     assert (facts["health"], facts["states"]) == ("ok", "1 Ready")
+
+
+def test_wait_lets_a_new_node_connect(
+    zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.state.add_node(1, "own", "Suspect", reason="enrolled")
+    cluster.state.health = health_view()
+    monkeypatch.setattr(
+        "zlayer_native.cli.verbs.status.time",
+        SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: cluster.state.add_node(1, "own")),
+    )
+    assert dict(zlayerd("status").rows)["health"] == "degraded: 1 Suspect"
+    assert dict(zlayerd("status", "--wait", "60s", "--check").rows)["health"] == "ok"
 
 
 def test_tables_count_the_replicas_that_serve(zlayerd: Zlayerd, cluster: FakeCluster) -> None:

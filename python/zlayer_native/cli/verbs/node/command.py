@@ -57,7 +57,7 @@ def list_command(
     watch: options.Watch = False,
     output_format: options.Output = Format.TABLE,
 ) -> None:
-    """List nodes, sorted by ID.
+    """List nodes, sorted by ID, with their cores, memory and GPUs.
 
     Examples:
         zlayerd node ls --status Suspect,Unreachable
@@ -126,6 +126,15 @@ def _show_nodes(output_format: Format, page: NodesListed) -> None:
     listing.show(output_format, page)
 
 
+def _capacity(node: Node) -> list[Cell]:
+    """Return the cores and memory that a node offers to replicas, or else those of its machine."""
+    if inventory := node.get("inventory"):
+        cores, memory = inventory["cpu_millicores"] / 1000, inventory["memory_bytes"]
+    else:
+        cores, memory = node["profile"].get("cpu_cores", 0), node["profile"].get("memory_bytes", 0)
+    return [Cell(f"{cores:g}" if cores else None), Cell(text.size(memory or None))]
+
+
 def _row(node: Node, wide: bool) -> list[Cell]:
     row = [
         Cell(node["id"]),
@@ -137,6 +146,7 @@ def _row(node: Node, wide: bool) -> list[Cell]:
         Cell(text.span(node["ttl_ms"])),
         Cell(text.labels(node["labels"])),
         health_cell(node),
+        *_capacity(node),
     ]
     if wide:
         row += [
@@ -152,7 +162,10 @@ def _row(node: Node, wide: bool) -> list[Cell]:
 
 
 _NODES: Listing[Node] = Listing(
-    headers=("ID", "NAME", "STATE", "REASON", "SINCE", "LAST BEAT", "TTL", "LABELS", "HEALTH"),
+    headers=(
+        *("ID", "NAME", "STATE", "REASON", "SINCE", "LAST BEAT", "TTL", "LABELS", "HEALTH"),
+        *("CORES", "MEMORY"),
+    ),
     wide_headers=(
         "ADDRESS",
         "NEXT BEAT",
@@ -165,7 +178,7 @@ _NODES: Listing[Node] = Listing(
     row=_row,
     name=lambda node: node["id"],
     empty="no nodes",
-    gives_way=("TTL", "LAST BEAT", "LABELS", "REASON", "SINCE", "HEALTH"),
+    gives_way=("TTL", "LAST BEAT", "LABELS", "REASON", "SINCE", "MEMORY", "CORES", "HEALTH"),
 )
 
 
