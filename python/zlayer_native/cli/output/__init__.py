@@ -113,9 +113,9 @@ def document(output_format: Format, content: Any) -> None:
     if output_format.value == "json":
         _write(json.dumps(content, indent=2))
         return
-    import yaml
+    from zlayer_native.model.text.yaml_text import is_utf8, yaml_text
 
-    _write(yaml.safe_dump(content, sort_keys=False, default_flow_style=False).rstrip("\n"))
+    _write(yaml_text(content, allow_unicode=is_utf8(sys.stdout)).rstrip("\n"))
 
 
 def line(output_format: Format, content: Any) -> None:

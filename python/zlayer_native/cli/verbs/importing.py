@@ -83,12 +83,14 @@ def command(
     if secrets is not None:
         _write_secrets(secrets, imported.secrets)
     if out is None:
-        sys.stdout.write(imported.text())
+        from zlayer_native.model.text.yaml_text import is_utf8
+
+        sys.stdout.write(imported.text(allow_unicode=is_utf8(sys.stdout)))
         sys.stdout.flush()
     else:
         try:
-            with out.open("x", encoding="ascii", newline="\n") as file:
-                file.write(imported.text())
+            with out.open("x", encoding="utf-8", newline="\n") as file:
+                file.write(imported.text(allow_unicode=True))
         except OSError as error:
             raise ConfigError(f"{out}: can't be written: {error.strerror}") from None
 

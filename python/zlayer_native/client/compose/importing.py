@@ -26,6 +26,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.scalars import labels
 from zlayer_native.model.services import Service
+from zlayer_native.model.text.yaml_text import ReadableDumper
 
 #: The order of the keys in the output.
 _ORDER = (
@@ -61,9 +62,11 @@ class Imported:
     has_data: bool
     exposed: list[str]
 
-    def text(self) -> str:
-        """Return the documents as one YAML file, in ASCII."""
-        return yaml.dump_all(self.documents, Dumper=_Dumper, sort_keys=False, width=1000)
+    def text(self, *, allow_unicode: bool = False) -> str:
+        """Return the documents as one YAML file, by default in ASCII."""
+        return yaml.dump_all(
+            self.documents, Dumper=_Dumper, sort_keys=False, width=1000, allow_unicode=allow_unicode
+        )
 
 
 def import_project(
@@ -225,7 +228,7 @@ def _problems(document: dict[str, Any], project: Project) -> Iterator[str]:
         yield from (f"{name}: {problem}{blank}" for problem in error.problems or [str(error)])
 
 
-class _Dumper(yaml.SafeDumper):
+class _Dumper(ReadableDumper):
     """Writes short lists and blocks on one line, and variables on a line each."""
 
     def ignore_aliases(self, data: Any) -> bool:

@@ -11,12 +11,12 @@ def difference(
     old: Mapping[str, Any], new: Mapping[str, Any], labels: tuple[str, str]
 ) -> list[str]:
     """Return the lines of a unified diff of both as YAML; none if they are equal."""
-    import yaml
+    from zlayer_native.model.text.yaml_text import yaml_text
 
     # The cluster fills this key in.
     old = {key: value for key, value in old.items() if key != "image_digests" or key in new}
     before, after = (
-        yaml.safe_dump(declaration, sort_keys=False).splitlines() if declaration else []
+        yaml_text(declaration).splitlines() if declaration else []
         for declaration in (_in_order_of(new, old), new)
     )
     return [*difflib.unified_diff(before, after, *labels, lineterm="")]

@@ -11,6 +11,7 @@ from pydantic import Field, model_validator
 from zlayer_native._public import public
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.origins import Path
+from zlayer_native.model.reporting.problems import nearest, shown
 from zlayer_native.model.services.route import UNREADY_FIRST, Route
 from zlayer_native.model.validation.fields import Switch, choice
 from zlayer_native.model.workload.blocks import Health, Restart, Update
@@ -42,6 +43,9 @@ _PROCESS_KEYS = (
     ("stop", "signal"),
     ("logs",),
 )
+
+#: The values of `kind` in a file.
+_KINDS = ("service", "per_node", "job")
 
 
 @public
@@ -109,6 +113,13 @@ class Service(Workload):
         if isinstance(data, dict) and data.get("kind") == "job":
             expected = "service or per_node; use `zlayerd job apply` for it"
             raise field_errors([(("kind",), field_error("this is a job", expected))])
+        kind = data.get("kind") if isinstance(data, dict) else None
+        if isinstance(kind, str) and kind not in _KINDS:
+            # The other keys can't be judged before it is known whether this is a job.
+            closest = "job" if "job" in kind.lower() else nearest(kind, _KINDS)
+            hint = f", did you mean {closest}?" if closest else ""
+            error = field_error(f"got {shown(kind)}{hint}", f"one of {', '.join(_KINDS)}")
+            raise field_errors([(("kind",), error)])
         return data
 
     @model_validator(mode="after")

@@ -55,6 +55,8 @@ class Resolved:
     _layer: Layer = field(repr=False, compare=False)
     #: The file's `cluster` block, if it has one.
     _block_origin: Origin | None = field(default=None, repr=False, compare=False)
+    #: Whether a file was given, and has no settings.
+    _is_file_empty: bool = field(default=False, repr=False, compare=False)
 
     def origin_of(self, path: Path) -> Origin:
         """Return the origin of one value, such as `("cluster", "peers", 0, "id")`."""
@@ -77,6 +79,9 @@ class Resolved:
         advice = advise(self.config, self.origin_of)
         if self._block_origin and self.origin_of(("cluster", "mode")).kind == "implied":
             advice += advise_missing_mode(self.config.cluster, self._block_origin)
+        if self._is_file_empty:
+            text = "the file has no settings, so the defaults apply; is it the right file?"
+            advice.append(Advice("", text, Origin("file", self.what)))
         return advice
 
     def advice(self) -> list[Advice]:
@@ -164,6 +169,7 @@ def resolve(
     file = Source() if path is None else _as_document(read_file(path))
     if path is not None:
         files_read.add(pathlib.Path(path).absolute())
+    is_file_empty = path is not None and not any(file.layer.data.values())
     _check_version(file.layer, what)
     problems = [*file.problems, *_normalize_blocks(file.layer)]
     environment, variable_problems = read_environment(os.environ if env is None else env)
@@ -187,7 +193,7 @@ def resolve(
         problems += [problem for problem in invalid if problem.path not in unread]
     if problems:
         raise report(problems, layer, what=what)
-    return Resolved(config, what, layer, file.layer.origins.get(("cluster",)))
+    return Resolved(config, what, layer, file.layer.origins.get(("cluster",)), is_file_empty)
 
 
 def is_document(data: Mapping[str, Any]) -> bool:

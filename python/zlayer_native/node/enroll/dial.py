@@ -25,6 +25,11 @@ from zlayer_native.system.network.address_race import first_address
 #: Maximum size of a response in bytes. A certificate with two CA certificates takes 2 KiB.
 _RESPONSE_BYTES_MAX = 32 * 1024
 
+_WRONG_PORT = (
+    "if this is the port of the HTTP API, use the worker port instead, which is 3670 by default"
+    " and which `zlayerd status` shows"
+)
+
 #: Texts for OpenSSL's X509_V_ERR_… codes.
 _VERIFY_TEXTS = {
     9: "its certificate is not valid yet: is this machine's clock right?",
@@ -34,7 +39,8 @@ _VERIFY_TEXTS = {
     20: "its certificate is not signed by this cluster's CA",
     21: "its certificate is not signed by this cluster's CA",
     26: "its certificate is not one for servers",
-    62: "its certificate is for another name than this cluster's Enrollment service",
+    62: "its certificate is for another name than this cluster's Enrollment service; "
+    + _WRONG_PORT,
 }
 
 #: Codes for a certificate whose only fault is its dates. Usually this machine's clock is wrong.
@@ -110,7 +116,7 @@ def _tls_text(error: ssl.SSLError) -> str:
     if "PROTOCOL_VERSION" in reason or "UNSUPPORTED_PROTOCOL" in reason:
         return "does not speak TLS 1.3"
     if "WRONG_VERSION_NUMBER" in reason or "RECORD_LAYER" in reason:
-        return "does not speak TLS (plaintext?)"
+        return f"does not speak TLS; {_WRONG_PORT}"
     if "UNRECOGNIZED_NAME" in reason:
         return "is a server of another cluster"
     return f"TLS failed ({reason.lower().replace('_', ' ') or 'no reason given'})"

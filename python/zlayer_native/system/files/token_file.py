@@ -13,6 +13,7 @@ from zlayer_native.errors import IdentityError
 TOKEN_CHARACTERS_MAX = 4096
 #: A token, plus the byte order mark and whitespace that editors and shells put around it.
 _BYTES_MAX = TOKEN_CHARACTERS_MAX + 64
+_HOW_TO_WRITE = "`zlayerd token create --out FILE` writes such a file"
 
 
 def read_token_file(path: Path) -> str:
@@ -63,10 +64,12 @@ def read_token(stream: BinaryIO, what: str) -> str:
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         raise IdentityError(f"{what} is UTF-16: save it as UTF-8")
     if len(content) > _BYTES_MAX:
-        raise IdentityError(f"{what} is longer than a token")
+        raise IdentityError(f"{what} is longer than a token; {_HOW_TO_WRITE}")
     line = content.removeprefix(codecs.BOM_UTF8).strip()
     if not line:
         raise IdentityError(f"{what} is empty; it must contain the token")
     if not line.isascii() or b"\n" in line:
-        raise IdentityError(f"{what} must contain only the token, as one line of ASCII text")
+        raise IdentityError(
+            f"{what} must contain only the token, as one line of ASCII text; {_HOW_TO_WRITE}"
+        )
     return line.decode("ascii")
