@@ -98,7 +98,8 @@ class Shell:
         """
         words = command.text.split()
         if words[0] == "cat" and len(words) == 2:
-            (self.folder / words[1]).write_text(self._here(command.printed))
+            current = Path(psutil.Process(self._bash.pid).cwd())
+            (current / words[1]).write_text(self._here(command.printed))
         end = time.monotonic() + _WITHIN
         while True:
             code, printed = self._type(command.text.strip())
