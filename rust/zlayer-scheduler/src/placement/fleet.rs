@@ -240,6 +240,11 @@ impl Fleet {
     /// Return the fleet as it would be if nothing ran, and all nodes that can run replicas were available.
     #[must_use]
     pub fn emptied(&self) -> Self {
+        self.without_work(true)
+    }
+
+    /// Return the fleet as it would be if nothing ran. With `opens_nodes`, all nodes that can run replicas are available.
+    pub(crate) fn without_work(&self, opens_nodes: bool) -> Self {
         let mut fleet = self.clone();
         fleet.services.clear();
         fleet.reserved.clear();
@@ -248,7 +253,7 @@ impl Fleet {
             let slot = &mut fleet.slots[index as usize];
             slot.services.clear();
             slot.room.clear();
-            if slot.availability != Availability::RunsNothing {
+            if opens_nodes && slot.availability != Availability::RunsNothing {
                 slot.availability = Availability::Available;
             }
             fleet.refresh(index);

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use zlayer_core::record::NodeId;
+use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::resources::{Demand, ServiceId};
 
 use super::avoid::Avoid;
@@ -30,10 +30,16 @@ pub struct Miss {
 enum Gap {
     /// Other work has to end.
     Busy,
+    /// The job's own tasks have to end.
+    OwnTasks,
     /// The node has to become available.
     Closed,
-    /// The service's own replicas fill the node.
+    /// The service's own replicas hold the CPU, memory or devices.
     Filled,
+    /// The node's worker has shut down, and may never return.
+    Left,
+    /// The service's own replicas hold a port, or have reached their limit for a node or a zone.
+    Limited,
     /// The node has too little of some resource.
     Small,
     /// The node is large enough, but has other labels or another platform.
@@ -60,7 +66,14 @@ impl Miss {
 
     /// Whether the node could run the replica if it were available and empty.
     pub fn could_fit(&self) -> bool {
-        matches!(self.gap, Gap::Busy | Gap::Closed | Gap::Filled | Gap::None)
+        !self.is_lasting() && self.gap != Gap::Irrelevant
+    }
+
+    /// Rank the miss for a job. Unlike replicas, its own tasks make room by ending, so no node has to return.
+    pub(crate) fn rank_for_job(&mut self) {
+        if matches!(self.gap, Gap::Filled | Gap::Limited) {
+            self.gap = Gap::OwnTasks;
+        }
     }
 }
 
@@ -80,13 +93,23 @@ impl Fleet {
             let (lack, (now, empty)) =
                 (slot.room.lacks_for_good(demand), slot.room.shortfall(demand));
             let is_open = slot.availability == Availability::Available;
+            let has_left = slot.availability == Availability::NotReady(Liveness::Left);
+            let is_full =
+                matches!(reason.kind(), ReasonKind::Cpu | ReasonKind::Memory | ReasonKind::Device);
             let gap = match (self.suits(node, demand), &lack) {
                 _ if reason == PlacementReason::NotChosen => Gap::None,
                 _ if reason == PlacementReason::RunsNothing => Gap::Irrelevant,
                 _ if pinned.is_some_and(|to| to != node) => Gap::Irrelevant,
+                (true, None) if has_left => Gap::Left,
                 (true, None) if !is_open || reason == PlacementReason::Stalled => Gap::Closed,
-                (true, None) if self.replicas_on(service, node) > 0 => Gap::Filled,
-                (true, None) if reason.kind() == ReasonKind::MaxPerZone => Gap::Filled,
+                (true, None) if self.replicas_on(service, node) > 0 => {
+                    if is_full {
+                        Gap::Filled
+                    } else {
+                        Gap::Limited
+                    }
+                }
+                (true, None) if reason.kind() == ReasonKind::MaxPerZone => Gap::Limited,
                 (true, None) => Gap::Busy,
                 _ if !is_open => Gap::Irrelevant,
                 (true, Some(_)) if empty < 1_000 => Gap::Small,

@@ -73,7 +73,12 @@ impl FleetState {
         let is_pinned = spec.kind == Kind::Service && spec.is_pinned();
         let mut bound = slots.iter().filter(|_| is_pinned);
         let pinned = bound.find_map(|slot| node_of(service, *slot, spec, &self.fleet, &self.view));
-        self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid)
+        let mut misses =
+            self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid);
+        if spec.is_job() {
+            misses.iter_mut().for_each(Miss::rank_for_job);
+        }
+        misses
     }
 
     /// Describe each miss. This costs one pass over the replicas of the services on those nodes.
@@ -247,8 +252,15 @@ impl FleetState {
     /// The whole text, if the gang would not fit even then.
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {
         let (id, demand) = (wanted.service.id, &*self.view.demand(wanted.service, wanted.spec));
-        let mut empty = self.fleet.emptied();
-        let most = empty.place(id, demand, count, &BTreeMap::new()).len();
+        let place_on_empty = |opens_nodes| {
+            let mut empty = self.fleet.without_work(opens_nodes);
+            (empty.place(id, demand, count, &BTreeMap::new()).len(), empty)
+        };
+        // An unavailable node is named only if the available nodes are too few.
+        let (most, empty) = match place_on_empty(false) {
+            (most, _) if most < count as usize => place_on_empty(true),
+            enough => enough,
+        };
         if most < count as usize {
             return Err(format!("the nodes could hold only {most}, even if they were empty"));
         }
@@ -257,6 +269,7 @@ impl FleetState {
         let mut misses = fleet.misses(id, demand, None, wanted.avoid);
         let fitted = |node| fleet.replicas_on(id, node) - self.fleet.replicas_on(id, node);
         misses.retain(|miss| placed < most && empty.replicas_on(id, miss.node) > fitted(miss.node));
+        misses.iter_mut().for_each(Miss::rank_for_job);
         let start =
             if placed > 0 { format!("{placed} would fit; for the next, ") } else { String::new() };
         Ok((start, misses))

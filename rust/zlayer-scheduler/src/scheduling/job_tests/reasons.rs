@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use zlayer_core::command::Command;
 use zlayer_core::job::JobSpec;
+use zlayer_core::record::{Liveness, Reason};
 use zlayer_core::resources::{Affinity, PortDemand};
 use zlayer_core::service::{Run, ServiceVerb, Spec};
 
@@ -82,6 +83,44 @@ fn a_service_is_not_named_as_its_own_rival() {
     let reason = shortage(&rig, "web");
     let expected = "port 80 is in use, held by another replica of this service";
     assert!(reason.ends_with(expected), "{reason}");
+}
+
+#[test]
+fn an_array_that_fills_the_open_nodes_waits_for_cores_and_not_for_a_closed_node() {
+    let closings: [fn(&mut Rig); 3] = [
+        |rig| rig.shift(1_000, Liveness::Left, Reason::Leaving),
+        |rig| rig.lose(1_000),
+        |rig| rig.drain(1_000, true, false),
+    ];
+    for close in closings {
+        let mut rig = named(&[2, 2]);
+        close(&mut rig);
+        let reason = submit(&mut rig, "sweep", job(1, array(50)));
+        assert_eq!(reason, "node b: cpu: wants 1, free 0, held by other tasks of this job");
+    }
+}
+
+#[test]
+fn a_service_that_fills_the_open_nodes_does_not_blame_a_node_that_has_left() {
+    let mut rig = named(&[2, 2]);
+    rig.shift(1_000, Liveness::Left, Reason::Leaving);
+    rig.ask("web", ServiceVerb::Apply { replicas: Some(9), spec: Box::new(service(1)) }).unwrap();
+    rig.pass(100);
+    let full = "node b: cpu: wants 1, free 0, held by another replica of this service";
+    assert_eq!(shortage(&rig, "web"), full);
+}
+
+#[test]
+fn a_gang_names_a_closed_node_only_if_the_open_nodes_are_too_few() {
+    let mut rig = named(&[2, 2]);
+    rig.lose(1_000);
+    rig.apply("hog", job(1, JobSpec::default()));
+    let busy = "1 would fit; for the next, node b: cpu: wants 1, free 0, held by job hog";
+    assert_eq!(submit(&mut rig, "train", job(1, gang(2))), busy);
+    let mut rig = named(&[2, 2]);
+    rig.lose(1_000);
+    let closed = "2 would fit; for the next, node a: not ready: Unreachable";
+    assert_eq!(submit(&mut rig, "train", job(1, gang(3))), closed);
 }
 
 #[test]
