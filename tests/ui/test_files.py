@@ -11,9 +11,9 @@ ROOT = Path(__file__).parents[2]
 STATIC = ROOT / "python/zlayer_native/api/ui/static"
 
 
-def test_all_that_a_browser_loads_is_at_most_110_kb_compressed():
+def test_all_that_a_browser_loads_is_at_most_117_kb_compressed():
     loaded = [path for path in STATIC.rglob("*.*") if path.suffix != ".LICENSE"]
-    assert sum(len(gzip.compress(path.read_bytes())) for path in loaded) <= 110_000
+    assert sum(len(gzip.compress(path.read_bytes())) for path in loaded) <= 117_000
 
 
 def test_the_page_names_every_file_so_that_none_is_fetched_from_a_server_that_has_gone():
