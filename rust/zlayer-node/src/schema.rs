@@ -102,6 +102,9 @@ impl Schemas {
             .takes::<requests::AccountingQuery>()
             .gives::<crate::answers::queue::QueueView>()
             .gives::<crate::answers::queue::UsageReport>();
+        all.module("cluster_load", "The load of the cluster and of its nodes.")
+            .gives::<crate::answers::load::ClusterLoad>()
+            .gives::<crate::answers::load::NodeLoads>();
         all.add_those_of_servers();
         all
     }

@@ -75,7 +75,7 @@ class FakeCore(FakeReads):
         await asyncio.sleep(0)
         if self.refusal is not None:
             raise self.refusal
-        if "node_replicas" in request:
+        if request.keys() & {"node_replicas", "node_loads"}:
             return {"items": []}
         if "health" in request:
             return json.loads(json.dumps(self.health_view))

@@ -89,6 +89,8 @@ DASHBOARD_ROUTES = [
     "/api/v1/cluster/nodes/{node_id}/checks",
     "/api/v1/dashboard/jobs",
     "/api/v1/dashboard/nodes",
+    "/api/v1/dashboard/nodes/load",
+    "/api/v1/dashboard/nodes/{node_id}/history",
     "/api/v1/dashboard/nodes/{node_id}/replicas",
     "/api/v1/dashboard/services",
     "/api/v1/dashboard/services/{name}",

@@ -17,7 +17,7 @@ from tests.unit.api.routes import DASHBOARD_ROUTES, SERVICES
 from tests.unit.core_views import node_view
 from zlayer_native._bridge.session import Session
 from zlayer_native.api import Scope
-from zlayer_native.api.dashboard import live_view, node_index, paging
+from zlayer_native.api.dashboard import live_view, node_history, node_index, paging
 from zlayer_native.api.routes import dashboard_events
 
 
@@ -259,3 +259,65 @@ async def test_the_history_has_a_point_for_each_sample(running: Running) -> None
     assert history.pop("step_ms") == 10_000
     assert history["replicas_wanted"] == [0, 2]
     assert {len(column) for column in history.values()} == {2}
+
+
+async def test_the_history_counts_waiting_tasks_by_project(running: Running) -> None:
+    await change(running, "POST", "/api/v1/projects", {"name": "vision"})
+    await change(running, "PUT", "/api/v1/jobs/sweep", {"exec": ["a"], "count": 120})
+    await change(running, "PUT", "/api/v1/jobs/look?project=vision", {"exec": ["a"], "count": 3})
+    await running.history.sample()
+    assert (await running.get(f"{BASE}/history"))["tasks_waiting"] == [123]
+    assert (await running.get(f"{BASE}/history", project="vision"))["tasks_waiting"] == [3]
+
+
+async def test_a_bounded_number_of_nodes_is_sampled_and_requested_ones_come_first(
+    running: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(node_history, "NODES_SAMPLED_MAX", 2)
+    first, _, third, fourth = await enrol(running, 4)
+
+    async def points(node_id: int) -> int:
+        return len((await running.get(f"{BASE}/nodes/{node_id}/history"))["at_ms"])
+
+    await running.history.sample()
+    assert (await points(first), await points(third)) == (1, 0)
+    await running.history.sample()
+    assert (await points(first), await points(third), await points(fourth)) == (2, 1, 0)
+    await running.history.sample()
+    assert (await points(third), await points(first)) == (2, 0)
+    assert problem(await running.client.get(f"{BASE}/nodes/77777/history"), 404)
+
+
+async def test_a_node_keeps_only_its_newest_samples(running: Running) -> None:
+    nodes = node_history.NodeHistory(running.core.server, points_max=3)
+    for at_ms in range(5):
+        nodes.add(at_ms, [1000], [])
+    columns = nodes.request(1000)
+    assert (columns["at_ms"], columns["cpu_used"]) == ([2, 3, 4], [None] * 3)
+
+
+async def test_the_load_of_too_many_nodes_is_refused_and_unknown_ones_are_skipped(
+    running: Running,
+) -> None:
+    (node_id,) = await enrol(running, 1)
+    loads = await running.get(f"{BASE}/nodes/load", node_id=[77777, node_id])
+    assert [load["name"] for load in loads["items"]] == ["w1"]
+    refused = await running.client.get(f"{BASE}/nodes/load", params={"node_id": [node_id] * 101})
+    assert problem(refused, 400) == "invalid_request"
+    assert "at most 100" in refused.text
+
+
+async def test_unfinished_jobs_come_first_by_activity_and_are_found_by_command(
+    running: Running,
+) -> None:
+    for name in ("a-ended", "z-waiting"):
+        await change(running, "PUT", f"/api/v1/jobs/{name}", {"exec": ["./train", name[0] * 3]})
+    await change(running, "POST", "/api/v1/jobs/a-ended/cancel", {})
+    assert await names(running, "jobs", sort="activity") == ["z-waiting", "a-ended"]
+    assert await names(running, "jobs", q="./TRAIN zzz") == ["z-waiting"]
+
+
+async def test_an_event_search_says_which_changes_are_of_jobs(running: Running) -> None:
+    await change(running, "PUT", "/api/v1/jobs/batch", {"exec": ["a"]})
+    await change(running, "PUT", f"{SERVICES}/web", {"exec": ["web"]})
+    assert (await running.get(f"{BASE}/events"))["jobs"] == ["batch"]

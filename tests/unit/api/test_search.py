@@ -132,7 +132,7 @@ async def test_without_a_leader_and_a_last_list_a_search_fails(api: Api) -> None
         (SERVICES, "sort=state", "sort: expected name, health, wanted, ready or version"),
         (SERVICES, "health=fine", "health: expected one of "),
         (SERVICES, "after=a&q=b", "after: can't be combined with q"),
-        (JOBS, "sort=health", "sort: expected name or state"),
+        (JOBS, "sort=health", "sort: expected name, state or activity"),
         (JOBS, "state=done", "state: expected one of failed, running, "),
         (JOBS, "after=a&offset=1", "after: can't be combined with offset"),
         *(

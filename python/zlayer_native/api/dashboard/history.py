@@ -5,12 +5,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from typing import TypedDict, cast
+from collections.abc import Awaitable
+from typing import TypeVar, cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, pages_of
+from zlayer_native.api.dashboard.load import (
+    LOAD_COLUMNS,
+    LoadColumns,
+    cluster_load,
+    node_loads,
+    sample_of,
+)
+from zlayer_native.api.dashboard.node_history import NodeHistory
 from zlayer_native.api.status import shown_status
 from zlayer_native.errors import ZLayerError
+from zlayer_native.model.generated.cluster_load import ClusterLoad
 from zlayer_native.model.scalars.projects import project_of
 from zlayer_native.model.views.verdicts import ready_of
 from zlayer_native.system.supervision import restarted
@@ -18,8 +28,10 @@ from zlayer_native.system.time_limits import time_limit
 
 STEP_SECS, POINTS_MAX = 10, 360
 
+T = TypeVar("T")
 
-class HistoryColumns(TypedDict):
+
+class HistoryColumns(LoadColumns):
     """Metrics over time, oldest first. Each list is as long as `at_ms`; null means unknown."""
 
     step_ms: int
@@ -35,22 +47,62 @@ class HistoryColumns(TypedDict):
     fsync_p99_us: list[int]
     replicas_ready: list[int | None]
     replicas_wanted: list[int | None]
+    tasks_running: list[int | None]
+    #: Tasks of unfinished runs that have yet to start.
+    tasks_waiting: list[int | None]
 
 
-#: The columns of the whole cluster. The last two are left out, because they are kept by project.
-_COLUMNS = tuple(HistoryColumns.__annotations__)[1:-2]
+#: The columns that come from this server's own status.
+_STATUS_COLUMNS = (
+    "at_ms",
+    "ready",
+    "suspect",
+    "unreachable",
+    "draining",
+    "beats_per_second",
+    "commit_p99_us",
+    "fsync_p99_us",
+)
 
-#: Ready and wanted replicas by project; None for the whole cluster.
-_Replicas = dict[str | None, tuple[int, int]]
+#: Two counts by project; None for the whole cluster.
+_Pairs = dict[str | None, tuple[int, int]]
+
+
+class _ProjectHistory:
+    """Two columns that are kept for each project."""
+
+    def __init__(self, *names: str) -> None:
+        self._names = names
+        self._samples: deque[_Pairs | None] = deque(maxlen=POINTS_MAX)
+
+    def add(self, sample: _Pairs | None) -> None:
+        # Equal consecutive samples share their memory, because there may be 1,000 projects.
+        is_same = self._samples and self._samples[-1] == sample
+        self._samples.append(self._samples[-1] if is_same else sample)
+
+    def columns(self, project: str | None) -> dict[str, list[int | None]]:
+        pairs = [
+            None if sample is None else sample.get(project, (0, 0)) for sample in self._samples
+        ]
+        return {
+            name: [pair[index] if pair else None for pair in pairs]
+            for index, name in enumerate(self._names)
+        }
 
 
 class History:
-    """Samples the cluster's status, whether or not a page is open."""
+    """Samples the cluster's status and load, whether or not a page is open.
+
+    Attributes:
+        nodes: the samples of single nodes.
+    """
 
     def __init__(self, core: Server) -> None:
         self._core = core
+        self.nodes = NodeHistory(core, POINTS_MAX)
         self._points: deque[tuple[int | None, ...]] = deque(maxlen=POINTS_MAX)
-        self._replicas: deque[_Replicas | None] = deque(maxlen=POINTS_MAX)
+        self._replicas = _ProjectHistory("replicas_ready", "replicas_wanted")
+        self._tasks = _ProjectHistory("tasks_running", "tasks_waiting")
 
     @restarted("the dashboard's history")
     async def record(self) -> None:
@@ -61,14 +113,14 @@ class History:
 
     async def sample(self) -> None:
         """Take one sample."""
-        replicas = None
-        with contextlib.suppress(ZLayerError, TimeoutError):  # Without a leader there is a gap.
-            async with time_limit(LIST_SECS):
-                replicas = await self._count_replicas()
-        status = shown_status(self._core)
+        node_ids = self.nodes.choose_nodes()
+        replicas = await _or_gap(self._count_replicas())
+        load = await _or_gap(cluster_load(self._core))
+        loads_of_nodes = await _or_gap(node_loads(self._core, node_ids)) if load else None
+        status, at_ms = shown_status(self._core), int(self._core.cluster_time_s() * 1000)
         nodes, log = status["workers"], status["log"]
         point = {
-            "at_ms": int(self._core.cluster_time_s() * 1000),
+            "at_ms": at_ms,
             "ready": nodes["Ready"],
             "suspect": nodes["Suspect"],
             "unreachable": nodes["Unreachable"],
@@ -77,29 +129,45 @@ class History:
             "commit_p99_us": log["commit_p99_us"],
             "fsync_p99_us": log["fsync_p99_us"],
         }
-        self._points.append(tuple(point[name] for name in _COLUMNS))
-        # Equal consecutive samples share their memory, because there may be 1,000 projects.
-        is_same = self._replicas and self._replicas[-1] == replicas
-        self._replicas.append(self._replicas[-1] if is_same else replicas)
+        resources = sample_of(load["resources"] if load else None)
+        self._points.append((*(point[name] for name in _STATUS_COLUMNS), *resources))
+        self._replicas.add(replicas)
+        self._tasks.add(_count_tasks(load) if load else None)
+        self.nodes.add(at_ms, node_ids, loads_of_nodes or ())
 
-    async def _count_replicas(self) -> _Replicas:
-        totals: _Replicas = {}
+    async def _count_replicas(self) -> _Pairs:
+        totals: _Pairs = {}
         async for page in pages_of(self._core, "services", all_projects=True):
             for service in (service for service in page["items"] if service["intent"] == "run"):
-                for scope in (None, project_of(service["name"])):
-                    ready, wanted = totals.get(scope, (0, 0))
-                    totals[scope] = ready + ready_of(service), wanted + service["wanted"]
+                _add(totals, project_of(service["name"]), ready_of(service), service["wanted"])
         return totals
 
     def columns(self, project: str | None = None) -> HistoryColumns:
-        """Return all points, with the replicas of one project or of all."""
+        """Return all points, with the replicas and tasks of one project or of all."""
+        names = *_STATUS_COLUMNS, *LOAD_COLUMNS
         columns = {
-            name: [point[index] for point in self._points] for index, name in enumerate(_COLUMNS)
+            name: [point[index] for point in self._points] for index, name in enumerate(names)
         }
-        replicas = [
-            (None, None) if totals is None else totals.get(project, (0, 0))
-            for totals in self._replicas
-        ]
-        columns["replicas_ready"] = [ready for ready, _ in replicas]
-        columns["replicas_wanted"] = [wanted for _, wanted in replicas]
+        columns |= self._replicas.columns(project) | self._tasks.columns(project)
         return cast("HistoryColumns", {"step_ms": STEP_SECS * 1000, **columns})
+
+
+async def _or_gap(read: Awaitable[T]) -> T | None:
+    """Return the leader's response, or None if no leader responds in time."""
+    with contextlib.suppress(ZLayerError, TimeoutError):
+        async with time_limit(LIST_SECS):
+            return await read
+    return None
+
+
+def _count_tasks(load: ClusterLoad) -> _Pairs:
+    totals: _Pairs = {}
+    for project, tasks in load["tasks"].items():
+        _add(totals, project, tasks["running"], tasks["waiting"])
+    return totals
+
+
+def _add(totals: _Pairs, project: str, first: int, second: int) -> None:
+    for scope in (None, project):
+        before = totals.get(scope, (0, 0))
+        totals[scope] = before[0] + first, before[1] + second

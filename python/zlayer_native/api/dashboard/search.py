@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from operator import itemgetter
-from typing import Annotated, Generic, Literal, TypeAlias, TypedDict, TypeVar, get_args
+from typing import Annotated, Any, Generic, Literal, TypeAlias, TypedDict, TypeVar, get_args
 
 from pydantic import Field
 from starlette.requests import Request
@@ -66,7 +66,7 @@ class _Found(SearchedCopy, Generic[T]):
 class Search(paging.Window):
     """Which part of a list that can be searched and sorted."""
 
-    #: Only items whose name contains this text (case-insensitive).
+    #: Only items whose name contains this text (case-insensitive); for jobs, also whose `title`.
     q: paging.Text = ""
     #: Sort direction.
     order: Annotated[Literal["asc", "desc"], fields.Expected("asc or desc")] = "asc"
@@ -101,8 +101,12 @@ class Search(paging.Window):
         if not listed.listings:
             raise not_listed(listed.kind)
         text = self.q.lower()
-        text = text.replace("/", SEPARATOR)  # Users type `vision/web`.
-        rows = [row for name, row in listed.rows.items() if text in name.lower()]
+        in_name = text.replace("/", SEPARATOR)  # Users type `vision/web`.
+        rows = [
+            row
+            for name, row in listed.rows.items()
+            if in_name in name.lower() or text in str(row.get("title") or "").lower()
+        ]
         if owner:
             rows = [row for row in rows if row.get("owner") == owner]
         counts = Counter(map(state_of, rows))
@@ -111,7 +115,7 @@ class Search(paging.Window):
         if sort in ("health", "state"):
             rows.sort(key=lambda row: states.index(state_of(row)))
         else:
-            rows.sort(key=itemgetter(sort))
+            rows.sort(key=_activity if sort == "activity" else itemgetter(sort))
         return {
             **self.page(rows),
             "revision": listed.revision,
@@ -186,8 +190,11 @@ class ServiceSearch(Search, parsing.AcrossProjects):
 class JobSearch(Search, parsing.AcrossProjects):
     """Which jobs to list, and in which order."""
 
-    #: What to sort by; `state` puts failed and running jobs first.
-    sort: Annotated[Literal["name", "state"], fields.Expected("name or state")] = "name"
+    #: What to sort by. `state` puts failed and running jobs first. `activity` puts running jobs
+    #: first and waiting ones next, and within each group the newest.
+    sort: Annotated[
+        Literal["name", "state", "activity"], fields.Expected("name, state or activity")
+    ] = "name"
     #: Only jobs in one of these states.
     state: fields.SomeOf[JobState] = Field(default_factory=list)
     #: Only jobs whose `owner` is the token with this name.
@@ -204,6 +211,15 @@ class JobSearch(Search, parsing.AcrossProjects):
 def job_state(job: JobSummary) -> JobState:
     """Return the state of a job's newest run; `scheduled` if it has none."""
     return job["run"]["state"] if job["run"] else "scheduled"
+
+
+def _activity(job: Any) -> tuple[int, int]:
+    run = job["run"]
+    if run is None:
+        return 3, 0
+    if run["ended_ms"]:
+        return 2, -run["ended_ms"]
+    return int(run["state"] == "queued"), -run["created_ms"]
 
 
 def next_link(request: Request, found: Searched) -> dict[str, str]:

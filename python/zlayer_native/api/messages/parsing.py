@@ -73,7 +73,8 @@ def read_query(request: Request, model: type[M]) -> M:
             raise invalid_field(name[:64], f"unknown parameter; valid parameters: {valid}")
         kind = fields[name].annotation
         if get_origin(kind) is list:
-            values.setdefault(name, []).append(text)
+            (item,) = get_args(kind)
+            values.setdefault(name, []).append(_value(text, (item, *get_args(item))))
         elif name in values:
             raise invalid_field(name, "given twice")
         else:

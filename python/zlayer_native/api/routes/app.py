@@ -343,6 +343,10 @@ def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -
         _in_project(
             "GET", f"{base}/nodes/{{node_id}}/replicas", Scope.READ, nodes.replicas, Reads.CACHED
         ),
+        _in_project("GET", f"{base}/nodes/load", Scope.READ, nodes.load, Reads.CACHED),
+        _in_project(
+            "GET", f"{base}/nodes/{{node_id}}/history", Scope.READ, nodes.history, Reads.CACHED
+        ),
         _in_project("GET", f"{base}/services", Scope.READ, services.index, Reads.CACHED),
         _in_project("GET", f"{base}/services/{{name}}", Scope.READ, services.show, Reads.CACHED),
         _in_project("GET", f"{base}/services/{{name}}/why", Scope.READ, services.why, Reads.CACHED),

@@ -50,6 +50,6 @@ class DashboardHandlers:
     async def history(self, request: Request) -> Json[HistoryColumns]:
         """Get key metrics for the last hour, or since this server started if that is shorter.
 
-        With a project, only its replicas are counted.
+        With a project, only its replicas and tasks are counted.
         """
         return Json(self._dashboard.history.columns(access.named(request)))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Annotated, TypedDict
+from typing import Annotated, NotRequired, TypedDict
 
 from pydantic import Field
 from starlette.requests import Request
@@ -63,6 +63,8 @@ class EventsFound(TypedDict):
     items: list[Event]
     #: Pass as `before` to continue, even if this page is empty; null at the end of the log.
     next_before: int | None
+    #: The names in `service` of the `service_changed` events that belong to existing jobs.
+    jobs: NotRequired[list[str]]
 
 
 class DashboardEvents:
@@ -87,7 +89,11 @@ class DashboardEvents:
         self._cache[key] = newest, page
         if len(self._cache) > _CACHED_MAX:
             del self._cache[next(iter(self._cache))]
-        return Json(page)
+        changed = {
+            event["service"] for event in page["items"] if event["kind"] == "service_changed"
+        }
+        jobs = [name for name in sorted(changed) if _is_job(core, name)]
+        return Json({**page, "jobs": jobs} if jobs else page)
 
     async def _search(self, core: Server, query: EventSearch, before: int | None) -> EventsFound:
         found: list[Event] = []
@@ -106,6 +112,11 @@ class DashboardEvents:
         """Return the newest events of the wanted classes between two revisions, newest first."""
         classes = [name for name in CLASSES if name in query.classes]
         return parse(core.events(after, count, classes, before=before))["items"][::-1]
+
+
+def _is_job(core: Server, name: str) -> bool:
+    spec = core.service_spec(name, 0)
+    return spec is not None and bool(parse(spec).get("job"))
 
 
 def _page(query: EventSearch, found: list[Event], next_before: int | None) -> EventsFound:

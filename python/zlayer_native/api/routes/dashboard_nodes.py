@@ -1,16 +1,24 @@
-"""Handlers of `/api/v1/dashboard` for nodes: the map, a node's replicas, and the list's alias."""
+"""Handlers of `/api/v1/dashboard` for nodes: the map, load, replicas, and the list's alias."""
 
 from __future__ import annotations
 
+from typing import Annotated
+
+from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native.api.dashboard import paging
-from zlayer_native.api.dashboard.live_view import view_of
+from zlayer_native.api.dashboard.live_view import Dashboard, view_of
+from zlayer_native.api.dashboard.load import NODES_MAX, node_loads
+from zlayer_native.api.dashboard.node_history import NodeColumns
 from zlayer_native.api.dashboard.node_index import FleetMap, fleet_map
 from zlayer_native.api.dashboard.search import NodeSearch
+from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json, narrowed
 from zlayer_native.api.routes.nodes import checked_selector, node_id_of
+from zlayer_native.api.security import access
 from zlayer_native.errors import NodeNotFound
+from zlayer_native.model.generated.cluster_load import NodeLoads
 from zlayer_native.model.generated.services import ReplicaOnNode
 from zlayer_native.model.generated.views import Node
 
@@ -31,9 +39,20 @@ class NodesFound(paging.Position):
 
 
 class NodeReplicas(paging.Position):
-    """A page of a node's replicas, sorted by service and slot."""
+    """A page of a node's replicas of services and jobs, sorted by name and slot."""
 
     items: list[ReplicaOnNode]
+
+
+class LoadedNodes(parsing.Parameters):
+    """Which nodes."""
+
+    #: Id of a node; repeat it for up to 100 nodes.
+    node_id: Annotated[
+        list[Annotated[int, fields.Whole(1, fields.ID_MAX)]],
+        Field(max_length=NODES_MAX),
+        fields.Expected(f"at most {NODES_MAX} ids of nodes"),
+    ] = Field(default_factory=list)
 
 
 async def map(request: Request) -> Json[FleetMap]:
@@ -53,9 +72,32 @@ async def index(request: Request, query: SelectedNodes) -> Json[NodesFound]:
 
 
 async def replicas(request: Request, query: paging.Window) -> Json[NodeReplicas]:
-    """List the replicas assigned to a node."""
-    node_id, view = node_id_of(request), view_of(request)
-    if view.core.node(node_id) is None:
-        raise NodeNotFound(f"there is no node {node_id}")
+    """List the replicas and tasks that are assigned to a node."""
+    node_id, view = _existing_node_id(request), view_of(request)
     found = await view.core.admin_request({"node_replicas": {"node_id": node_id}})
     return Json(query.page(found["items"]))
+
+
+async def load(request: Request, query: LoadedNodes) -> Json[NodeLoads]:
+    """Get the capacity, reservations and measured use of nodes, and what runs on them.
+
+    Unknown ids are skipped. The list is empty while there is no leader, or one older than 0.5.0.
+    """
+    view, ids = view_of(request), tuple(query.node_id)
+    return Json({"items": await view.reads.get(("load", ids), lambda: node_loads(view.core, ids))})
+
+
+async def history(request: Request) -> Json[NodeColumns]:
+    """Get a node's load for the last hour, or since this server started to sample it.
+
+    A server samples 64 nodes: those whose history was requested last, and then the first by id.
+    """
+    dashboard: Dashboard = request.app.state.dashboard
+    return Json(dashboard.history.nodes.request(_existing_node_id(request)))
+
+
+def _existing_node_id(request: Request) -> int:
+    node_id = node_id_of(request)
+    if access.core(request).node(node_id) is None:
+        raise NodeNotFound(f"there is no node {node_id}")
+    return node_id

@@ -1050,6 +1050,7 @@ class QueueEntry(TypedDict):
     reason: str | None
     command: NotRequired[str]
     nodes: NotRequired[list[str]]
+    title: NotRequired[str]
 
 
 class Quota(TypedDict):
@@ -2482,6 +2483,7 @@ class JobShown(TypedDict):
     stored: NotRequired[dict[str, StoredOutput]]
     stored_checkpoints: NotRequired[dict[str, StoredOutput]]
     tasks: NotRequired[list[TaskRow]]
+    title: NotRequired[str]
     spec: Job
     lane_count: int
 
@@ -2512,6 +2514,7 @@ class JobSummary(TypedDict):
     verdict: NotRequired[Verdict]
     declared: NotRequired[DeclaredKeys]
     tasks: NotRequired[list[TaskRow]]
+    title: NotRequired[str]
 
 
 class JobsListed(TypedDict):

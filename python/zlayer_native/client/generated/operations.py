@@ -570,7 +570,7 @@ class Operations(JsonRequests):
         limit: int | None = None,
         q: str | None = None,
         order: Literal["asc", "desc"] | None = None,
-        sort: Literal["name", "state"] | None = None,
+        sort: Literal["name", "state", "activity"] | None = None,
         state: Sequence[str] | None = None,
         owner: str | None = None,
         after: str | None = None,

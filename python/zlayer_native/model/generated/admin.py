@@ -361,12 +361,23 @@ class DrainQuery(TypedDict):
 
 
 class NodeReplicasQuery(TypedDict):
-    """The replicas of services on one node."""
+    """The replicas of services and jobs on one node."""
 
     node_id: int
     """Id of the node."""
     project: NotRequired[str | None]
     """Only those of this project."""
+
+
+class AdminRequestClusterLoadFields(TypedDict):
+    pass
+
+
+class AdminRequestNodeLoadsFields(TypedDict):
+    ids: list[int]
+    """Ids of the nodes; only the first 100 are used."""
+    project: NotRequired[str | None]
+    """Name only the services and jobs of this project."""
 
 
 class AdminRequestReplicaCountsFields(TypedDict):
@@ -602,9 +613,21 @@ class AdminRequestPreviewDrain(TypedDict):
 
 
 class AdminRequestNodeReplicas(TypedDict):
-    """List the replicas of services on a node."""
+    """List the replicas and tasks on a node."""
 
     node_replicas: NodeReplicasQuery
+
+
+class AdminRequestClusterLoad(TypedDict):
+    """Get the cluster's capacity, reservations and measured use, and count its tasks."""
+
+    cluster_load: AdminRequestClusterLoadFields
+
+
+class AdminRequestNodeLoads(TypedDict):
+    """Get the capacity, reservations and measured use of nodes, and what runs on them."""
+
+    node_loads: AdminRequestNodeLoadsFields
 
 
 class AdminRequestReplicaCounts(TypedDict):
@@ -887,6 +910,8 @@ AdminRequest: TypeAlias = (
     | AdminRequestObserved
     | AdminRequestPreviewDrain
     | AdminRequestNodeReplicas
+    | AdminRequestClusterLoad
+    | AdminRequestNodeLoads
     | AdminRequestReplicaCounts
     | AdminRequestProbeSession
     | AdminRequestVolumes

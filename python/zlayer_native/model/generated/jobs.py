@@ -332,6 +332,11 @@ class JobDetails(TypedDict):
     """Its stored checkpoints, in the same form; only if the outputs were asked for."""
     tasks: NotRequired[list[TaskRow]]
     """All tasks of `run`, by index; only in a listing with `tasks`."""
+    title: NotRequired[str]
+    """
+    The Slurm name of a batch script, or else the first 80 characters of the command. Absent
+    while the leader runs a release before 0.5.0.
+    """
 
 
 class JobView(TypedDict):
@@ -398,6 +403,11 @@ class JobView(TypedDict):
     """Its stored checkpoints, in the same form; only if the outputs were asked for."""
     tasks: NotRequired[list[TaskRow]]
     """All tasks of `run`, by index; only in a listing with `tasks`."""
+    title: NotRequired[str]
+    """
+    The Slurm name of a batch script, or else the first 80 characters of the command. Absent
+    while the leader runs a release before 0.5.0.
+    """
 
 
 class JobSummary(TypedDict):
@@ -437,6 +447,11 @@ class JobSummary(TypedDict):
     """Some keys of its declaration; only in a listing with `tasks`."""
     tasks: NotRequired[list[TaskRow]]
     """All tasks of `run`, by index; only in a listing with `tasks`."""
+    title: NotRequired[str]
+    """
+    The Slurm name of a batch script, or else the first 80 characters of the command. Absent
+    while the leader runs a release before 0.5.0.
+    """
 
 
 class JobsPage(TypedDict):

@@ -8,6 +8,7 @@ from typing import Protocol, overload
 from zlayer_native.model.generated import (
     admin,
     applications,
+    cluster_load,
     commands,
     jobs,
     queue,
@@ -53,6 +54,14 @@ class AdminOverloads(Protocol):
     async def admin_request(
         self, request: admin.AdminRequestNodeReplicas
     ) -> services.ReplicasOnNode: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestClusterLoad
+    ) -> cluster_load.ClusterLoad: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestNodeLoads
+    ) -> cluster_load.NodeLoads: ...
     @overload
     async def admin_request(
         self, request: admin.AdminRequestReplicaCounts

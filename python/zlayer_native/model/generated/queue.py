@@ -68,6 +68,11 @@ class QueueEntry(TypedDict):
     """
     nodes: NotRequired[list[str]]
     """Names of the first 32 nodes that it runs on; absent if there are none."""
+    title: NotRequired[str]
+    """
+    For a job, its Slurm name or the beginning of its command. Absent while the leader runs a
+    release before 0.5.0.
+    """
 
 
 class ProjectTotals(TypedDict):

@@ -476,6 +476,12 @@ class ReplicaOnNode(TypedDict):
     state: ReplicaState
     restarts: int
     detail: str
+    run: NotRequired[int]
+    """For a replica of a job, the number of its run."""
+    task: NotRequired[int]
+    """Index of the task that it runs; absent for a service, and between two tasks."""
+    title: NotRequired[str]
+    """For a replica of a job, the job's Slurm name or the beginning of its command."""
 
 
 class Advice(TypedDict):
@@ -543,7 +549,7 @@ class ItemOfServiceReplica(TypedDict):
 
 
 class ReplicasOnNode(TypedDict):
-    """The replicas of services on a node, by service and slot."""
+    """The replicas of services and jobs on a node, by name and slot."""
 
     items: list[ReplicaOnNode]
 

@@ -489,6 +489,10 @@ class Observed(TypedDict):
     lease_remaining_ms: int | None
     last_beat_ago_ms: int | None
     resources: ResourceUse | None
+    """
+    Measured use of the whole machine; null before the first report, and while the node is
+    `Unreachable` or `Left`.
+    """
     verdict: NotRequired[Verdict]
     """The node's health. Absent in releases before 0.2.0."""
 
@@ -599,6 +603,10 @@ class Node(TypedDict):
     lease_remaining_ms: int | None
     last_beat_ago_ms: int | None
     resources: ResourceUse | None
+    """
+    Measured use of the whole machine; null before the first report, and while the node is
+    `Unreachable` or `Left`.
+    """
     id: int
     name: str
     role: Role

@@ -21,6 +21,9 @@ use super::services::{NodeReason, ReasonCount, ShownState};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct JobSummary {
     pub(crate) name: Qualified,
+    /// The Slurm name of a batch script, or else the first 80 characters of the command. Absent while the leader runs a release before 0.5.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) title: Option<String>,
     /// Increases with each change to the job, its runs or its tasks.
     pub(crate) revision: u64,
     pub(crate) version: u64,

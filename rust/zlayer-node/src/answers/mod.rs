@@ -12,6 +12,7 @@ pub(crate) mod coordination;
 pub(crate) mod disks;
 pub(crate) mod job_listing;
 pub(crate) mod jobs;
+pub(crate) mod load;
 pub(crate) mod logs;
 pub(crate) mod material;
 pub(crate) mod members;

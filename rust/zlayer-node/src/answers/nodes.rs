@@ -56,6 +56,7 @@ pub(crate) struct ObservedView {
     pub(crate) next_beat_in_ms: Option<u64>,
     pub(crate) lease_remaining_ms: Option<u64>,
     pub(crate) last_beat_ago_ms: Option<u64>,
+    /// Measured use of the whole machine; null before the first report, and while the node is `Unreachable` or `Left`.
     pub(crate) resources: Option<ResourcesView>,
     /// The node's health. Absent in releases before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]

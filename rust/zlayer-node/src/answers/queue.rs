@@ -20,6 +20,9 @@ pub(crate) struct QueueEntry {
     pub(crate) owner: String,
     /// Name of the job or service in its project.
     pub(crate) name: String,
+    /// For a job, its Slurm name or the beginning of its command. Absent while the leader runs a release before 0.5.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) title: Option<String>,
     /// Null for a service.
     pub(crate) run: Option<u64>,
     /// Null for a service, which comes before all runs.

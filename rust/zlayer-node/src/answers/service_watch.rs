@@ -144,9 +144,18 @@ pub(crate) struct ReplicaOnNode {
     pub(crate) state: String,
     pub(crate) restarts: u32,
     pub(crate) detail: String,
+    /// For a replica of a job, the job's Slurm name or the beginning of its command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) title: Option<String>,
+    /// For a replica of a job, the number of its run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) run: Option<u64>,
+    /// Index of the task that it runs; absent for a service, and between two tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) task: Option<u32>,
 }
 
-/// The replicas of services on a node, by service and slot.
+/// The replicas of services and jobs on a node, by name and slot.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReplicasOnNode {

@@ -33,6 +33,7 @@ use crate::answers::artifacts::{ArtifactFile, ArtifactsInUse};
 use crate::answers::coordination::LocksRenewed;
 use crate::answers::disks::DisksView;
 use crate::answers::jobs::{JobView, JobsPage};
+use crate::answers::load::{ClusterLoad, NodeLoads};
 use crate::answers::logs::LogsPart;
 use crate::answers::members::{MembersView, Transferred, WallClock};
 use crate::answers::names::Localize;
@@ -131,9 +132,23 @@ admin_requests! {
     PreviewDrain(query: DrainQuery) => fn preview_drain -> DrainPreview,
         route: Leader, effect: Read, limit: Short, since: 7, scope: Cluster;
 
-    /// List the replicas of services on a node.
+    /// List the replicas and tasks on a node.
     NodeReplicas(query: NodeReplicasQuery) => fn node_replicas -> ReplicasOnNode,
         route: Leader, effect: Read, limit: Short, since: 7, scope: Filter(&mut query.project);
+
+    /// Get the cluster's capacity, reservations and measured use, and count its tasks.
+    ClusterLoad {} => fn cluster_load -> ClusterLoad,
+        route: Leader, effect: Read, limit: Short, since: 8, scope: Cluster;
+
+    /// Get the capacity, reservations and measured use of nodes, and what runs on them.
+    NodeLoads {
+        /// Ids of the nodes; only the first 100 are used.
+        ids: Vec<u64>,
+        /// Name only the services and jobs of this project.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        project: Option<String>,
+    } => fn node_loads -> NodeLoads,
+        route: Leader, effect: Read, limit: Short, since: 8, scope: Filter(project);
 
     /// Count the replicas of each node in this server's state, as pairs of node id and count.
     ReplicaCounts {} => fn replica_counts -> Vec<(NodeId, usize)>,

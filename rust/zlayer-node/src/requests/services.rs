@@ -100,7 +100,7 @@ pub struct SelectedNewsQuery {
     pub selection: ServiceSelection,
 }
 
-/// The replicas of services on one node.
+/// The replicas of services and jobs on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use zlayer_core::access::scope::Scope;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::{NodeId, ServerRecord};
 use zlayer_core::state::State;
@@ -14,7 +15,7 @@ use zlayer_scheduler::verdict::ClusterHealth;
 
 use super::members::{addresses, document, joining, local_document, transfer_to_any};
 use super::state::Admin;
-use super::{health, views};
+use super::{health, load, views};
 use crate::answers::applications::{
     ApplicationChanged, ApplicationView, ApplicationsPage, SourcesPage,
 };
@@ -22,6 +23,7 @@ use crate::answers::artifacts::{ArtifactFile, ArtifactsInUse};
 use crate::answers::coordination::LocksRenewed;
 use crate::answers::disks::DisksView;
 use crate::answers::jobs::{JobView, JobsPage};
+use crate::answers::load::{ClusterLoad, NodeLoads};
 use crate::answers::logs::LogsPart;
 use crate::answers::members::{MembersView, Transferred, WallClock};
 use crate::answers::nodes::ObservedView;
@@ -37,7 +39,7 @@ use crate::requests::{
     ServiceQuery, ServiceRequest, ServiceWatchQuery, ServicesQuery, SignInCode, SourcesQuery,
     StreamQuery, VolumesQuery,
 };
-use crate::server::services::leader_read::read_planner;
+use crate::server::services::leader_read::{read, read_planner};
 use crate::server::services::{
     application_queries, applications, job_queries, news, node_replicas, queue_queries, scheduler,
     service_queries, volume_queries,
@@ -188,6 +190,19 @@ impl Handlers for Handler {
 
     async fn node_replicas(&self, query: NodeReplicasQuery) -> Handled<ReplicasOnNode> {
         node_replicas::from_planner(&self.admin.services, query).await
+    }
+
+    async fn cluster_load(&self) -> Handled<ClusterLoad> {
+        let admin = Arc::clone(&self.admin);
+        read(&self.admin.services, move |_, _, _| Reply::new(&load::of_cluster(&admin))).await
+    }
+
+    async fn node_loads(&self, ids: Vec<u64>, project: Option<String>) -> Handled<NodeLoads> {
+        let admin = Arc::clone(&self.admin);
+        read(&self.admin.services, move |_, _, _| {
+            Reply::new(&load::of_nodes(&admin, &Scope::of(project.as_deref()), &ids))
+        })
+        .await
     }
 
     async fn replica_counts(&self) -> Handled<Vec<(NodeId, usize)>> {

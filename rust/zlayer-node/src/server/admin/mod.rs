@@ -4,6 +4,7 @@ pub(super) mod api_token_views;
 pub(super) mod ca_views;
 pub(super) mod handler;
 pub(super) mod health;
+mod load;
 pub(super) mod members;
 pub(super) mod project_views;
 pub(super) mod secret_views;

@@ -50,6 +50,11 @@ pub(crate) fn node_state(record: &NodeRecord) -> NodeState {
     }
 }
 
+/// Whether a node has a lease. The last report of any other node says nothing about its present load.
+pub(super) fn is_up(record: &NodeRecord) -> bool {
+    matches!(record.liveness, Liveness::Ready | Liveness::Suspect)
+}
+
 impl NodesQuery {
     fn matches(&self, record: &NodeRecord) -> bool {
         let labels = record.all_labels();
@@ -91,7 +96,7 @@ fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usiz
         next_beat_in_ms: lease.and_then(|node| node.next_beat).map(|time| time.since(now)),
         lease_remaining_ms: lease.and_then(|node| node.deadline).map(|time| time.since(now)),
         last_beat_ago_ms: lease.and_then(|node| node.last_beat).map(|time| now.since(time)),
-        resources: observed.resources.map(|resources| ResourcesView {
+        resources: observed.resources.filter(|_| is_up(record)).map(|resources| ResourcesView {
             cpu_millicores: resources.cpu_millicores,
             memory_bytes: resources.memory_bytes,
             disk_bytes: resources.disk_bytes,
@@ -250,9 +255,7 @@ fn devices_in_use(state: &State, scope: &Scope, node: &NodeRecord) -> Vec<Device
 /// Count the GPUs of the nodes that are up; `None` if there are no GPUs.
 fn gpu_counts(state: &State, scope: &Scope) -> Option<GpuCounts> {
     let mut counts = GpuCounts::default();
-    let is_up =
-        |node: &&NodeRecord| !matches!(node_state(node), NodeState::Unreachable | NodeState::Left);
-    for node in state.nodes().filter(is_up) {
+    for node in state.nodes().filter(|node| is_up(node)) {
         let devices = node.inventory.iter().flat_map(|inventory| &inventory.devices);
         counts.total += devices.filter(|device| device.kind == "gpu").count();
         for used in devices_in_use(state, scope, node).into_iter().filter(|used| used.kind == "gpu")

@@ -16,8 +16,7 @@ use zlayer_scheduler::scheduling::{
 use zlayer_scheduler::verdict::{JobFacts, RunFacts, Verdict};
 
 use super::document::state_of;
-use super::reasons;
-use super::{resuming, run_ends, run_results};
+use super::{job_title, reasons, resuming, run_ends, run_results};
 use crate::answers::jobs::{
     AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
     RunSummary, TaskState, TaskView,
@@ -64,9 +63,11 @@ impl<'a> JobDocument<'a> {
         let number = run.unwrap_or(job.last_run);
         let last_ended = job.runs.values().rfind(|run| run.ended_ms.is_some());
         let run = job.runs.get(&number).map(|run| self.run(number, run));
+        let shown_version = run.as_ref().map_or(service.rollout.target(), |run| run.version);
         Some(JobSummary {
             verdict: self.verdict(run.as_ref())?,
             name: Qualified(service.name.clone()),
+            title: job_title::of(service, shown_version),
             revision: service.revision,
             version: service.rollout.target(),
             count: spec.count,

@@ -18,7 +18,7 @@ use crate::requests::{AdminError, AdminResponse, Handled, Reply};
 type BoxedRead = Box<dyn FnOnce(&Services, LeaderId, MonoMs) -> Option<AdminResponse> + Send>;
 
 /// Run a read on a blocking thread.
-pub(super) async fn read<T>(
+pub(crate) async fn read<T>(
     services: &Arc<Services>,
     read: impl FnOnce(&Services, LeaderId, MonoMs) -> Reply<T> + Send + 'static,
 ) -> Handled<T> {

@@ -17,6 +17,7 @@ mod heap;
 mod job_document;
 mod job_listing;
 pub(super) mod job_queries;
+pub(super) mod job_title;
 pub(super) mod leader_read;
 pub(super) mod news;
 pub(super) mod node_replicas;

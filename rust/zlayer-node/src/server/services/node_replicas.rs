@@ -1,4 +1,4 @@
-//! Lists the replicas of services on one node.
+//! Lists the replicas of services and jobs on one node.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::feed_reader::{FeedReader, Shown};
 use super::leader_read::read_planner;
 use super::state::Services;
 use super::table::{Item, ReplicaSummary};
-use super::{document, news};
+use super::{document, job_title, news};
 use crate::answers::names::Qualified;
 use crate::answers::service_watch::{ReplicaOnNode, ReplicasOnNode};
 use crate::requests::{Handled, NodeReplicasQuery, Reply, ServiceSelection, TablePosition};
@@ -25,21 +25,27 @@ pub(crate) async fn from_planner(
             let record =
                 service.slots.get(&slot)?.replicas.iter().find(|record| record.fence == fence)?;
             let replica = document::replica(planner.fleet(), &service, slot, record, "", false);
-            Some(row(service.name.as_str().into(), fence, replica))
+            let lane = record.lane.as_ref();
+            Some(ReplicaOnNode {
+                title: job_title::of(&service, record.version),
+                run: lane.map(|lane| lane.run),
+                task: lane.and_then(|lane| lane.tasks.first()).map(|range| range.first),
+                ..row(service.name.as_str().into(), fence, replica)
+            })
         });
         Some(sorted(replicas.collect()))
     })
     .await
 }
 
-/// List the replicas from the feed, on a follower whose leader is too old for this request.
+/// List the replicas from the feed, on a follower whose leader is too old for this request. The feed has no jobs.
 pub(crate) async fn from_feed(
     services: &Services,
     query: &NodeReplicasQuery,
 ) -> Handled<ReplicasOnNode> {
     let assigned = assigned(&services.common.state, query);
-    let names: Vec<String> =
-        assigned.into_iter().map(|(service, ..)| service.name.clone()).collect();
+    let of_services = assigned.into_iter().filter(|(service, ..)| service.job.is_none());
+    let names: Vec<String> = of_services.map(|(service, ..)| service.name.clone()).collect();
     let reader =
         FeedReader::new(ServiceSelection::named(names), Shown::Selected, TablePosition::default());
     let page = news::next_page(services, reader, usize::MAX).await?;
@@ -59,8 +65,7 @@ fn assigned(state: &StateView, query: &NodeReplicasQuery) -> Vec<(Arc<ServiceRec
         let items = state.assignments(query.node_id).into_iter().flat_map(|all| all.items());
         let replicas = items.filter_map(|item| {
             let service = state.service_by_id(item.service)?;
-            let is_listed = service.job.is_none() && scope.contains(&service.name);
-            is_listed.then(|| (Arc::clone(service), item.slot, item.fence))
+            scope.contains(&service.name).then(|| (Arc::clone(service), item.slot, item.fence))
         });
         replicas.collect()
     })
@@ -68,7 +73,8 @@ fn assigned(state: &StateView, query: &NodeReplicasQuery) -> Vec<(Arc<ServiceRec
 
 fn row(service: Arc<str>, fence: u64, replica: ReplicaSummary) -> ReplicaOnNode {
     let ReplicaSummary { slot, version, state, restarts, detail, .. } = replica;
-    ReplicaOnNode { service: Qualified(service), fence, slot, version, state, restarts, detail }
+    let (service, title, run, task) = (Qualified(service), None, None, None);
+    ReplicaOnNode { service, fence, slot, version, state, restarts, detail, title, run, task }
 }
 
 fn sorted(mut items: Vec<ReplicaOnNode>) -> Reply<ReplicasOnNode> {

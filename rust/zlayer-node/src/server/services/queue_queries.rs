@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zlayer_core::command::Refusal;
+use zlayer_core::job::RunRecord;
 use zlayer_core::project::local_name;
 use zlayer_core::resources::Amounts;
-use zlayer_core::service::{Run, ServiceRecord};
+use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::usage::{Account, LEDGER_LEVEL, period_start};
@@ -14,6 +15,7 @@ use zlayer_raft::StateView;
 use zlayer_scheduler::scheduling::{Listed, Planner, Queued};
 
 use super::job_document::JobDocument;
+use super::job_title;
 use super::leader_read::read_planner;
 use super::state::Services;
 use super::verdicts::{EXPLAINED_MAX, Judge};
@@ -122,13 +124,10 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         Some(job) => Some(job.runs.get(&queued.run)?),
         None => None,
     };
-    let version = service.versions.get(&run.map_or(service.rollout.target(), |run| run.version))?;
-    let (running, waiting) = run.map_or((queued.held, queued.missing), |run| {
-        let busy = service.lanes_of(queued.run).filter(|(.., lane)| !lane.tasks.is_empty());
-        let running = busy.count() as u32;
-        let left = run.count.saturating_sub(run.succeeded + run.failed() + running);
-        (running, if run.halt.is_some() || run.gang.is_some() { 0 } else { left })
-    });
+    let version_number = run.map_or(service.rollout.target(), |run| run.version);
+    let version = service.versions.get(&version_number)?;
+    let (running, waiting) = run
+        .map_or((queued.held, queued.missing), |run| running_and_waiting(service, queued.run, run));
     let job = version.spec.job.as_deref();
     let replicas = service
         .replicas()
@@ -143,6 +142,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         project: account.project.clone(),
         owner: account.owner.clone(),
         name: local_name(&service.name).to_owned(),
+        title: job_title::of(service, version_number),
         run: run.map(|_| queued.run),
         priority: job.map(|job| job.priority),
         preemptible: job.is_some_and(|job| job.preemptible),
@@ -150,22 +150,20 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         running,
         waiting,
         created_ms: run.map_or(version.at_ms, |run| run.created_ms),
-        command: command(&version.spec.run),
+        command: job_title::command(&version.spec.run, COMMAND_MAX),
         nodes: nodes.collect(),
         reason: None,
     })
 }
 
-/// Return the beginning of the command, on one line.
-fn command(run: &Run) -> String {
-    let words = match run {
-        Run::Exec(words) => words.as_slice(),
-        Run::Python(function) => std::slice::from_ref(function),
-        Run::Attached => &[],
-    };
-    let spaced = words.iter().flat_map(|word| " ".chars().chain(word.chars())).skip(1);
-    spaced
-        .map(|character| if character.is_control() { ' ' } else { character })
-        .take(COMMAND_MAX)
-        .collect()
+/// Count the tasks of a run that are running, and those that have yet to start.
+pub(crate) fn running_and_waiting(
+    service: &ServiceRecord,
+    number: u64,
+    run: &RunRecord,
+) -> (u32, u32) {
+    let busy = service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty());
+    let running = busy.count() as u32;
+    let left = run.count.saturating_sub(run.succeeded + run.failed() + running);
+    (running, if run.halt.is_some() || run.gang.is_some() { 0 } else { left })
 }
