@@ -13,7 +13,7 @@ from tests.patience import PATIENCE
 from tests.ui.browser import Tab, chromium, sign_in_link
 from tests.ui.scene import Scene, scene
 
-_SIZE = {"width": 1200, "height": 618}
+_SIZE = {"width": 1200, "height": 900}
 _WORKERS = [f"worker-{number}" for number in range(1, 9)]
 
 
@@ -47,9 +47,9 @@ def main(picture: Path) -> None:
             tab = Tab(browser)
             tab.page.set_viewport_size(_SIZE)
             tab.sign_in(sign_in_link(fleet.leader))
-            expect(tab.row("Needs attention", "embedder")).to_contain_text("no node for")
+            expect(tab.row("Needs attention", "embedder")).to_contain_text("No node for")
             expect(tab.row("Needs attention", "worker-6").first).to_be_visible()
-            expect(tab.main.locator(".plot:not(.blank) canvas")).to_have_count(3)
+            expect(tab.main.locator(".plot:not(.blank) canvas")).to_have_count(5)
             tab.page.screenshot(path=picture)
 
 

@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 from tests.cluster.support.servers import OneServer, Servers, servers
-from tests.harness import Process, eventually
+from tests.harness import ZLAYERD, Process, eventually
 from tests.patience import PATIENCE
 from tests.ports import free_ports_for_replicas
+
+_WITH_CORES = """
+import runpy
+from zlayer_native.node.enroll import profile
+profile.usable_cores = lambda: {}
+runpy.run_module("zlayer_native.cli", run_name="__main__")
+"""
 
 
 class Scene:
@@ -35,11 +43,13 @@ class Scene:
     def nodes(self) -> dict[str, dict[str, Any]]:
         return {node["name"]: node for node in self.get("cluster/nodes")["items"]}
 
-    def add_workers(self, names: Sequence[str]) -> None:
+    def add_workers(self, names: Sequence[str], cores: int | None = None) -> None:
+        """With `cores`, the workers offer that many, whatever the machine has."""
+        program = ZLAYERD if cores is None else [sys.executable, "-c", _WITH_CORES.format(cores)]
         token = self.cluster.token(uses=len(names))
         for name in names:
             more = ["--set", f"services.ports={free_ports_for_replicas()}"]
-            self.workers[name] = self.cluster.start_worker(name, token, more=more)
+            self.workers[name] = self.cluster.start_worker(name, token, program=program, more=more)
 
         def are_ready() -> bool:
             nodes = self.nodes()

@@ -12,6 +12,13 @@ export const sum = (values) => values.reduce((total, value) => total + value, 0)
 /** `1 node`, `2 nodes` */
 export const counted = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 
+/** `2 suspect`, `1 has left` */
+export const inState = (count, state) =>
+  `${number(count)}\u00a0${state === "Left" ? (count === 1 ? "has left" : "have left") : state.toLowerCase()}`;
+
+/** Split a verdict's reason at the semicolons that are not within a command. */
+export const reasonsIn = (text = "") => text.match(/(?:`[^`]*`|(?!; )[^])+(?:; )?/g)?.map((part) => part.replace(/; $/, "")) ?? [];
+
 /** `rolled_back` as `rolled back` */
 export const words = (name) => String(name).replaceAll("_", " ");
 

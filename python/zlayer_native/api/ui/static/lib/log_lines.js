@@ -131,7 +131,7 @@ const hasMore = ({ items, more, replicas }) =>
   items.length > 0 && (more ?? replicas.some(({ position, end, failed, ended }) => !failed && !ended && (end == null || position < end)));
 
 /** Call `show` with each `{part}` or `{problem}`, until `signal` aborts or a problem is permanent. Reconnects resume at the cursors. */
-export async function readLog(path, fixed, signal, show) {
+export async function readLog(path, fixed, signal, show, tail = LINES_MAX) {
   let cursors = null;
   /** The server that responds to requests, but to which no socket could be opened. */
   let polled = null;
@@ -146,7 +146,7 @@ export async function readLog(path, fixed, signal, show) {
     const [origin, query] = [server.value, { ...fixed, brief: true, cursors }];
     let pause = POLL_MS;
     try {
-      const isRead = !isWanted() || (origin !== polled && (await readSocket(apiUrl(path, { ...query, tail: LINES_MAX }, origin), signal, take)));
+      const isRead = !isWanted() || (origin !== polled && (await readSocket(apiUrl(path, { ...query, tail }, origin), signal, take)));
       // A browser does not report why a handshake failed; the response to a plain request does.
       if (!isRead && !signal.aborted) {
         const part = await request(path, { query, origin, signal });

@@ -1,12 +1,13 @@
 // All applications, and one of them with its releases, services and jobs, routes and volumes.
 
 import { everyProject, path, request } from "../lib/api.js";
-import { allOption, command, counted } from "../lib/format.js";
+import { allOption, command, counted, reasonsIn } from "../lib/format.js";
 import { serviceChanged, servicesChanged, useResource } from "../lib/resource.js";
 import { link, project, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, caller, canOperate } from "../parts/action.js";
-import { Advice, Card, Heading, Health, Loaded, Note, Notice, Reason, SameInCli, State, When, toneOf } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Note, Reason, SameInCli, State, When, toneOf } from "../parts/basics.js";
+import { Failure } from "../parts/failure.js";
 import { Pager, Search, Table, addressesOf, pageOf } from "../parts/table.js";
 import { RouteTable } from "./routes.js";
 import { VolumeTable } from "./volumes.js";
@@ -108,6 +109,17 @@ const MEMBER_COLUMNS = [
   { name: "Output", kind: "tight", cell: (one) => one.version && logsOf(one.name, one, "Logs") },
 ];
 
+/** If the newest release has failed, the output is that of its job or service that failed. */
+function Cause({ name, verdict, releases }) {
+  const [cause, ...reasons] = reasonsIn(verdict.reason);
+  const newest = releases.toSorted((a, b) => b.number - a.number)[0];
+  const part = newest?.state === "failed" && newest.parts.find((member) => member.name === newest.failed);
+  const isJob = part?.kind === "job";
+  const next = part ? command(part.kind, "logs", part.name, isJob ? part.run && ["--run", part.run] : "--previous") : verdict.advice?.[0]?.command;
+  return html`<${Failure} tone=${toneOf(verdict.health)} cause=${cause} reasons=${reasons} command=${next}
+    output=${part && { path: path`${part.kind}s/${part.name}/logs`, query: isJob ? { run: part.run } : { previous: true } }} />`;
+}
+
 export function ApplicationPage({ name }) {
   const resource = useResource(path`applications/${name}`, { changed });
   const app = resource.data;
@@ -121,7 +133,7 @@ export function ApplicationPage({ name }) {
       <${ActionButton} action=${app?.rollback_to && rollBack(name, app.rollback_to)} />
     <//>
     <${Loaded} resource=${resource}>${() => html`
-      ${app.verdict.reason && html`<${Notice} tone=${toneOf(app.verdict.health)}><${Reason} of=${app} /><${Advice} of=${app} /><//>`}
+      ${app.verdict.reason && html`<${Cause} ...${app} name=${name} />`}
       <${Card} title="Services and jobs"><${Table} label="Services and jobs" columns=${MEMBER_COLUMNS} rows=${app.members} rowKey=${byName}>None.<//><//>
       <${Releases} ...${app} name=${name} />
       ${routes?.length > 0 && html`<${Card} title="Routes"><${RouteTable} rows=${routes} /><//>`}

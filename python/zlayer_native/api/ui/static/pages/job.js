@@ -1,17 +1,18 @@
 // One run of a job: a strip of its tasks, its failures and its output; and the job's other runs.
 
 import { path, request } from "../lib/api.js";
-import { bytes, capital, command, counted, dateTime, duration, number } from "../lib/format.js";
+import { bytes, capital, command, counted, dateTime, duration, number, reasonsIn } from "../lib/format.js";
 import { now } from "../lib/live.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
 import { go, link, linkWith, whole } from "../lib/route.js";
 import { html, useMemo } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Bar, Card, Count, Heading, Health, Loaded, Note, Notice, Reason, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf, verdictOf } from "../parts/basics.js";
+import { Bar, Card, Count, Heading, Loaded, Note, Notice, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf, verdictOf } from "../parts/basics.js";
 import { Cells } from "../parts/cells.js";
+import { Failure } from "../parts/failure.js";
 import { Log } from "../parts/log.js";
 import { Needs } from "../parts/needs.js";
-import { EndedReplicas, PAGE_ROWS, Search, Table, replicaDetail } from "../parts/table.js";
+import { EndedReplicas, PAGE_ROWS, Search, Table, laneState, replicaDetail } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
 import { LeftFiles, OutputsTab } from "./job_outputs.js";
 import { Progress, runTime, taskParts } from "./jobs.js";
@@ -22,6 +23,8 @@ const TASK_STATES = { S: "succeeded", F: "failed", R: "running", P: "pending" };
 /** Maximum number of squares in a strip. Beyond that, a square stands for several tasks. */
 const STRIP_MAX = 500;
 const RANGES_SHOWN = 8;
+/** The server cuts a title at this length. */
+const TITLE_MAX = 80;
 
 const logLink = (job, task) => link(["jobs", job.name], { run: job.run.run, tab: "logs", task });
 
@@ -69,7 +72,7 @@ function TasksTab({ job }) {
   const lanes = job.lanes.filter((lane) => lane.state);
   const columns = [
     { name: "Task", isName: true, cell: ({ task }) => (task == null ? "–" : html`<a href=${logLink(job, task)}>Task ${task}</a>`) },
-    { name: "State", cell: ({ state, task }) => html`<${State} state=${state !== "healthy" ? state : task == null ? "idle" : "running"} />` },
+    { name: "State", cell: ({ state, task }) => html`<${State} state=${laneState(state, task)} />` },
     { name: "Node", cell: ({ node_id, node_name }) => nodeLink(node_id, node_name) },
     { name: "Attempt", kind: "number wide", cell: ({ attempt }) => number(attempt) },
     { name: "Detail", kind: "text wide", cell: replicaDetail },
@@ -152,15 +155,23 @@ function Figures({ job }) {
   </div>`;
 }
 
-/** The verdict on the run that is shown, and on the job if it differs. */
-function Notices({ job }) {
-  const [own, ofRun] = [verdictOf(job), job.run?.verdict];
+/** The verdict on the run that is shown, and what the job's verdict adds to it. Each reason appears once. */
+function Notices({ job, tab }) {
+  const { name, run, failures: [failure] } = job;
+  const own = verdictOf(job);
   const tone = ({ health }) => (health === "ok" ? "warn" : toneOf(health));
-  const isOfRun = ofRun?.reason && own.reason === `run ${job.run.run}: ${ofRun.reason}`;
+  const ofRun = reasonsIn(run?.verdict?.reason);
+  const ofJob = reasonsIn(own.reason.replace(new RegExp(`^run ${run?.run}: `), "")).filter((text) => !ofRun.includes(text));
+  const advice = (verdict) => verdict.advice?.[0]?.command;
+  const task = failure?.example.task;
   return html`
-    ${own.reason && html`<${Notice} tone=${tone(own)}>${own.health !== "ok" && html`<${Health} health=${own.health} /> `}<${Reason} of=${job} /><//>`}
-    ${ofRun?.reason && !isOfRun && html`<${Notice} tone=${tone(ofRun)}><${Sentence} text=${`run ${job.run.run}: ${ofRun.reason}`} /><//>`}
-    ${job.run?.notes?.map((text) => html`<${Notice} tone="warn"><${Sentence} text=${text} /><//>`)}`;
+    ${ofJob.length > 0 && html`<${Failure} tone=${tone(own)} cause=${ofJob[0]} reasons=${ofJob.slice(1)} command=${!ofRun.length && advice(own)} />`}
+    ${failure && failure.end !== "cancelled"
+      ? html`<${Failure} tone="bad" cause="Task ${task} failed on ${failure.example.node_name || `node ${failure.example.node_id}`}: ${failure.text}"
+          reasons=${ofRun.filter((text) => text !== failure.text)} command=${command("job", "logs", name, task, "--run", run.run)}
+          output=${tab !== "logs" && { path: path`jobs/${name}/logs`, query: { run: run.run, task } }} />`
+      : ofRun.length > 0 && html`<${Failure} tone=${tone(run.verdict)} cause=${ofRun[0]} reasons=${ofRun.slice(1)} command=${advice(run.verdict)} />`}
+    ${run?.notes?.map((text) => html`<${Notice} tone="warn"><${Sentence} text=${text} /><//>`)}`;
 }
 
 export function JobPage({ name, query }) {
@@ -178,8 +189,9 @@ export function JobPage({ name, query }) {
       ${job && jobActions(job).map((action) => html`<${ActionButton} key=${action.verb} action=${action} />`)}
     <//>
     <${Loaded} resource=${resource}>${() => html`
+      ${job.title && html`<code class="muted holders"><bdi>${job.title}</bdi>${[...job.title].length >= TITLE_MAX && "…"}</code>`}
+      <${Notices} job=${job} tab=${tab} />
       <${Figures} job=${job} />
-      <${Notices} job=${job} />
       <${Tabs} label="Views of ${name}" tabs=${tabs} chosen=${tab} keep=${{ run }} />
       <${TABS.get(tab)[1]} job=${job} query=${query} />`}
     <//>`;

@@ -24,18 +24,18 @@ export function runTime({ started_ms, ended_ms }) {
 }
 
 const COLUMNS = [
-  { name: "Name", sort: "name", isName: true, cell: ({ name }) => jobLink(name) },
+  { name: "Name", sort: "name", isName: true, cell: ({ name, title }) => jobLink(name, title) },
   { name: "Owner", kind: "muted wide", cell: ({ owner }) => owner || "–" },
   { name: "Health", cell: (job) => html`<${Health} health=${verdictOf(job).health} />` },
   { name: "Newest run", sort: "state", cell: ({ run }) => html`<${State} state=${run?.state ?? "scheduled"} />` },
   { name: "Tasks done", cell: ({ run }) => (run ? html`<${Progress} run=${run} />` : "–") },
-  { name: "Started", kind: "muted wide", cell: ({ run }) => html`<${When} ms=${run?.started_ms} />` },
+  { name: "Started", sort: "activity", kind: "muted wide", cell: ({ run }) => html`<${When} ms=${run?.started_ms} />` },
   { name: "Took", kind: "number muted wide", cell: ({ run }) => runTime(run ?? {}) },
   { name: "Next run", kind: "muted wide", cell: ({ next_run_ms }) => html`<${When} ms=${next_run_ms} />` },
   { name: "Status", kind: "text", cell: (job) => html`<${Reason} of=${job} />` },
 ];
 
-export function JobsPage({ query: { q, state, sort = "state" } }) {
+export function JobsPage({ query: { q, state, sort = "activity" } }) {
   const jobs = useResource("jobs", {
     query: { ...everyProject, q, state, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
     changed: jobsChanged,
@@ -46,7 +46,7 @@ export function JobsPage({ query: { q, state, sort = "state" } }) {
   return html`
     <${Heading} title="Jobs" />
     <div class="row">
-      <${Search} name="q" label="Filter by name" />
+      <${Search} name="q" label="Filter by name or command" />
       <${Filters} name="state" label="State"
         choices=${[["", "All", all], ...states.map((one) => [one, html`<${State} state=${one} />`, counts?.[one]])]} />
     </div>

@@ -1,15 +1,16 @@
-// One node: its state, its machine, its replicas and its events.
+// One node: its state, its load, its machine, what runs on it and its events.
 
 import { path } from "../lib/api.js";
-import { bytes, command, dateTime, duration, number } from "../lib/format.js";
-import { nodesChanged, servicesChanged, useResource } from "../lib/resource.js";
+import { bytes, command, counted, dateTime, duration, number } from "../lib/format.js";
+import { jobsChanged, nodesChanged, servicesChanged, useResource } from "../lib/resource.js";
 import { link, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, ofNode } from "../parts/action.js";
-import { Card, Command, Facts, Heading, Loaded, Notice, SameInCli, Sentence, State, When, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
+import { Card, Command, Facts, Heading, Loaded, Notice, SameInCli, Sentence, State, When, jobLink, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { NodeGpus, NodeState, gpuCount } from "../parts/fleet.js";
-import { PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
+import { LoadCharts, TasksChart } from "../parts/load.js";
+import { PAGE_ROWS, Pager, Table, laneState, pageOffset } from "../parts/table.js";
 import { nodeActions } from "./node_actions.js";
 import { Labels, cpuUse, memoryUse, nodeNote, stateSince } from "./nodes.js";
 
@@ -17,13 +18,21 @@ const EVENTS = 15;
 /** The node starts a process and a container for its checks, so they are fetched rarely. */
 const CHECKS_AGE_MS = 60000;
 
+/** A replica of a job has a `run`, and a `task` unless it is between two. */
+function replicaLink({ service, slot, title, run, task }) {
+  const name = ofNode(service);
+  if (!run) return serviceLink(name, {}, `${shownName(name)}.${slot}`);
+  return html`${jobLink(name, title, { run })}${task != null && html`<span class="muted">, task ${task}</span>`}`;
+}
+
 const REPLICA_COLUMNS = [
-  { name: "Replica", isName: true, cell: ({ service, slot }) => serviceLink(ofNode(service), {}, `${shownName(ofNode(service))}.${slot}`) },
-  { name: "State", cell: ({ state }) => html`<${State} state=${state} />` },
+  { name: "Name", isName: true, kind: "text", cell: replicaLink },
+  { name: "State", cell: ({ state, run, task }) => html`<${State} state=${run ? laneState(state, task) : state} />` },
   { name: "Version", kind: "number", cell: ({ version }) => version },
   { name: "Restarts", kind: "number wide", cell: ({ restarts }) => number(restarts) },
   { name: "Detail", kind: "text wide", cell: ({ detail }) => detail },
-  { name: "Output", kind: "tight", cell: ({ service, slot }) => serviceLink(ofNode(service), { tab: "logs", slot }, "Logs") },
+  { name: "Output", kind: "tight", cell: ({ service, slot, run, task }) =>
+    html`<a href=${link([run ? "jobs" : "services", ofNode(service)], run ? { run, tab: "logs", task } : { tab: "logs", slot })}>Logs</a>` },
 ];
 
 const listed = (names) => names.map((name) => shownName(ofNode(name))).join(", ");
@@ -52,13 +61,16 @@ const membership = (node) => [
   ["Grants", node.grants?.join(", ")],
 ];
 
+const coresAndMemory = ({ cpu_millicores, memory_bytes }) => `${counted(cpu_millicores / 1000, "core")}, ${bytes(memory_bytes)}`;
+
 const machine = ({ profile, inventory, labels, ...node }) => [
   ["System", [profile.os, profile.arch].filter(Boolean).join(" ")],
   ["Version", profile.commit ? `${profile.version}+${profile.commit}` : profile.version],
-  ["CPU cores", cpuUse({ ...node, profile })],
-  ["Memory", memoryUse({ ...node, profile })],
-  ["GPUs in use", gpuCount({ inventory }) > 0 && html`<${NodeGpus} node=${{ ...node, inventory }} most=${Infinity} />`],
-  ["For replicas", inventory ? `${number(inventory.cpu_millicores / 1000)} cores, ${bytes(inventory.memory_bytes)}` : "This node runs no replicas"],
+  ["Cores used", cpuUse({ ...node, profile })],
+  ["Memory used", memoryUse({ ...node, profile })],
+  ["GPUs reserved", gpuCount({ inventory }) > 0 && html`<${NodeGpus} node=${{ ...node, inventory }} most=${Infinity} />`],
+  ["Offered", inventory ? coresAndMemory(inventory) : "This node runs no replicas"],
+  ["Reserved", node.reserved && coresAndMemory(node.reserved)],
   ["Ports", inventory?.ports && `${inventory.ports.first}–${inventory.ports.last}`],
   ["Devices", inventory?.devices?.length > 0 && inventory.devices.map(({ kind, id }) => html`<span class="chip" title=${id}>${kind} ${id}</span>`)],
   ["Labels", Object.keys(labels).length > 0 && html`<${Labels} labels=${labels} />`],
@@ -82,12 +94,19 @@ function Checks({ id }) {
 function Replicas({ id }) {
   const replicas = useResource(path`dashboard/nodes/${id}/replicas`, {
     query: { offset: pageOffset(), limit: PAGE_ROWS },
-    changed: servicesChanged,
+    changed: (update) => servicesChanged(update) || jobsChanged(update),
   });
-  return html`<${Card} title="Replicas"><${Loaded} resource=${replicas}>${({ items, total, next_offset }) => html`
-    <${Table} label="Replicas" columns=${REPLICA_COLUMNS} rows=${items} rowKey=${({ service, fence, slot }) => `${service} ${slot} ${fence}`}>No replicas run here.<//>
+  return html`<${Card} title="Replicas and tasks"><${Loaded} resource=${replicas}>${({ items, total, next_offset }) => html`
+    <${Table} label="Replicas" columns=${REPLICA_COLUMNS} rows=${items} rowKey=${({ service, fence, slot }) => `${service} ${slot} ${fence}`}>Nothing runs here.<//>
     <${Pager} total=${total} next=${next_offset} />`}
   <//><//>`;
+}
+
+/** Waiting tasks belong to no node, so their chart is the cluster's. */
+function Charts({ id }) {
+  const { data: history } = useResource(path`dashboard/nodes/${id}/history`);
+  const { data: ofCluster } = useResource("dashboard/history");
+  return html`<div class="charts"><${LoadCharts} history=${history} /><${TasksChart} title="Tasks in the cluster" history=${ofCluster} /></div>`;
 }
 
 function Events({ id }) {
@@ -106,12 +125,13 @@ export function NodePage({ name: id }) {
     <//>
     <${Loaded} resource=${resource}>${() => html`
       <${Note} node=${node} />
+      ${node.inventory && html`<${Charts} id=${id} />`}
+      <${Replicas} id=${id} />
       <div class="columns">
         <${Card} title="Membership"><${Facts} facts=${membership(node)} /><//>
         <${Card} title="Machine"><${Facts} facts=${machine(node)} /><//>
       </div>
       ${node.inventory && node.connected && html`<${Checks} id=${id} />`}
-      <${Replicas} id=${id} />
       <${Events} id=${id} />
       <${SameInCli} text=${command("node", "inspect", node.name)} />`}
     <//>`;

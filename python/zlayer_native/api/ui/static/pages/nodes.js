@@ -1,4 +1,4 @@
-// All nodes: the map of the fleet, and a table of one page.
+// All nodes: the map of the fleet, and one page of them as a table or as tiles.
 
 import { bytes, capital, command, duration, number, sum } from "../lib/format.js";
 import { fleet } from "../lib/live.js";
@@ -8,6 +8,7 @@ import { html, useState } from "../lib/view.js";
 import { ActionButton, canOperateCluster } from "../parts/action.js";
 import { Card, Heading, Health, Loaded, Meter, SameInCli, State, When, nodeLink, verdictOf } from "../parts/basics.js";
 import { FleetMap, NoNodes, NodeGpus, NodeState, gpuCount } from "../parts/fleet.js";
+import { NodeMap } from "../parts/load.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 import { nodeActions } from "./node_actions.js";
 
@@ -51,9 +52,9 @@ const columns = (nodes) => [
   { name: "Since", sort: "since", kind: "muted wide", cell: (node) => html`<${When} ms=${stateSince(node)} />` },
   { name: "Heartbeat", kind: "muted wide", cell: (node) => (node.last_beat_ago_ms == null ? "–" : `${duration(node.last_beat_ago_ms)} ago`) },
   { name: "Replicas", sort: "replicas", kind: "number", cell: (node) => number(node.replicas) },
-  { name: "CPU cores", kind: "wide", cell: cpuUse },
-  { name: "Memory", kind: "wide", cell: memoryUse },
-  nodes.some(gpuCount) && { name: "GPUs in use", kind: "wide", cell: (node) => (gpuCount(node) ? html`<${NodeGpus} node=${node} most=${HOLDERS_SHOWN} />` : "–") },
+  { name: "Cores used", kind: "wide", cell: cpuUse },
+  { name: "Memory used", kind: "wide", cell: memoryUse },
+  nodes.some(gpuCount) && { name: "GPUs reserved", kind: "wide", cell: (node) => (gpuCount(node) ? html`<${NodeGpus} node=${node} most=${HOLDERS_SHOWN} />` : "–") },
   { name: "Devices", kind: "number wide", cell: (node) => node.inventory?.devices?.length || "–" },
   { name: "Version", sort: "version", kind: "muted wide", cell: (node) => node.profile.version },
   { name: "Labels", kind: "text wide", cell: (node) => html`<${Labels} labels=${node.labels} most=${LABELS_SHOWN} />` },
@@ -71,15 +72,16 @@ function selection(rows, chosen, setIds) {
   };
 }
 
-export function NodesPage({ query: { q, state, selector, sort = "state" } }) {
+export function NodesPage({ query: { q, state, selector, view, sort = "state" } }) {
   const nodes = useResource("cluster/nodes", {
     query: { q, state, selector, ...sorting(sort), offset: pageOffset(), limit: PAGE_ROWS },
     changed: nodesChanged,
   });
   const [ids, setIds] = useState([]);
   const { items = [], counts } = nodes.data ?? {};
+  const isMap = view === "map" && items.length > 0;
   // Actions apply only to the rows that are shown.
-  const chosen = items.filter((node) => ids.includes(node.id));
+  const chosen = items.filter((node) => !isMap && ids.includes(node.id));
   const states = STATES.filter((one) => counts?.[one] || one === state);
   const all = counts && sum(Object.values(counts));
   return html`
@@ -90,14 +92,16 @@ export function NodesPage({ query: { q, state, selector, sort = "state" } }) {
       <${Search} name="selector" label="Label selector" placeholder="Labels, such as zone=eu" />
       <${Filters} name="state" label="State"
         choices=${[["", "All", all], ...states.map((one) => [one, html`<${State} state=${one} />`, counts?.[one]])]} />
+      <${Filters} name="view" label="View" choices=${[["", "Table"], ["map", "What runs where"]]} />
       ${chosen.length > 0 && html`<div class="row end">
         <span class="muted">${chosen.length} selected</span>
         ${nodeActions(chosen).map((action) => html`<${ActionButton} key=${action.verb} action=${action} />`)}
       </div>`}
     </div>
     <${Card}><${Loaded} resource=${nodes}>${({ total, next_offset }) => html`
-      <${Table} label="Nodes" columns=${[canOperateCluster() && selection(items, chosen, setIds), ...columns(items)]} rows=${items}
-        rowKey=${(node) => node.id} order=${sort}>${q || state || selector ? "No node matches these filters." : html`<${NoNodes} />`}<//>
+      ${isMap ? html`<${NodeMap} ids=${items.map((node) => node.id)} />` : html`
+        <${Table} label="Nodes" columns=${[canOperateCluster() && selection(items, chosen, setIds), ...columns(items)]} rows=${items}
+          rowKey=${(node) => node.id} order=${sort}>${q || state || selector ? "No node matches these filters." : html`<${NoNodes} />`}<//>`}
       <${Pager} total=${total} next=${next_offset} />`}
     <//><//>
     <${SameInCli} text=${command("node", "ls", state && ["--state", state], selector && ["--selector", selector])} />`;

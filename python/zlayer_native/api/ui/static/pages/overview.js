@@ -1,22 +1,22 @@
-// The cluster at a glance: what is wrong and why, then the figures, the fleet and the newest events.
+// The cluster at a glance: what is wrong and why, then the load, what runs where, and the newest events.
 
 import { everyProject } from "../lib/api.js";
-import { counted, number, sum } from "../lib/format.js";
+import { counted, inState, number, sum } from "../lib/format.js";
 import { fleet, lost, summary } from "../lib/live.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Bar, Card, Heading, Health, Reason, State, Tile, jobLink, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
+import { Bar, Card, Heading, Health, Reason, Sentence, State, Tile, jobLink, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
 import { EventTable, useEvents } from "../parts/events.js";
 import { FleetMap, GpuTile } from "../parts/fleet.js";
+import { LoadCharts, NodeMap, TasksChart } from "../parts/load.js";
 import { Table } from "../parts/table.js";
 import { quorum } from "./servers.js";
 
 const EVENTS = 10;
-/** The map of this many nodes fits beside the charts. */
 const SMALL_FLEET = 100;
-const NO_POINTS = [];
+const NODE_TILES = 12;
 
 function Verdict() {
   const { health } = summary.value;
@@ -24,7 +24,7 @@ function Verdict() {
   if (!health) return null;
   const isQuiet = health.verdict.health === "ok" && !health.findings.some(({ verdict }) => verdict.health !== "updating");
   return html`<${Health} health=${health.verdict.health}>${isQuiet ? "All well" : undefined}<//>
-    <span class="muted"><${Reason} of=${health} /></span>`;
+    <span class="muted"><${Sentence} text=${health.verdict.reason} /></span>`;
 }
 
 function Tiles({ servers, jobs }) {
@@ -32,7 +32,7 @@ function Tiles({ servers, jobs }) {
   const { workers } = status;
   const parts = (counts, states) => states.map((state) => [toneOf(state), counts?.[state] ?? 0]);
   const others = (counts, states) =>
-    states.filter((state) => counts?.[state]).map((state) => `${number(counts[state])}\u00a0${state.toLowerCase()}`).join(", ");
+    states.filter((state) => counts?.[state]).map((state) => inState(counts[state], state)).join(", ");
   const nodeStates = ["Draining", "Suspect", "Unreachable", "Left"];
   const healths = ["updating", "unknown", "degraded", "failed", "down", "stopped"];
   const short = services ? services.replicas_wanted - services.replicas_ready : 0;
@@ -85,31 +85,40 @@ function Attention() {
 }
 
 /** Only the leader counts heartbeats, and only a large fleet comes near their limit. */
-function Charts({ children }) {
-  const { data } = useResource("dashboard/history");
-  const series = (name) => ({ times: data?.at_ms ?? NO_POINTS, values: data?.[name] ?? NO_POINTS });
-  const hasBeats = summary.value.status.beats_per_second != null && fleet.value.ids.length > SMALL_FLEET;
-  return html`<div class="columns charts">
-    ${children}
-    <${Chart} title="Nodes ready" tone="ok" isCount ...${series("ready")} />
-    <${Chart} title="Replicas ready" tone="ok" isCount ...${series("replicas_ready")} />
-    ${hasBeats
-      ? html`<${Chart} key="beats" title="Heartbeats a second" ...${series("beats_per_second")} />`
-      : html`<${Chart} key="lost" title="Nodes unreachable" tone="bad" isCount ...${series("unreachable")} />`}
+function Charts({ isLarge }) {
+  const { data: history } = useResource("dashboard/history");
+  const line = (name, tone, column = name) => ({ name, tone, values: history?.[column] });
+  const chart = (title, ...lines) => html`<${Chart} key=${title} title=${title} times=${history?.at_ms} isCount lines=${lines} />`;
+  return html`<div class="charts">
+    <${LoadCharts} history=${history} />
+    <${TasksChart} history=${history} />
+    ${chart("Replicas", line("ready", "ok", "replicas_ready"), { ...line("wanted", "idle", "replicas_wanted"), isLimit: true })}
+    ${chart("Nodes", line("ready", "ok"), line("unreachable", "bad"))}
+    ${isLarge && summary.value.status.beats_per_second != null && chart("Heartbeats", line("a second", "busy", "beats_per_second"))}
   </div>`;
 }
 
+/** What runs on the first nodes that have not left. A larger fleet also gets a square for each node. */
+function Fleet() {
+  const { ids, letters } = fleet.value;
+  const shown = [];
+  for (let index = 0; index < ids.length && shown.length < NODE_TILES; index++) if (letters[index] !== "L") shown.push(ids[index]);
+  const isCut = shown.length === NODE_TILES && ids.length > NODE_TILES;
+  return html`<${Card} title="What runs where" aside=${html`<a href=${link(["nodes"], { view: "map" })}>All nodes</a>`}>
+    ${(isCut || !shown.length) && html`<${FleetMap} height=${ids.length > SMALL_FLEET ? 180 : 100} />`}
+    ${shown.length > 0 && html`<${NodeMap} ids=${shown} />`}
+  <//>`;
+}
+
 export function OverviewPage() {
-  const events = useEvents({ limit: EVENTS });
+  const events = useEvents({ limit: 3 * EVENTS });
   // Only a search has counts.
   const { data: jobs } = useResource("jobs", { query: { ...everyProject, sort: "name", limit: 1 }, changed: jobsChanged });
-  const isSmall = fleet.value.ids.length <= SMALL_FLEET;
-  const map = html`<${Card} title="Fleet" aside=${html`<a href=${link(["nodes"])}>All nodes</a>`}><${FleetMap} height=${isSmall ? 100 : 180} /><//>`;
   return html`
     <${Heading} title="Overview" state=${html`<${Verdict} />`} />
     <${Tiles} servers=${quorum(summary.value)} jobs=${jobs?.counts} />
     <${Attention} />
-    ${!isSmall && map}
-    <${Charts}>${isSmall && map}<//>
-    <${Card} title="Recent events" aside=${html`<a href=${link(["events"])}>All events</a>`}><${EventTable} events=${events} /><//>`;
+    <${Charts} isLarge=${fleet.value.ids.length > SMALL_FLEET} />
+    <${Fleet} />
+    <${Card} title="Recent events" aside=${html`<a href=${link(["events"])}>All events</a>`}><${EventTable} events=${events} highlights=${EVENTS} /><//>`;
 }

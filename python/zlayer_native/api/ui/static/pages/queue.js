@@ -5,7 +5,7 @@ import { now } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html, useState } from "../lib/view.js";
-import { Card, Heading, Loaded, Meter, SameInCli, Sentence, When } from "../parts/basics.js";
+import { Card, Heading, Loaded, Meter, SameInCli, Sentence, When, isGenerated, jobLink } from "../parts/basics.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 
 const WEEK_MS = 7 * 86400000;
@@ -24,11 +24,14 @@ function InUse({ held, most }) {
   </div>`);
 }
 
-const pageOf = ({ project, name, run }) => link([run ? "jobs" : "services", project === "default" ? name : `${project}..${name}`], { run });
+const fullName = ({ project, name }) => (project === "default" ? name : `${project}..${name}`);
+const pageOf = (entry) => link([entry.run ? "jobs" : "services", fullName(entry)], { run: entry.run });
+const nameOf = (entry) =>
+  entry.title && isGenerated(entry.name) ? jobLink(fullName(entry), entry.title, { run: entry.run }) : html`<a href=${pageOf(entry)}>${entry.name}</a>`;
 
 const ENTRIES = [
   { name: "Position", kind: "number tight", cell: ({ position }) => number(position) },
-  { name: "Name", isName: true, cell: (one) => html`<a href=${pageOf(one)}>${one.name}</a>` },
+  { name: "Name", isName: true, cell: nameOf },
   { name: "Project", kind: "wide", cell: ({ project }) => project },
   { name: "Owner", cell: ({ owner }) => owner || "–" },
   { name: "Priority", kind: "muted wide", cell: (one) => `${one.priority ?? "service"}${one.preemptible ? ", preemptible" : ""}` },
@@ -76,7 +79,7 @@ export function QueuePage({ query: { owner, waiting } }) {
       <${Filters} name="waiting" label="State" choices=${[["", "All"], ["true", "Waiting"]]} />
     </div>
     <${Loaded} resource=${queue}>${({ items, total, projects, held, capacity }) => html`
-      <${Card} title="Running and waiting" aside=${html`<${InUse} held=${held} most=${capacity} />`}>
+      <${Card} title="Running and waiting" aside=${html`<span class="muted">Reserved</span><${InUse} held=${held} most=${capacity} />`}>
         <${Table} label="Queue" columns=${ENTRIES} rows=${items} rowKey=${pageOf}>
           ${owner || waiting ? "Nothing matches these filters." : "No job runs or waits."}
         <//>

@@ -4,7 +4,7 @@ import { request } from "../lib/api.js";
 import { bytes, capital, command, counted, micros, number } from "../lib/format.js";
 import { summary } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
-import { html, useMemo, useRef } from "../lib/view.js";
+import { html, useRef } from "../lib/view.js";
 import { ActionButton, canOperateCluster } from "../parts/action.js";
 import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tile, verdictOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
@@ -82,13 +82,11 @@ function WhoSeesWhom({ members: { items, leader } }) {
 
 function Charts() {
   const { data } = useResource("dashboard/history");
-  const [times, commits, syncs] = useMemo(() => {
-    const inMs = (name) => (data?.[name] ?? []).map((us) => (us ? us / 1000 : null));
-    return [data?.at_ms ?? [], inMs("commit_p99_us"), inMs("fsync_p99_us")];
-  }, [data]);
-  return html`<div class="columns charts">
-    <${Chart} title="Commit time, p99" unit=" ms" times=${times} values=${commits} />
-    <${Chart} title="fsync time, p99" unit=" ms" times=${times} values=${syncs} />
+  const chart = (title, column) => html`<${Chart} title=${title} times=${data?.at_ms} text=${(us) => `${number(us / 1000)} ms`} unit=${1000}
+    lines=${[{ name: "p99", tone: "busy", values: data?.[column].map((us) => us || null) }]} />`;
+  return html`<div class="charts">
+    ${chart("Commit time", "commit_p99_us")}
+    ${chart("fsync time", "fsync_p99_us")}
   </div>`;
 }
 

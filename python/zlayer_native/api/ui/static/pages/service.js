@@ -1,13 +1,14 @@
 // One service: its figures and tabs.
 
 import { path } from "../lib/api.js";
-import { command, duration, number } from "../lib/format.js";
+import { command, duration, number, reasonsIn } from "../lib/format.js";
 import { serviceChanged, useResource } from "../lib/resource.js";
 import { link, linkWith, replace, whole } from "../lib/route.js";
 import { html, useEffect } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Advice, Bar, Card, Count, Heading, Health, Loaded, Notice, Reason, SameInCli, State, Tabs, Tile, nodeLink, readyOf, serviceLink, toneOf } from "../parts/basics.js";
+import { Bar, Card, Count, Heading, Health, Loaded, SameInCli, State, Tabs, Tile, nodeLink, readyOf, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
 import { EventTable, useEvents } from "../parts/events.js";
+import { Failure } from "../parts/failure.js";
 import { Log } from "../parts/log.js";
 import { Choice, EndedReplicas, Filters, PAGE_ROWS, Pager, Table, addressesOf, pageOffset, replicaDetail } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
@@ -21,6 +22,8 @@ const LOG_REPLICAS_MAX = 100;
 const PERIODS = new Map([["1m", 1], ["15m", 15], ["1h", 60], ["24h", 1440], ["all", 0]]);
 
 const PHASES = { rolling: "Rolling out", rolling_back: "Rolling back", rolled_back: "Rolled back", held: "Held" };
+
+const NAMES_REPLICA = /\b[a-z0-9-]+\.(\d+) on /;
 
 const replicaKey = ({ slot, fence }) => `${slot} ${fence}`;
 const NAME = { name: "Replica", isName: true, cell: ({ name }) => name };
@@ -118,12 +121,33 @@ function Figures({ service }) {
   </div>`;
 }
 
+/** Return the replica that a reason such as `web.0 on w1: exit code 1` is about. After a failed update that replica may have ended. */
+function blamedBy(reason, { replicas, former, version, abandoned_version, phase }) {
+  const slot = whole(reason?.match(NAMES_REPLICA)[1]);
+  const inSlot = (replica) => replica.slot === slot;
+  const failedVersion = phase === "held" ? version : abandoned_version;
+  const ended = former.findLast((replica) => replica.version === failedVersion && (slot == null || inSlot(replica)));
+  return replicas.find((replica) => inSlot(replica) && replica.state !== "healthy") ?? ended ?? (slot == null ? null : { slot });
+}
+
 function Cause({ service, tab }) {
-  const isStuck = service.pending > 0 || failingCount(service) > 0;
-  const detail = isStuck || service.waiting || service.phase === "done" ? "why" : "rollout";
-  return !["ok", "stopped"].includes(service.health) && html`<${Notice} tone=${toneOf(service.health)}>
-    <${Reason} of=${service} />. ${tab !== detail && serviceLink(service.name, { tab: detail }, "Details")}
-    <${Advice} of=${service} />
+  const { name, health, pending, waiting, phase } = service;
+  const { reason, advice } = verdictOf(service);
+  if (["ok", "stopped"].includes(health) || !reason) return null;
+  const isStuck = pending > 0 || failingCount(service) > 0;
+  const detail = isStuck || waiting || phase === "done" ? "why" : "rollout";
+  const reasons = reasonsIn(reason);
+  const ofReplica = reasons.find((text) => NAMES_REPLICA.test(text));
+  const isFailure = health === "failed" || (ofReplica && ["down", "degraded"].includes(health));
+  const blamed = isFailure && blamedBy(ofReplica, service);
+  // The first reason has the figures, and the others explain them.
+  const cause = ofReplica ?? reasons[1] ?? reasons[0];
+  const next = blamed
+    ? command("service", "logs", name, "--replica", blamed.slot, blamed.fence && !blamed.state && "--previous")
+    : (advice?.[0]?.command ?? (pending > 0 && command("service", "ps", name, "--why")));
+  return html`<${Failure} tone=${toneOf(health)} cause=${cause} reasons=${reasons.filter((text) => text !== cause)} command=${next}
+    output=${blamed && tab !== "logs" && { path: path`services/${name}/logs`, query: { slot: blamed.slot, fence: blamed.fence } }}>
+    ${tab !== detail && serviceLink(name, { tab: detail }, "Details")}
   <//>`;
 }
 
@@ -144,8 +168,8 @@ export function ServicePage({ name, query }) {
       ${service && serviceActions(service).map((action) => html`<${ActionButton} key=${action.verb} action=${action} />`)}
     <//>
     <${Loaded} resource=${resource}>${() => html`
-      <${Figures} service=${service} />
       <${Cause} service=${service} tab=${tab} />
+      <${Figures} service=${service} />
       <${Tabs} label="Views of ${name}" tabs=${tabs} chosen=${tab} />
       <${TABS.get(tab)[1]} service=${service} query=${query} />`}
     <//>`;

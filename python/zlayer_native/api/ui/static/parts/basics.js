@@ -1,6 +1,6 @@
 // The small parts that every page is made of.
 
-import { capital, dateTime, duration, number, words } from "../lib/format.js";
+import { capital, dateTime, duration, number, reasonsIn, words } from "../lib/format.js";
 import { lost, now } from "../lib/live.js";
 import { link, route, shownName } from "../lib/route.js";
 import { html, useEffect, useState } from "../lib/view.js";
@@ -31,8 +31,9 @@ export function Health({ health, kind, children }) {
   return html`<span class="state ${toneOf(health)}" data-health=${health}>${children ?? label ?? capital(health)}</span>`;
 }
 
-/** The reason of a verdict; nothing if it has none. */
-export const Reason = ({ of }) => verdictOf(of).reason && html`<${Sentence} text=${verdictOf(of).reason} />`;
+/** The reasons of a verdict, each on its own line; nothing if it has none. */
+export const Reason = ({ of }) => reasonsIn(verdictOf(of).reason).map((text, index) =>
+  html`${index > 0 && html`<span class="unseen">; </span><br />`}<${Sentence} text=${text} />`);
 
 /** The message and the commit of a version, a run or a release. */
 export const Note = ({ message, commit }) =>
@@ -128,12 +129,16 @@ export function Command({ text }) {
   return html`<div class="command"><code>${text}</code><button type="button" class="quiet" onClick=${copy}>${label}</button></div>`;
 }
 
-/** The commands that a verdict suggests, ready to be copied. */
-export const Advice = ({ of }) => verdictOf(of).advice?.map(({ command }) => html`<${Command} key=${command} text=${command} />`);
-
 /** The command that shows the same as the page. */
 export const SameInCli = ({ text }) => html`<div class="row muted"><span>In a terminal</span><${Command} text=${text} /></div>`;
 
 export const nodeLink = (id, name) => html`<a href=${link(["nodes", id])}>${name || `node ${id}`}</a>`;
 export const serviceLink = (name, query, text = shownName(name)) => html`<a href=${link(["services", name], query)}>${text}</a>`;
-export const jobLink = (name) => html`<a href=${link(["jobs", name])}>${shownName(name)}</a>`;
+
+/** Whether `run` or `sbatch` has made up this name of a job. */
+export const isGenerated = (name) => /(^|\.\.)(\d+|run-[0-9a-f]{10})$/.test(name);
+
+/** A job with a generated name is called by its title: its Slurm name, or its command. */
+export const jobLink = (name, title, query) => (title && isGenerated(name)
+  ? html`<span class="titled"><a href=${link(["jobs", name], query)} title=${title}><bdi>${title}</bdi></a> <span class="muted">${shownName(name)}</span></span>`
+  : html`<a href=${link(["jobs", name], query)} title=${title}>${shownName(name)}</a>`);

@@ -3,7 +3,7 @@
 import { dateTime, words } from "../lib/format.js";
 import { useResource } from "../lib/resource.js";
 import { html } from "../lib/view.js";
-import { Loaded, State, When, jobLink, nodeLink, serviceLink } from "./basics.js";
+import { Loaded, State, When, isGenerated, jobLink, nodeLink, serviceLink } from "./basics.js";
 import { Table } from "./table.js";
 
 /** Return the resource of the events that match `query`, newest first. */
@@ -12,6 +12,16 @@ export function useEvents(query) {
     ["service", "node_id", "class"].every((key) => !query[key] || String(event[key]) === String(query[key]));
   const changed = (update) => !query.before && (update.events_skipped > 0 || update.events.some(matches));
   return useResource("dashboard/events", { query, changed });
+}
+
+/** `sbatch` stores a job's files as secrets with such names. */
+const isJobFile = ({ kind, detail }) => kind.startsWith("secret_") && /^([a-z0-9-]+\.\.)?job-[0-9a-f]{32}\b/.test(detail);
+
+/** The log records changes of jobs under the kinds of services and secrets. `jobs` are the names that belong to jobs. */
+function label(event, jobs = []) {
+  if (isJobFile(event)) return event.kind === "secret_changed" ? "Job file stored" : "Job file removed";
+  const isOfJob = event.kind.startsWith("service_") && (jobs.includes(event.service) || isGenerated(event.service));
+  return isOfJob ? words(event.kind).replace("service", "Job") : undefined;
 }
 
 function subject(event) {
@@ -27,17 +37,18 @@ function detail({ kind, reason, detail, text: shown = detail, folded }) {
   return folded ? `${text} (and ${folded} more changes)` : text;
 }
 
-/** `isFull` adds the exact time and the actor. */
-export function EventTable({ events, hasSubject = true, isFull = false, children = "Nothing has happened yet." }) {
+/** `isFull` adds the exact time and the actor. `highlights` shows only that many events, and none about the files of jobs. */
+export function EventTable({ events, hasSubject = true, isFull = false, highlights, children = "Nothing has happened yet." }) {
   const columns = [
     isFull && { name: "Time", kind: "tight muted wide", cell: (event) => dateTime(event.at_ms) },
     { name: "When", kind: "tight muted", cell: (event) => html`<${When} ms=${event.at_ms} />` },
-    { name: "Event", kind: "tight", cell: (event) => html`<${State} state=${event.kind} />` },
+    { name: "Event", kind: "tight", cell: (event) => html`<${State} state=${event.kind}>${label(event, events.data.jobs)}<//>` },
     hasSubject && { name: "Of", kind: "tight", cell: subject },
     { name: "Detail", kind: "text", cell: detail },
     isFull && { name: "By", kind: "tight muted wide", cell: (event) => event.actor },
   ];
   return html`<${Loaded} resource=${events}>${({ items }) => html`
-    <${Table} label="Events" columns=${columns} rows=${items} rowKey=${(event) => event.revision}>${children}<//>`}
+    <${Table} label="Events" columns=${columns} rows=${highlights ? items.filter((event) => !isJobFile(event)).slice(0, highlights) : items}
+      rowKey=${(event) => event.revision}>${children}<//>`}
   <//>`;
 }

@@ -1,7 +1,7 @@
 // The whole fleet: one square for each node, and the GPUs.
 
 import { path } from "../lib/api.js";
-import { counted, number, sum } from "../lib/format.js";
+import { counted, inState, sum } from "../lib/format.js";
 import { fleet, letterOf } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { go, link } from "../lib/route.js";
@@ -17,7 +17,7 @@ const REST_MS = 120;
 
 /** A node's state as the stream has it, which is newer than any list. */
 export function NodeState({ node }) {
-  const state = STATES[letterOf(node.id)] ?? node.state;
+  const state = STATES[letterOf(node.id)] ?? node.state ?? "Unknown";
   return html`<${State} state=${state} />`;
 }
 
@@ -47,7 +47,7 @@ export function FleetMap({ height }) {
     open=${(index) => go(link(["nodes", ids[index]]))}
     describe=${(index) => html`<${Pointed} id=${ids[index]} letter=${letters[index]} />`}>
     ${Object.entries(STATES).filter(([letter]) => counts[letter]).map(([letter, state]) => html`
-      <${State} state=${state}>${number(counts[letter])} ${state.toLowerCase()}<//>`)}
+      <${State} state=${state}>${inState(counts[letter], state)}<//>`)}
   <//>`;
 }
 
@@ -69,7 +69,7 @@ function Holders({ held, most = HOLDERS_SHOWN }) {
 
 export const gpuCount = (node) => node.inventory?.devices?.filter(isGpu).length ?? 0;
 
-/** A node's GPUs in use, and the `most` largest of their holders. */
+/** A node's reserved GPUs, and the `most` largest of their holders. */
 export function NodeGpus({ node, most }) {
   const uses = Map.groupBy(node.devices_in_use?.filter(isGpu) ?? [], ({ holder }) => ofNode(holder));
   const held = [...uses].map(([name, own]) => [name, sum(own.map(({ thousandths }) => thousandths))]);
@@ -80,7 +80,7 @@ export function NodeGpus({ node, most }) {
 /** The cluster's GPUs, as its status has them. */
 export function GpuTile({ gpus }) {
   const held = Object.entries(gpus.held);
-  return html`<${Tile} title="GPUs in use" value=${String(inUse(held))} of=${gpus.total} note=${html`<${Holders} held=${held} />`}>
+  return html`<${Tile} title="GPUs reserved" value=${String(inUse(held))} of=${gpus.total} note=${html`<${Holders} held=${held} />`}>
     <${Bar} parts=${[["busy", inUse(held)]]} total=${gpus.total} />
   <//>`;
 }

@@ -14,7 +14,8 @@ const RENDER_MS = 250;
 const ERRORS_SHOWN = 3;
 const STREAM_CLASSES = { stderr: "ink warn", guard: "ink busy", missing: "ink bad" };
 
-function useLog(path, query, lastMs) {
+/** Follow a log, from `lastMs` ago or from its last `tail` lines. */
+export function useLog(path, query, { lastMs, tail }) {
   const [state, setState] = useState({});
   useEffect(() => {
     const leaving = new AbortController();
@@ -30,7 +31,7 @@ function useLog(path, query, lastMs) {
       if (part?.items.length) lines = null;
       newest = { problem, errors: part?.errors };
       timer ??= setTimeout(show, shownAt + RENDER_MS - performance.now());
-    });
+    }, tail);
     return () => {
       leaving.abort();
       clearTimeout(timer);
@@ -48,7 +49,7 @@ const row = (line) => html`<div key=${line.id}>
 
 /** The log at `path`, of the last `lastMs` or all of it. `controls` stand beside the filter; `children` say that it is empty. */
 export function Log({ path, query, lastMs, controls, children }) {
-  const { log, lines, errors = [], problem } = useLog(path, query, lastMs);
+  const { log, lines, errors = [], problem } = useLog(path, query, { lastMs });
   const filter = (route.value.query.q ?? "").toLowerCase();
   const rows = useMemo(
     () => (lines ?? []).filter((line) => line.text.toLowerCase().includes(filter)).map(row),

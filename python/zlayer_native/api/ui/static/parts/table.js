@@ -99,6 +99,9 @@ export function Choice({ name, label, choices, value = route.value.query[name] ?
 /** Return why a replica is being stopped, and what its node says of it. */
 export const replicaDetail = ({ stop_cause, detail }) => [stop_cause && `cause: ${stop_cause}`, detail].filter(Boolean).join("; ");
 
+/** Return the state of a job's replica, which is healthy also between two tasks. */
+export const laneState = (state, task) => (state !== "healthy" ? state : task == null ? "idle" : "running");
+
 /** Return a line for each port of a replica; its address alone if it has no port. */
 export function addressesOf({ address, ports }) {
   const lines = Object.entries(ports).map(([port, number]) => html`
