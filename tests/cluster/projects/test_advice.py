@@ -67,6 +67,7 @@ VALUES = {
     "-f FILE": ["-f app/service.yaml"],
     "--from-folder {folder}": ["--from-folder passwords"],
     "put {secret} FILE": ["put key"],  # `follow` names the file.
+    "{FILE_NAME}": ["app/service.yaml"],
     "FOLDER": ["app"],
     "PATH": ["/data"],
     "RESOURCE=AMOUNT": ["gpu=8"],

@@ -118,7 +118,7 @@ def _commented(line: str, comment: str) -> str:
 _JOB_LINES = (
     _commented("count: 1", "how many tasks to run; each gets its number in $TASK_INDEX"),
     _commented("retries: 0", "how often a failed task is tried again"),
-    _commented("# outputs: [results/]", "files to keep, for `zlayerd job get`"),
+    _commented("# outputs: [results/]", "files to keep, for `zlayerd job get NAME`"),
 )
 
 

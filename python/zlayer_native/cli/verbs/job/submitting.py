@@ -65,7 +65,7 @@ def repeat_of(api: Api, name: str, only: str) -> Repeat:
         reason = f"there is no run {name}, or it has expired; leave --only out to run all tasks"
         raise typer.BadParameter(reason, param_hint="--only") from None
     if not earlier["spec"].get("temporary"):
-        reason = f"{name} is from a job file; use `zlayerd job apply FILE --only {only}`"
+        reason = f"{name} is from a job file; use `zlayerd job apply` with that file and --only"
         raise typer.BadParameter(suggested.completed(reason), param_hint="--only")
     return Repeat(only, earlier["revision"])
 
