@@ -13,7 +13,7 @@ from tests.patience import PATIENCE
 from tests.ui.browser import Tab, chromium, sign_in_link
 from tests.ui.scene import Scene, scene
 
-_SIZE = {"width": 1200, "height": 900}
+_SIZE = {"width": 1200, "height": 880}
 _WORKERS = [f"worker-{number}" for number in range(1, 9)]
 
 
@@ -29,12 +29,12 @@ def _wait_for_points(fleet: Scene, more: int) -> None:
 
 def main(picture: Path) -> None:
     with tempfile.TemporaryDirectory() as folder, scene(Path(folder), heartbeat_grace=600) as fleet:
-        fleet.add_workers(_WORKERS)
+        fleet.add_workers(_WORKERS, cores=4)
         for name, replicas in (("web", 6), ("api", 4), ("queue", 3), ("cache", 1)):
-            fleet.apply(name, replicas=replicas)
+            fleet.apply(name, replicas=replicas, resources={"cpu": 1, "memory": "4GiB"})
             fleet.wait_rolled_out(name)
         fleet.apply_job("backup", "true")
-        fleet.apply_job("train", "exec sleep 3600", count=4)
+        fleet.apply_job("train", "exec sleep 3600", count=60, parallel=3, resources={"cpu": 2})
         _wait_for_points(fleet, 2)
         fleet.change("POST", "services/web/scale", {"replicas": 10})
         fleet.apply("embedder", replicas=2, resources={"devices": {"gpu": 1}})
@@ -48,7 +48,7 @@ def main(picture: Path) -> None:
             tab.page.set_viewport_size(_SIZE)
             tab.sign_in(sign_in_link(fleet.leader))
             expect(tab.row("Needs attention", "embedder")).to_contain_text("No node for")
-            expect(tab.row("Needs attention", "worker-6").first).to_be_visible()
+            expect(tab.row("Needs attention", "Connection lost")).to_be_visible()
             expect(tab.main.locator(".plot:not(.blank) canvas")).to_have_count(5)
             tab.page.screenshot(path=picture)
 

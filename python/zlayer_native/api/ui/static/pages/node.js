@@ -22,13 +22,13 @@ const CHECKS_AGE_MS = 60000;
 function replicaLink({ service, slot, title, run, task }) {
   const name = ofNode(service);
   if (!run) return serviceLink(name, {}, `${shownName(name)}.${slot}`);
-  return html`${jobLink(name, title, { run })}${task != null && html`<span class="muted">, task ${task}</span>`}`;
+  return html`${jobLink(name, title, { run })}${task != null && html` <span class="muted">task ${task}</span>`}`;
 }
 
 const REPLICA_COLUMNS = [
   { name: "Name", isName: true, kind: "text", cell: replicaLink },
   { name: "State", cell: ({ state, run, task }) => html`<${State} state=${run ? laneState(state, task) : state} />` },
-  { name: "Version", kind: "number", cell: ({ version }) => version },
+  { name: "Version", kind: "number wide", cell: ({ version }) => version },
   { name: "Restarts", kind: "number wide", cell: ({ restarts }) => number(restarts) },
   { name: "Detail", kind: "text wide", cell: ({ detail }) => detail },
   { name: "Output", kind: "tight", cell: ({ service, slot, run, task }) =>

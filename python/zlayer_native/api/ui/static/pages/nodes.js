@@ -92,7 +92,7 @@ export function NodesPage({ query: { q, state, selector, view, sort = "state" } 
       <${Search} name="selector" label="Label selector" placeholder="Labels, such as zone=eu" />
       <${Filters} name="state" label="State"
         choices=${[["", "All", all], ...states.map((one) => [one, html`<${State} state=${one} />`, counts?.[one]])]} />
-      <${Filters} name="view" label="View" choices=${[["", "Table"], ["map", "What runs where"]]} />
+      <div class="end"><${Filters} name="view" label="View" choices=${[["", "Table"], ["map", "What runs where"]]} /></div>
       ${chosen.length > 0 && html`<div class="row end">
         <span class="muted">${chosen.length} selected</span>
         ${nodeActions(chosen).map((action) => html`<${ActionButton} key=${action.verb} action=${action} />`)}
