@@ -366,7 +366,8 @@ def test_a_failed_release_is_rolled_back_as_a_whole_and_reported(
     done = subprocess.run([*ZLAYERD, *words, "--wait"], capture_output=True, text=True, check=False)
     assert done.returncode == 3, done.stderr
     assert "unit: release 2 began" in done.stdout
-    assert re.search(r"release 2 failed, back to release 1: unit-api was .*code 7", done.stderr)
+    assert re.search(r"unit-api failed: unit-api\.\d .*code 7\n", done.stderr)
+    assert "release 2 failed, back to release 1: unit-api was " in done.stderr
     found = remote.apps.status("unit")
     assert found.verdict.health != "ok"
     assert {one.name: one.version for one in found.members} == found.releases[1].versions

@@ -55,6 +55,7 @@ VALUES = {
     "{f' --run run' if run else ''}": [" --run 1"],
     "{task}": ["0"],
     "{source}": ["train.0:model"],
+    "{kind}.{key}": ["service.health", "job.timeout"],
     "{kind}": ["service", "job"],
     "{noun}": ["service", "job"],
     "{expect.role}": ["client"],

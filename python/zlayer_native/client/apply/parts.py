@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
@@ -22,6 +22,7 @@ from zlayer_native.model.reporting.origins import Path as KeyPath
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem, report
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.services.reading import Declared, checked, declared_twice, read_declared
+from zlayer_native.model.workload.spellings import means_job
 from zlayer_native.model.workload.workload import Workload
 
 if TYPE_CHECKING:
@@ -148,10 +149,10 @@ def of_application(sources: Sources, message: str) -> list[Part]:
     for document in sources.documents:
         if len(problems) > PROBLEMS_MAX:
             break
-        model: Any = Job if document.data.get("kind") == "job" else Service
+        model: Any = Job if means_job(document.data.get("kind")) else Service
         for one in checked(document, model):
             if isinstance(one, ConfigProblem):
-                problems.append(one)
+                problems.append(_offering_jobs(one))
             elif first := parts.get(one.service.name):
                 problems.append(declared_twice(one, first.origin))
             else:
@@ -163,6 +164,13 @@ def of_application(sources: Sources, message: str) -> list[Part]:
     if problems:
         raise sources.error(problems)
     return [*parts.values()]
+
+
+def _offering_jobs(problem: ConfigProblem) -> ConfigProblem:
+    """Add `job` to the kinds that are expected of a document which was read as a service."""
+    if problem.path == ("kind",) and problem.expected.startswith("one of service"):
+        return replace(problem, expected=f"{problem.expected}, job")
+    return problem
 
 
 def of_files(paths: Sequence[str], model: type[Workload]) -> list[Part]:

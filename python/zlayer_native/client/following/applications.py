@@ -13,6 +13,7 @@ from zlayer_native.client.following.backend import (
     is_being_removed,
 )
 from zlayer_native.client.following.waits import polled
+from zlayer_native.model.text.reasons import REPLICA_FAILURE, reasons_in
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import (
@@ -91,13 +92,19 @@ def ended_release(found: ApplicationView, number: int) -> ReleaseView | None:
 
 
 def failure_of(name: str, release: ReleaseView) -> str | None:
-    """Describe how a finished release failed; None if it succeeded."""
+    """Describe how a finished release failed, with the cause on the first line; or None."""
     what = f"{name}: release {release['number']}"
     if release["state"] != "failed":
         return None if release["state"] == "succeeded" else f"{what} was superseded by another"
     back = f"back to release {release['returned_to']}"
     outcome = back if release["returned_to"] else "and stays, as no release has succeeded before"
-    return f"{what} failed, {outcome}: {release['reason']}"
+    # The reason says what became of a service, and then why its last replica failed.
+    reason = release["reason"]
+    if not (named := REPLICA_FAILURE.search(reason)):
+        return "\n".join(reasons_in(f"{what} failed, {outcome}: {reason}"))
+    cause, *further = reasons_in(reason[named.start() :])
+    consequence = f"{what} failed, {outcome}: {reason[: named.start()]}".removesuffix(": ")
+    return "\n".join([f"{release['failed']} failed: {cause}", *further, consequence])
 
 
 def remaining_parts(

@@ -309,8 +309,8 @@ async def wait_for_version(
             done = await first(service_states(backend, own, timeout), is_over)
         except Late as late:
             awaited = rollout.awaited(late.found) if late.found else late.trouble
-            why = f"timed out after {timeout:g} s waiting for {name}; its rollout continues"
-            raise RolloutTimeout(f"{why}: {awaited}") from None
+            message = f"timed out after {timeout:g} s waiting for {name}: {awaited}"
+            raise RolloutTimeout(f"{message}\nthe rollout continues") from None
     for remark in rollout.remarks(done) if version else ():
         get_logger("zlayer_native.cluster.services").warning(remark)
     return done

@@ -127,6 +127,9 @@ def unknown_key(
     if ODD_SPACE.search(word):
         return "unknown key with a non-breaking space", "plain spaces"
     if word in elsewhere:
+        if meant := next((key for key in known if key.rstrip("s") == word.rstrip("s")), None):
+            text = f"unknown key here, did you mean {meant}? {word} belongs to {elsewhere[word]}"
+            return text, f"a key of {owner}"
         return f"unknown key here, it belongs to {elsewhere[word]}", f"a key of {owner}"
     closest = nearest(word, known)
     if closest is not None:

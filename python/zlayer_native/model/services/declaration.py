@@ -18,6 +18,7 @@ from zlayer_native.model.workload.blocks import Health, Restart, Update
 from zlayer_native.model.workload.fields import Replicas
 from zlayer_native.model.workload.files import FileName
 from zlayer_native.model.workload.network_fields import NETWORK_UNREADY_FIRST, Aliases, Published
+from zlayer_native.model.workload.spellings import means_job
 from zlayer_native.model.workload.workload import Errors, Workload
 
 if TYPE_CHECKING:
@@ -110,8 +111,8 @@ class Service(Workload):
     @classmethod
     def _reject_job(cls, data: Any) -> Any:
         """Reject a job with a single error, instead of one for each of its keys."""
-        if isinstance(data, dict) and data.get("kind") == "job":
-            expected = "service or per_node; use `zlayerd job apply` for it"
+        if isinstance(data, dict) and means_job(data.get("kind")):
+            expected = "service or per_node; use `zlayerd job apply` for kind: job"
             raise field_errors([(("kind",), field_error("this is a job", expected))])
         kind = data.get("kind") if isinstance(data, dict) else None
         if isinstance(kind, str) and kind not in _KINDS:

@@ -6,8 +6,10 @@ that version did what was requested; one that rolled back to another version has
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, cast
+
+from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first, reasons_in
 
 #: States of a replica before its start.
 PREPARING = ("fetching", "installing")
@@ -57,7 +59,7 @@ def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
 
 
 def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:
-    """Describe how a rollout failed; None if it has not failed."""
+    """Describe how a rollout failed, with the cause and each further reason on a line; or None."""
     if record := waiting(service, version):
         return f"{service['name']}: {record['text']}" if record["failed"] else None
     if version is not None and service["version"] < version and service["phase"] == "done":
@@ -67,12 +69,16 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
         return None
     if phase == "rolled_back" and service["version"] == version:
         return None
-    message = "was rolled back to the previous version"
-    if phase == "held":
-        returns = "" if service["rollback_to"] is None else ", `rollback` returns"
-        message = f"is held: `resume` continues it{returns}"
-    reason = f": {service['message']}" if service["message"] else ""
-    return f"{service['name']} {message}{reason}"
+    name, earlier = service["name"], service["rollback_to"]
+    if phase == "rolled_back":
+        outcome = f"{name} was rolled back to the previous version"
+    elif earlier is None:
+        outcome = f"{name} is held, and has no earlier version to roll back to"
+    else:
+        outcome = f"{name} is held: apply a fix, resume it, or roll it back to version {earlier}"
+    if not (reasons := cause_first(service["message"])):
+        return outcome
+    return "\n".join([f"{name} failed: {reasons[0]}", outcome, *_further(service, reasons)])
 
 
 def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
@@ -98,25 +104,30 @@ def _has_only_moved(service: Mapping[str, Any], version: int) -> bool:
 
 
 def awaited(service: Mapping[str, Any]) -> str:
-    """Describe what a rollout is waiting for."""
+    """Describe what a rollout is waiting for, with the cause and each further reason on a line."""
     if service["intent"] != "run":
         return f"{service['running']} replicas still run"
     if service["paused"]:
-        return "it is paused, `resume` continues it"
-    serving = service.get("serving", service["ready"])
-    message = service["message"] or f"{serving} of {service['wanted']} are ready"
-    if stopping := [
-        replica["name"] for replica in service["replicas"] if replica["state"] == "stopping"
-    ]:
-        message = service["message"] or f"{stopping[0]} is still stopping"
-    if troubled := in_trouble(service):
-        message = f"{message}; {cause(troubled[0])}"
-    elif preparing := preparations(service):
-        message = f"{message}; {preparing[0]}"
+        return "its update is paused"
+    reasons = cause_first(service["message"])
+    if not reasons:
+        stopping = (item["name"] for item in service["replicas"] if item["state"] == "stopping")
+        ready = f"{service.get('serving', service['ready'])} of {service['wanted']} are ready"
+        reasons = [next((f"{name} is still stopping" for name in stopping), ready)]
+    if REPLICA_FAILURE.match(reasons[0]):
+        return "\n".join([reasons[0], *_further(service, reasons)])
+    replica_states = [*map(cause, in_trouble(service)), *preparations(service)]
+    if replica_states:
+        reasons = [*reasons_in(replica_states[0]), *reasons]
     # The message of an older server lacks the reason.
     if service["reasons"] and "node_name" not in service["reasons"][0]:
-        return f"{message}; {reason_text(service['reasons'][0])}"
-    return str(message)
+        reasons.append(reason_text(service["reasons"][0]))
+    return "\n".join([reasons[0], *_further(service, reasons)])
+
+
+def _further(service: Mapping[str, Any], reasons: Sequence[str]) -> list[str]:
+    """Return the reasons after the first as sentences: the core names a wait by its object."""
+    return [f"waiting for {item}" if item in service["waits"] else item for item in reasons[1:]]
 
 
 def reason_text(reason: Mapping[str, Any]) -> str:

@@ -21,18 +21,26 @@ from zlayer_native.model.reporting.problems import (
 )
 from zlayer_native.model.workload import spellings
 
-#: Keys of jobs in a service, and of services in a job: what is wrong, and what is expected.
-_KEYS_OF_OTHER_KIND = {
-    "service": dict.fromkeys(
-        ("schedule", "gang", "retries"), ("only a job has it", "kind: job, and `zlayerd job apply`")
+#: The keys that only one kind has, by that kind.
+OWN_KEYS = {
+    "job": (
+        "count", "each", "parallel", "retries", "requeue_on", "backoff", "timeout", "priority",
+        "preemptible", "gang", "schedule", "needs_end", "needs_tasks", "keep_runs", "keep_for",
+        "temporary", "keep_results_for", "outputs", "checkpoint", "interactive", "wait_for_reader",
     ),
-    "job": {
-        **dict.fromkeys(
-            ("singleton", "attached", "health", "route", "update"),
-            ("only a service has it", "a job without it"),
-        ),
-        "restart": ("only a service has it", "retries and backoff"),
-    },
+    "service": (
+        "replicas", "singleton", "attached", "aliases", "publish", "health", "route",
+        "certificates", "restart", "update",
+    ),
+}  # fmt: skip
+#: What the other kind has instead of such a key.
+_COUNTERPARTS = {
+    "count": "replicas",
+    "parallel": "update.parallel",
+    "retries": "restart",
+    "backoff": "restart",
+    "timeout": "health.timeout or stop.timeout",
+    "restart": "retries and backoff",
 }
 
 _SHAPES = ("model_type", "model_attributes_type", "dict_type")
@@ -79,8 +87,8 @@ def _problem(
         needs = f"every {noun}" if block is root else "the block"
         return ConfigProblem(path, "missing", f"a value, {needs} needs it")
     if kind == "extra_forbidden" and block is not None:
-        if block is root and path[0] in _KEYS_OF_OTHER_KIND[noun]:
-            return ConfigProblem(path, *_KEYS_OF_OTHER_KIND[noun][str(path[0])])
+        if block is root and (problem := _of_other_kind(path, noun)):
+            return problem
         known, key = tuple(block.model_fields), str(path[-1])
         elsewhere = {} if key in known else _places(root, noun)
         owner = f"a {noun}" if block is root else f"the block {path[-2]}"
@@ -95,6 +103,22 @@ def _problem(
         meant = spellings.as_words(value) if path == ("args",) else None
         return ConfigProblem(path, f"got {shown(value)}", f"a list: {meant}" if meant else "a list")
     return ConfigProblem(path, f"got {shown(value)}: {message}")
+
+
+def _of_other_kind(path: Path, noun: str) -> ConfigProblem | None:
+    """Return the problem of a job's key in a service, or of a service's key in a job."""
+    key = str(path[0])
+    instead = _COUNTERPARTS.get(key)
+    if noun == "job":
+        if key not in OWN_KEYS["service"] or spellings.our_key(path, "job"):
+            return None
+        return ConfigProblem(path, "only a service has it", instead or "a job without it")
+    if key in OWN_KEYS["job"]:
+        expected = f"kind: job, or {instead} for a service" if instead else "kind: job"
+        return ConfigProblem(path, "only a job has it", expected)
+    if not spellings.our_key(path, "service") and (ours := spellings.our_key(path, "job")):
+        return ConfigProblem(path, f"only a job has it, as {ours}", f"kind: job, and {ours}")
+    return None
 
 
 def _block_at(root: type[BaseModel], path: Path, data: Mapping[str, Any]) -> type[BaseModel] | None:

@@ -32,7 +32,7 @@ _KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
         "needs": ("dependson", "after", "requires"),
         "a document for each service, with `name`, separated by ---": ("services",),
         "workdir": ("workingdir", "workingdirectory", "directory", "cwd"),
-        "replicas": ("count", "instances", "numprocs", "scale"),
+        "replicas": ("instances", "numprocs", "scale"),
         "health": ("healthcheck", "check", "livenessprobe", "readinessprobe"),
         "select": ("nodeselector", "constraint", "constraints"),
         "restart": ("restartpolicy", "autorestart"),
@@ -74,6 +74,9 @@ _JOB_KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
     },
 }
 
+#: What people write for `kind: job`, in lower case.
+_JOB_KINDS = ("job", "jobs", "cronjob", "cron", "batch", "task", "oneshot")
+
 #: Examples of the maps that other tools write as lists.
 MAPS: dict[Path, str] = {
     ("env",): "{NAME: value, OTHER: value}",
@@ -96,6 +99,11 @@ def our_key(path: Path, noun: str, *, has_image: bool = False) -> str | None:
     if has_image and len(path) == 1:  # `exec` would drop the image's entrypoint.
         known = {"args": ("command", "cmd")} | known
     return next((ours for ours, theirs in known.items() if typed in theirs), None)
+
+
+def means_job(kind: object) -> bool:
+    """Whether a value of `kind` is `job`, or was meant to be."""
+    return isinstance(kind, str) and re.sub("[-_ ]", "", kind).lower() in _JOB_KINDS
 
 
 def as_words(command: object) -> str | None:

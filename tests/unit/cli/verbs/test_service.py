@@ -205,7 +205,7 @@ def test_wait_names_what_it_waited_for(
     services.progress = [{"phase": "rolling", "message": "health of web.1, 9 s of 300 s"}]
     done = zlayerd("service", "apply", "-f", file, "--wait", "--timeout", "0s", code=1)
     assert "timed out after 0ms waiting for web: health of web.1, 9 s of 300 s" in done.err
-    assert "hint: the cluster keeps trying" in done.err
+    assert "the cluster keeps trying\nhint: `zlayerd service ps web`" in done.err
 
 
 def test_a_change_ends_the_pause_of_a_wait(
@@ -301,10 +301,11 @@ def test_a_failed_update_leads_to_its_output(
     zlayerd: Zlayerd, services: FakeServices, file: Path
 ) -> None:
     services.former = [1]
+    services.former_fields = {"version": 2}
     services.progress = [{"phase": "rolled_back", "version": 1}]
-    told = zlayerd("service", "apply", "-f", file, "--wait", code=3).err
-    assert "`zlayerd service logs web --previous`" in told
     services.output = {1: [(1, "stderr", "no such table\n")]}
+    told = zlayerd("service", "apply", "-f", file, "--wait", code=3).err
+    assert "web.1 | no such table\nhint: `zlayerd service logs web --previous`" in told
     assert zlayerd("service", "logs", "web", "--previous").out == "web.1 | no such table\n"
 
 

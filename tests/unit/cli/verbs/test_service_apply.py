@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from typing import Any
 
@@ -62,9 +63,37 @@ def test_the_cause_and_the_last_lines_are_shown_once(
         "web: rolling, 0 of 2 ready",
         "web.0 on w00: exit code 1",
         *(f"  web.0 | line {n}" for n in range(20, 30)),
-        "web is held: `resume` continues it",
+        "web is held, and has no earlier version to roll back to",
+        "hint: `zlayerd service logs web` shows the whole output",
         "not applied: mail",
     ]
+
+
+def crash_log(seconds_ago: int) -> list[tuple[int, str, str]]:
+    at_ms = int((time.time() - seconds_ago) * 1000)
+    return [
+        (at_ms, "guard", "started as process 7\n"),
+        (at_ms, "stderr", "no such table"),
+        (at_ms, "guard", 'ended: {"reason":"code","code":9}\n'),
+        (at_ms, "guard", "started as process 8\n"),
+        (at_ms, "stdout", "listening\n"),
+    ]
+
+
+@pytest.mark.parametrize(("seconds_ago", "is_shown"), [(0, True), (3600, False)])
+@pytest.mark.parametrize("outcome", ["restarted", "replaced"])
+def test_a_failure_between_two_reads_is_shown_unless_it_was_before_the_change(
+    zlayerd: Zlayerd, services: FakeServices, outcome: str, seconds_ago: int, is_shown: bool
+) -> None:
+    if outcome == "restarted":
+        services.replicas = {1: {"restarts": 1, "since_ms_ago": 10}}
+    else:
+        services.former, services.former_fields = [1], {"stop_cause": "failed"}
+    services.output = {1: crash_log(seconds_ago)}
+    *failure, last = zlayerd(*APPLY, stdin=WEB).err.splitlines()
+    node = "w01" if outcome == "restarted" else "w09"
+    assert failure == [f"web.1 on {node}: exit code 9", "  web.1 | no such table"] * is_shown
+    assert last == "web: done, 2 of 2 ready"
 
 
 def test_a_probe_that_fails_in_the_first_seconds_is_not_shown(

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import copy
 import json
-from typing import Any
+from typing import Any, NoReturn
 from unittest.mock import Mock
 
 import pytest
 
 from tests.unit.cli.running import Zlayerd
+from tests.unit.model.jobs import fake_jobs
 from tests.unit.model.services.fake_services import FakeServices
 from tests.unit.model.services.troubled_logs import STREAMS, Log, TroubledLogs
 from zlayer_native.api.operations import output as flow
@@ -20,7 +21,7 @@ from zlayer_native.api.operations.logs import streamed_logs
 from zlayer_native.api.operations.output import service_parts
 from zlayer_native.api.routes import streams
 from zlayer_native.client.library import service_output
-from zlayer_native.errors import ServiceNotFound
+from zlayer_native.errors import JobNotFound, ServiceNotFound
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
 
@@ -175,6 +176,10 @@ def test_lines_are_escaped_together_as_they_are_one_by_one(lines: str) -> None:
 
 
 def test_the_logs_of_a_removed_service_are_said_to_be_gone(zlayerd: Zlayerd) -> None:
+    def no_job(name: str) -> NoReturn:
+        raise JobNotFound(f"there is no job {name}", code="job_not_found")
+
+    zlayerd.monkeypatch.setattr(fake_jobs, "job_view", no_job)
     done = zlayerd("service", "logs", "gone", code=exits.NOT_FOUND)
     assert "if the service was removed, its logs went with it" in done.err
-    assert "if it is a job, run `zlayerd job logs gone`" in done.err
+    assert done.err.startswith("error: there is no service gone\n")

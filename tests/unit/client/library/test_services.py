@@ -186,7 +186,9 @@ async def test_wait_raises_what_failed(
     core: FakeCore, cluster: ClusterServices, phase: str
 ) -> None:
     core.services.progress = [{"phase": "rolling"}, {"phase": phase, "message": "web.1 failed"}]
-    with pytest.raises(RolloutFailed, match=r"^web .*: web\.1 failed$") as failed:
+    with pytest.raises(
+        RolloutFailed, match=r"^web failed: web\.1 failed\nweb (was rolled|is held)"
+    ) as failed:
         await cluster.wait("web")
     assert failed.value.phase == phase
 

@@ -14,6 +14,8 @@ from zlayer_native.model.jobs.reading import read_jobs
 from zlayer_native.model.jobs.spec import _fields, job_declaration_of, job_to_spec
 from zlayer_native.model.services import read_services
 from zlayer_native.model.services.advice import advise
+from zlayer_native.model.services.declaration import Service
+from zlayer_native.model.workload.messages import OWN_KEYS
 
 PAGE = (Path(__file__).parents[4] / "docs/guides/jobs.md").read_text()
 HEAD = "name: a\nkind: job\nexec: [a]\n"
@@ -121,3 +123,9 @@ def test_a_job_keeps_gpus_usable_unless_it_says_how_to_spread(
     job = Job(name="a", exec=["a"], place=place)
     assert job_to_spec(Job(**job.model_dump())) == spec
     assert job.model_dump(exclude_unset=True)["place"] == place
+
+
+def test_each_key_of_only_one_kind_is_known_as_such() -> None:
+    of_jobs, of_services = {*Job.model_fields}, {*Service.model_fields}
+    assert {*OWN_KEYS["job"]} == of_jobs - of_services
+    assert {*OWN_KEYS["service"]} == of_services - of_jobs

@@ -62,6 +62,8 @@ class FakeServices:
         self.replicas: dict[int, dict[str, Any]] = {}
         #: Slots whose last replica has ended.
         self.former: list[int] = []
+        #: Further fields of those replicas.
+        self.former_fields: dict[str, Any] = {}
         #: Slots whose workers have no session.
         self.silent: set[int] = set()
         #: What a part of a cut network had declared.
@@ -157,7 +159,7 @@ class FakeServices:
                 replica_view(name, slot, **self.replicas.get(slot, {}))
                 for slot in range(view["running"])
             ],
-            "former": [former_view(name, slot) for slot in self.former],
+            "former": [former_view(name, slot) | self.former_fields for slot in self.former],
             "waits": [view["message"]] if view["message"] else [],
             "changes_waiting": 0,
             "superseded": self.superseded,

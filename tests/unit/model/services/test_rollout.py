@@ -61,10 +61,12 @@ def test_a_rollout_is_done_when_all_wanted_replicas_are_ready(
         ({"phase": "held", "intent": "stop"}, None),
         ({"phase": "rolled_back", "version": 1}, "web was rolled back to the previous version"),
         (
-            {"phase": "held", "message": "web.1 failed", "rollback_to": 1},
-            "web is held: `resume` continues it, `rollback` returns: web.1 failed",
+            {"phase": "held", "message": "it failed; web.1 on node w: oom", "rollback_to": 1},
+            "web failed: web.1 on node w: oom\n"
+            "web is held: apply a fix, resume it, or roll it back to version 1\n"
+            "it failed",
         ),
-        ({"phase": "held"}, "web is held: `resume` continues it"),
+        ({"phase": "held"}, "web is held, and has no earlier version to roll back to"),
     ],
 )
 def test_a_failed_rollout_gives_its_reason(fields: dict[str, Any], told: str | None) -> None:
@@ -91,7 +93,7 @@ def test_without_a_version_every_return_is_a_failure() -> None:
         ({"message": "health of web.1, 9 s of 300 s"}, "health of web.1, 9 s of 300 s"),
         (
             {"message": "a node for web.1", "reasons": [{"text": "no gpu", "node_id": 7}]},
-            "a node for web.1; no gpu (node 7)",
+            "a node for web.1\nno gpu (node 7)",
         ),
         ({"replicas": [replica_view("web", 2, state="stopping")]}, "web.2 is still stopping"),
         (
@@ -99,9 +101,9 @@ def test_without_a_version_every_return_is_a_failure() -> None:
                 "ready": 1,
                 "replicas": [replica_view("web", 1, version=2, state="failed", detail="x")],
             },
-            "1 of 2 are ready; web.1 on w01: x",
+            "web.1 on w01: x\n1 of 2 are ready",
         ),
-        ({"paused": True}, "it is paused, `resume` continues it"),
+        ({"paused": True}, "its update is paused"),
         ({"intent": "stop"}, "2 replicas still run"),
     ],
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -121,6 +122,7 @@ def command(
     if pull:
         pull_again(parts)
     apply_options = How(dry_run=dry_run, force=force, converges=True)
+    began = time.monotonic()
     with remote.connect() as api:
         if application is not None:
             done, begun = released(api, application, parts, apply_options, prune=prune)
@@ -138,7 +140,7 @@ def command(
                 if output.is_document(output_format) and done:
                     output.document(output_format, {"items": [*map(_as_document, done)]})
         if wait:  # A release waits neither for jobs, nor for services that it has not changed.
-            wait_for_each(api, done, limit)
+            wait_for_each(api, done, limit, began)
 
 
 def _show_release(

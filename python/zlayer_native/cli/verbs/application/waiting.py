@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import math
 import time
 from collections.abc import Sequence
@@ -12,6 +13,8 @@ import typer
 
 from zlayer_native.cli import output
 from zlayer_native.cli.following import backend_of, complete, each
+from zlayer_native.cli.output.failures import FailureReport, note_reasons
+from zlayer_native.cli.verbs.service.replica_causes import ReplicaCauses
 from zlayer_native.client.following.applications import (
     application_states,
     ended_release,
@@ -22,23 +25,27 @@ from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.following.waits import Late, first
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
-from zlayer_native.model.text import text
+from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first
 from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ApplicationChanged, JobShown, PartChanged
+    from zlayer_native.client.generated.documents import (
+        ApplicationChanged,
+        JobShown,
+        PartChanged,
+        ServiceShown,
+    )
     from zlayer_native.model.views.applied import Applied
 
 #: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
 _SERVICE_SECS = 300
-#: Lines of a failed task that are shown, and characters of each, as for a replica.
-_LINES_MAX, _LINE_CHARACTERS_MAX = 10, 400
 #: Seconds between two lines about a release that is under way.
 _PROGRESS_SECS = 5
 
 
-def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None) -> None:
-    """Wait for each service and run in turn, until one fails."""
+def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None, began: float) -> None:
+    """Wait for each service and run in turn, until one fails. The apply began at `began`."""
+    from zlayer_native.cli.verbs.job.waiting import wait_for_success
     from zlayer_native.cli.verbs.service.lookup import wait_until_done
 
     for position, outcome in enumerate(done, 1):
@@ -53,14 +60,15 @@ def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None) -> Non
                     },
                     _SERVICE_SECS if limit is None else limit,
                     "apply",
+                    began,
                 )
             elif outcome.run is not None:
-                _wait_for_run(api, outcome, outcome.run, math.inf if limit is None else limit)
+                seconds = math.inf if limit is None else limit
+                wait_for_success(api, outcome.name, outcome.run, seconds, outcome.notes)
         except typer.Exit:
             if remaining := ", ".join(other.name for other in done[position:]):
-                output.note(
-                    f"not waited for: {remaining}; nothing new starts that needs {outcome.name}"
-                )
+                output.note(f"not waited for: {remaining}")
+                output.note(f"nothing new starts that needs {outcome.name}")
             raise
 
 
@@ -73,43 +81,88 @@ def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -
     if limit is None and all(part["run"] is None for part in changed):
         # The services update in turn, and may then roll back.
         limit = _SERVICE_SECS * (len(changed) + 1)
+    causes = {
+        part["name"]: ReplicaCauses(api, part["name"], part["version"])
+        for part in changed
+        if part["kind"] == "service" and part["action"] != "removed"
+    }
+    turns = itertools.cycle(causes)
     last_message = ""
     next_line = time.monotonic() + _PROGRESS_SECS
     states = each(application_states(backend, backend.applications, name, limit))
     try:
         with contextlib.closing(states):
             while not (release := ended_release(application := next(states), number)):
+                # One service for each poll, so that a large release costs no more requests.
+                if (member := next(turns, None)) and (service := _service(api, member)):
+                    causes[member].show_new(service)
                 if (
                     application["verdict"]["reason"] != last_message
                     and time.monotonic() >= next_line
                 ):
                     last_message = application["verdict"]["reason"]
                     next_line = time.monotonic() + _PROGRESS_SECS
-                    output.note(f"{name}: {last_message or 'removing what has left it'}")
+                    note_reasons(f"{name}: {last_message or 'removing what has left it'}")
     except LookupError as error:
         output.note(error)
         raise typer.Exit(exits.ERROR) from None
     except Late as late:
-        reason = late.found["verdict"]["reason"] if late.found else late.trouble
-        output.note(
-            f"{name}: not done after {limit:g} s, and the cluster goes on with it: {reason}"
-        )
+        cause, *reasons = cause_first(
+            late.found["verdict"]["reason"] if late.found else late.trouble
+        ) or ["it is removing what has left it"]
+        FailureReport(
+            f"{name}: not done after {limit:g} s: {cause}",
+            reasons=[*reasons, "the cluster goes on with the release"],
+            hint=f"`zlayerd app status {name}` shows its services and jobs",
+        ).print()
         raise typer.Exit(exits.ERROR) from None
     if failure := failure_of(name, release):
-        output.note(failure)
-        has_shown = False
-        with contextlib.suppress(ZLayerError):  # The failure is reported without them.
-            has_shown = _show_failed_runs(api, changed)
-        kept, failed = (
-            {member["name"] for member in application["members"] if member["version"]},
-            release["failed"],
+        _report_release(
+            api, name, failure, changed, causes.get(release["failed"]), release["failed"]
         )
-        if failed in kept and not has_shown and release["returned_to"]:
-            output.note(f"`zlayerd service logs {failed} --previous` shows what its replicas wrote")
-        elif failed in kept and not has_shown:
-            output.note(f"`zlayerd service logs {failed}` shows what its replicas wrote")
         raise typer.Exit(exits.DEGRADED)
     output.note(f"{name}: release {number} succeeded")
+
+
+def _report_release(
+    api: Api,
+    name: str,
+    failure: str,
+    changed: Sequence[PartChanged],
+    causes: ReplicaCauses | None,
+    failed: str,
+) -> None:
+    """Report a failed release, leading with the run or the replica that caused it."""
+    from zlayer_native.cli.verbs.job import outcome
+
+    lines = failure.split("\n")
+    report = FailureReport(lines[0], reasons=lines[1:])
+    if not REPLICA_FAILURE.search(lines[0]) and (job := _failed_job(api, changed)):
+        outcome.report(api, job)
+    else:
+        if causes is not None:
+            service = _service(api, failed)
+            report = causes.report(service, causes.led_by_cause(service, lines))
+        report.hint = report.hint or f"`zlayerd app status {name}` shows its services and jobs"
+    report.print()
+
+
+def _service(api: Api, name: str) -> ServiceShown | None:
+    """Return a service; None if a rollback has removed it, or if no server responds."""
+    with contextlib.suppress(ZLayerError):
+        return api.services_show(name)
+    return None
+
+
+def _failed_job(api: Api, parts: Sequence[PartChanged]) -> JobShown | None:
+    """Return the first job whose run in this release has failed."""
+    for part in parts:
+        with contextlib.suppress(ZLayerError):  # The release is reported without it.
+            if part["run"] is not None:
+                job = api.jobs_show(part["name"], run=part["run"], max_lanes=0)
+                if run_of(job)["state"] == "failed":
+                    return job
+    return None
 
 
 def wait_for_removal(api: Api, removed: ApplicationChanged, limit: float) -> None:
@@ -123,42 +176,3 @@ def wait_for_removal(api: Api, removed: ApplicationChanged, limit: float) -> Non
         )
         raise typer.Exit(exits.ERROR) from None
     output.note(f"{removed['name']}: removed")
-
-
-def _show_failed_runs(api: Api, parts: Sequence[PartChanged]) -> bool:
-    """Show the last lines of the runs that have failed; return whether there is one."""
-    has_any = False
-    for part in parts:
-        if part["run"] is None:
-            continue
-        job = complete(backend_of(api).show("jobs", part["name"], run=part["run"], max_lanes=0))
-        _show_last_lines(api, job, part["run"])
-        has_any |= run_of(job)["state"] == "failed"
-    return has_any
-
-
-def _wait_for_run(api: Api, applied: Applied, run: int, limit: float) -> None:
-    """Wait until a run has succeeded; otherwise show the last lines of a failed task, and exit."""
-    from zlayer_native.cli.verbs.job.waiting import report, wait_for_end
-
-    job = wait_for_end(api, applied.name, run, limit, applied.notes)
-    with contextlib.suppress(ZLayerError):  # The failure is reported without them.
-        _show_last_lines(api, job, run)
-    if not report(job):
-        raise typer.Exit(exits.DEGRADED)
-
-
-def _show_last_lines(api: Api, job: JobShown, run: int) -> None:
-    """Show the last lines of a failed task, unless the run has succeeded after all."""
-    from zlayer_native.cli.verbs.job.logs import parts
-    from zlayer_native.model.output.run_reader import RunOutputReader
-
-    if not job["failures"] or run_of(job)["state"] == "succeeded":
-        return
-    name, task = job["name"], job["failures"][0]["example"]["task"]
-    reader = RunOutputReader(follow=False, run=run, task=task, since_ms=0, tail=_LINES_MAX)
-    for part in parts(api, name, reader, follow=False):
-        for block in reader.take(part):
-            if block["stream"] in ("stdout", "stderr"):
-                for line in block["text"].splitlines():
-                    output.note(f"  {name}.{task} | {text.plain(line[:_LINE_CHARACTERS_MAX])}")

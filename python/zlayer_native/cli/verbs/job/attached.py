@@ -11,9 +11,10 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from zlayer_native.cli import output
+from zlayer_native.cli.output.failures import note_reasons
 from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.inside.signals import Signalled, Signals
-from zlayer_native.cli.verbs.job import waiting
+from zlayer_native.cli.verbs.job import outcome, waiting
 from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.submitting import Submitted
 from zlayer_native.cli.verbs.service.logs import writer_of
@@ -32,11 +33,13 @@ from zlayer_native.model.output.lines import (
 )
 from zlayer_native.model.output.restarts import is_restart_note
 from zlayer_native.model.output.run_reader import RunOutputReader
+from zlayer_native.model.text.reasons import reasons_in
 from zlayer_native.model.views.verdicts import verdict_of
+from zlayer_native.model.workload.remedies import remedy_for
 from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, RunSummary
+    from zlayer_native.client.generated.documents import FailureView, JobShown, RunSummary
     from zlayer_native.model.output.run_part import RunOutput
 
 #: Seconds before the reason for waiting is shown, so that a normal start prints nothing.
@@ -47,6 +50,8 @@ _PATIENCE_SECS = 15.0
 _CANCEL_SECS = 3.0
 #: How Python ends at `breakpoint()` and at `input()` when there is no input.
 _NO_INPUT = (b"BdbQuit\n", b"EOFError: EOF when reading a line\n")
+#: Bytes at the end of standard error that are searched for a known mistake.
+_LAST_BYTES = 4096
 _FIRST = Submitted(1, "")
 _WAITS = (OUTPUTS_WAIT, OUTPUTS_WAIT_BEFORE)
 
@@ -56,6 +61,8 @@ class AttachedRun:
 
     The output of a single task is passed on unchanged as it comes, that of several in whole lines.
 
+    With `is_slurm`, no fix is suggested, because a fix names the options of `zlayerd run`.
+
     Attributes:
         run: the run, once it has been seen to end.
     """
@@ -63,9 +70,17 @@ class AttachedRun:
     _outlives_caller = True
 
     def __init__(
-        self, api: Api, name: str, new: Submitted = _FIRST, *, count: int, label: bool
+        self,
+        api: Api,
+        name: str,
+        new: Submitted = _FIRST,
+        *,
+        count: int,
+        label: bool,
+        is_slurm: bool = False,
     ) -> None:
         self.run: RunSummary | None = None
+        self._is_slurm = is_slurm
         self._number = new.run
         self._api = api
         self._name = name
@@ -86,6 +101,7 @@ class AttachedRun:
         """Follow the run, and cancel it if this process is asked to end; return the exit code."""
         try:
             signals.release()
+            self._tell_placement_fix(self._said)
             return self._follow()
         except Signalled as signalled:
             self._deadline = 0
@@ -172,7 +188,7 @@ class AttachedRun:
             stream.buffer.write(raw)
             stream.flush()
             if stream is sys.stderr:
-                self._last_errors = (self._last_errors + raw[-64:])[-64:]
+                self._last_errors = (self._last_errors + raw[-_LAST_BYTES:])[-_LAST_BYTES:]
             if not data and "\ufffd" in piece["text"] and not self._is_altered:
                 self._is_altered = self._reader.has_gap = True
                 reason = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
@@ -223,7 +239,15 @@ class AttachedRun:
             and run["message"] != self._said
         ):
             self._said = run["message"]
-            self._printer.note(f"{self._name}: {self._said}")
+            for reason in reasons_in(self._said):
+                self._printer.note(f"{self._name}: {reason}")
+            self._tell_placement_fix(self._said)
+
+    def _tell_placement_fix(self, message: str) -> None:
+        """Print the fix for a task that would wait for ever."""
+        remedy = remedy_for(message, (), {}, as_options=True)
+        if remedy and "no node can run it" in message and not self._is_slurm:
+            self._printer.note(f"fix: {remedy.text}")
 
     def _exit_code(self, job: JobShown) -> int:
         run, failures = run_of(job), job["failures"]
@@ -232,12 +256,22 @@ class AttachedRun:
             return exits.DEGRADED if self._reader.has_gap else exits.OK
         has_failed = run["state"] == "failed" and bool(failures)
         if not (self._is_single and has_failed):
-            waiting.report(job, with_results=False)
-        elif not (isinstance(failures[0]["end"], dict) and "exit" in failures[0]["end"]):
-            output.note(f"{self._name}: {failures[0]['text']}")
+            outcome.report(self._api, job, is_attached=True)
+        else:
+            self._explain(job, failures[0])
+        return runs.exit_code(failures[0]["end"]) if has_failed else exits.DEGRADED
+
+    def _explain(self, job: JobShown, failure: FailureView) -> None:
+        """Add to the output of a single task what it does not say itself."""
+        if not (isinstance(failure["end"], dict) and "exit" in failure["end"]):
+            note_reasons(f"{self._name}: {failure['text']}")
         elif self._last_errors.endswith(_NO_INPUT):
             output.note(f"{self._name}: it asked for input, which `zlayerd run -it` passes on")
-        return runs.exit_code(failures[0]["end"]) if has_failed else exits.DEGRADED
+        errors = self._last_errors.decode(errors="replace").splitlines()
+        remedy = remedy_for(failure["text"], errors, job["spec"], as_options=True)
+        # `run` itself names the local file that the task lacked.
+        if remedy and remedy.key != "artifact" and not self._is_slurm:
+            output.note(f"fix: {remedy.text}")
 
 
 def _stream_of(piece: Piece) -> TextIO | None:
@@ -255,9 +289,16 @@ class InteractiveRun(AttachedRun):
     _outlives_caller = False
 
     def __init__(
-        self, api: Api, name: str, new: Submitted, *, has_input: bool, has_terminal: bool
+        self,
+        api: Api,
+        name: str,
+        new: Submitted,
+        *,
+        has_input: bool,
+        has_terminal: bool,
+        is_slurm: bool = False,
     ) -> None:
-        super().__init__(api, name, new, count=1, label=False)
+        super().__init__(api, name, new, count=1, label=False, is_slurm=is_slurm)
         self._how: dict[str, Any] = {"has_input": has_input, "has_terminal": has_terminal}
 
     def _print_output(self) -> None:

@@ -14,7 +14,7 @@ import typer
 from zlayer_native.cli import options, output, projects, suggestions
 from zlayer_native.cli.output import Format, watching
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.cli.verbs.job import display, waiting
+from zlayer_native.cli.verbs.job import display, outcome, waiting
 from zlayer_native.cli.verbs.job.cancelling import cancel
 from zlayer_native.cli.verbs.job.change import apply, retry, trigger
 from zlayer_native.cli.verbs.job.logs import logs
@@ -177,9 +177,9 @@ def wait(
     limit = time_limit(timeout)
     with remote.connect() as api:
         job = waiting.wait_for_end(api, name, run, limit)
-    output.show(output_format, job, [name], lambda _: None)
-    if not waiting.report(job):
-        raise typer.Exit(exits.DEGRADED)
+        output.show(output_format, job, [name], lambda _: None)
+        if not outcome.report(api, job):
+            raise typer.Exit(exits.DEGRADED)
 
 
 @app.command()

@@ -15,6 +15,7 @@ from zlayer_native.cli.verbs.job.lookup import Name, Run, Task, job_and_task
 from zlayer_native.cli.verbs.service.logs import Since, Tail, print_blocks, print_waiting, since_ms
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
+from zlayer_native.errors import ApiError
 from zlayer_native.model.output.lines import MISSING, Piece
 from zlayer_native.model.output.restarts import is_restart_note
 from zlayer_native.model.output.run_reader import RunOutputReader
@@ -48,7 +49,7 @@ def logs(
         zlayerd job logs train --follow
     """
     printer = LinePrinter()
-    with remote.connect() as api, contextlib.closing(printer):
+    with remote.connect() as api, contextlib.closing(printer), _noticing_service(api, name):
         start_ms = 0 if since is None else since_ms(api, since)
         name, task = job_and_task(api, name, task)
         reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms, tail=tail)
@@ -59,6 +60,21 @@ def logs(
         output.note(f"{name} has not run yet")
     if not reader.is_complete:
         raise typer.Exit(exits.DEGRADED)
+
+
+@contextlib.contextmanager
+def _noticing_service(api: Api, name: str) -> Iterator[None]:
+    """If there is no such job but a service, suggest the command for that."""
+    try:
+        yield
+    except ApiError as error:
+        if error.code == "job_not_found":
+            with contextlib.suppress(ApiError):
+                api.services_show(name)
+                error.hint = (
+                    f"{name} is a service, and `zlayerd service logs {name}` shows its output"
+                )
+        raise
 
 
 def print_run_blocks(

@@ -46,9 +46,11 @@ def srun(words: list[str], remote: Remote) -> int:
         draw_notes(answer)
         new = Submitted(1, str(answer["notes"][-1]) if answer["notes"] else "")
         if not is_interactive:
-            return AttachedRun(api, number, new, count=1, label=False).follow(signals)
+            return AttachedRun(api, number, new, count=1, label=False, is_slurm=True).follow(
+                signals
+            )
         input_options = {"has_input": sys.stdin is not None, "has_terminal": has_terminal}
-        return InteractiveRun(api, number, new, **input_options).follow(signals)
+        return InteractiveRun(api, number, new, is_slurm=True, **input_options).follow(signals)
 
 
 def _request(options: srun_options.Options) -> Request:

@@ -12,10 +12,8 @@ from typing import TYPE_CHECKING
 import typer
 
 from zlayer_native.cli import output
-from zlayer_native.cli.verbs.job import results
-from zlayer_native.cli.verbs.job.display import duration_ms
-from zlayer_native.cli.verbs.job.scripts import ArrayIndices
-from zlayer_native.client.following.backend import run_of
+from zlayer_native.cli.output.failures import FailureReport, note_reasons
+from zlayer_native.cli.verbs.job import outcome
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs import runs
@@ -40,7 +38,7 @@ def wait_for_success(
         ApiError: as `wait_for_end`.
     """
     job = wait_for_end(api, name, run, timeout, known)
-    if not report(job):
+    if not outcome.report(api, job):
         raise typer.Exit(exits.DEGRADED)
     return job
 
@@ -80,12 +78,12 @@ def states(
     try:
         yield from each(job_states(backend_of(api), name, run, timeout, **query))
     except Late as late:
-        state = late.trouble
-        if job := late.found:
-            state = "its tasks are stopping" if job["removing"] else runs.progress(run_of(job))
-        message = f"timed out after {text.span(timeout * 1000)} waiting for {name}: {state}"
-        hint = f"the run continues; `zlayerd job ps {name}` shows its tasks"
-        raise ApiError(message, code="timeout", hint=hint) from None
+        prefix = f"timed out after {text.span(timeout * 1000)} waiting for {name}: "
+        if late.found and not late.found["removing"]:
+            raise outcome.unfinished(api, late.found, prefix).as_timeout() from None
+        state = "its tasks are stopping" if late.found else late.trouble
+        hint = f"`zlayerd job ps {name}` shows its tasks"
+        raise FailureReport(prefix + state, hint=hint).as_timeout() from None
 
 
 def wait_until_gone(api: Api, name: str, timeout: float) -> None:
@@ -100,30 +98,6 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
     except ApiError as error:
         if error.code != "job_not_found":
             raise
-
-
-def report(job: JobShown, *, with_results: bool = True) -> bool:
-    """Say on standard error how a run ended; return whether it succeeded."""
-    name, run = job["name"], run_of(job)
-    took = "" if run["started_ms"] is None else f" ({text.span(duration_ms(run))})"
-    output.note(f"{name}: {runs.progress(run)}{took}")
-    indices = ArrayIndices(job)
-    for failure in job["failures"]:
-        of_array = f" (array index {indices.of_failure(failure)})" if indices else ""
-        output.note(f"{name}: {runs.failure_text(failure)}{of_array}")
-    for line in runs.avoided_texts(job):
-        output.note(f"{name}: {line}")
-    is_newest = all(item["run"] <= run["run"] for item in job["runs"])
-    which = "" if is_newest else f" --run {run['run']}"
-    if run.get("outputs"):
-        output.note(f"`zlayerd job get {name}{which}` downloads the outputs")
-    if with_results:
-        results.note(name, run, is_newest=is_newest)
-    if job["failures"]:
-        task = job["failures"][0]["example"]["task"]
-        output.note(f"`zlayerd job logs {name} {task}{which}` shows the output of a failed task")
-        output.note(f"`zlayerd job retry {name}{which}` runs the failed tasks again")
-    return run["state"] == "succeeded"
 
 
 def _time_left(run: RunSummary) -> str:
@@ -179,4 +153,4 @@ class _Lines:
             self._state = state
             self._told = message
             self._told_at = now
-            output.note(f"{self._name}: {message}{_time_left(run)}")
+            note_reasons(f"{self._name}: {message}{_time_left(run)}")

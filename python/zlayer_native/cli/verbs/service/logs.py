@@ -15,7 +15,7 @@ from zlayer_native.cli.output.line_printer import LinePrinter
 from zlayer_native.cli.verbs.service.guard_notes import readable
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.errors import ZLayerError
+from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.model.output.lines import MISSING, Piece, is_progress_bar, lines_of
 from zlayer_native.model.output.service_reader import TAIL_MAX, OutputReader
 from zlayer_native.system.processes import exits
@@ -94,11 +94,8 @@ def logs(
                         errors.append(part)
                         if len(readers) > 1:
                             printer.note(f"{name}: {part}")
-                        elif (
-                            getattr(part, "code", "") == "service_not_found" and not reader.cursors
-                        ):
-                            printer.note("if the service was removed, its logs went with it")
-                            printer.note(f"if it is a job, run `zlayerd job logs {name}`")
+                        elif isinstance(part, ApiError) and not reader.cursors:
+                            _explain_absence(api, name, part)
                         continue
                     print_blocks(output_format, reader.take(part), printer)
                     if do_follow:
@@ -110,6 +107,18 @@ def logs(
         raise errors[0] if len(readers) == 1 else typer.Exit(exits.code_of(errors[0]))
     if not all(reader.is_complete for _, reader in readers):
         raise typer.Exit(exits.DEGRADED)
+
+
+def _explain_absence(api: Api, name: str, error: ApiError) -> None:
+    """Add to the error about a missing service that the name is a job's, or was removed."""
+    if error.code != "service_not_found":
+        return
+    try:
+        api.jobs_show(name, max_lanes=0)
+    except ApiError:
+        error.add_note("if the service was removed, its logs went with it")
+    else:
+        error.hint = f"{name} is a job, and `zlayerd job logs {name}` shows its output"
 
 
 def since_ms(api: Api, since: str) -> int:

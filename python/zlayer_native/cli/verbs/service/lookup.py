@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from contextlib import closing
 from typing import TYPE_CHECKING, Annotated, TypedDict
 
 import typer
 
 from zlayer_native.cli import output, suggestions
+from zlayer_native.cli.output.failures import FailureReport
 from zlayer_native.cli.verbs.service.replica_causes import ReplicaCauses
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.services import rollout
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import ready_of
+from zlayer_native.model.workload.remedies import remedy_for
 from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
@@ -42,7 +44,9 @@ class AwaitedChange(TypedDict):
     revision: int
 
 
-def wait_until_done(api: Api, changed: AwaitedChange, timeout: float, verb: str) -> None:
+def wait_until_done(
+    api: Api, changed: AwaitedChange, timeout: float, verb: str, began: float | None = None
+) -> None:
     """Wait until the replicas of a changed service are as the change asks.
 
     Progress, and why replicas are not ready, goes to standard error.
@@ -52,39 +56,44 @@ def wait_until_done(api: Api, changed: AwaitedChange, timeout: float, verb: str)
         changed: the answer to the change.
         timeout: longest wait in seconds.
         verb: the change, such as `apply` or `stop`.
+        began: when it was requested, by `time.monotonic`; by default just now.
 
     Raises:
         typer.Exit: with code 3, the rollout ended without that.
         ApiError: it takes longer; the message names what is waited for.
     """
     name, version = changed["name"], changed["version"]
-    causes = ReplicaCauses(api, name, version)
-    last_message = ""
-    with closing(_states(api, name, timeout, causes.show_last)) as states:
+    causes = ReplicaCauses(api, name, version, began)
+    is_room_explained = False
+    with closing(_states(api, name, timeout, causes)) as states:
         for service in states:
             if service["revision"] < changed["revision"]:
                 continue
             if overruled := rollout.overruled(service, version, verb):
                 output.note(overruled)
                 raise typer.Exit(exits.DEGRADED)
+            if failed := rollout.failure(service, version):
+                causes.report(service, failed.split("\n")).print()
+                raise typer.Exit(exits.DEGRADED)
             if rollout.is_done(service, version):
+                if verb != "stop":
+                    causes.show_new(service)
                 causes.show_remarks(service)
                 ready = f"{ready_of(service)} of {service['wanted']} ready"
                 output.note(f"{name}: done, {'stopped' if verb == 'stop' else ready}")
                 return
-            if failed := rollout.failure(service, version):
-                causes.show_last(service)
-                output.note(failed)
-                if service["former"] and not rollout.waiting(service, version):
-                    output.note(
-                        f"`zlayerd service logs {name} --previous` shows the output of replicas "
-                        "that ended"
-                    )
-                raise typer.Exit(exits.DEGRADED)
-            if (progress := _progress(service)) != last_message:
-                last_message = progress
-                output.note(progress)
+            causes.show_progress(_progress(service))
             causes.show_new(service)
+            is_room_explained = is_room_explained or _show_placement_fix(service)
+
+
+def _show_placement_fix(service: ServiceShown) -> bool:
+    """Print the fix for replicas that would wait for ever; return whether there is one."""
+    if not (service["pending"] and "no node can run it" in (message := service["message"] or "")):
+        return False
+    if remedy := remedy_for(message, (), service["spec"]):
+        output.note(f"fix: {remedy.text}")
+    return remedy is not None
 
 
 def wait_until_gone(api: Api, name: str, timeout: float) -> None:
@@ -105,18 +114,26 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
 
 
 def _states(
-    api: Api, name: str, timeout: float, on_late: Callable[[ServiceShown], None] | None = None
+    api: Api, name: str, timeout: float, causes: ReplicaCauses | None = None
 ) -> Generator[ServiceShown]:
-    """Yield a service now and after each change; after `timeout`, call `on_late` and raise."""
+    """Yield a service now and after each change; after `timeout`, raise `ApiError`."""
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.client.following.waits import Late, service_states
 
     try:
         yield from each(service_states(backend_of(api), name, timeout))
     except Late as late:
-        if late.found is not None and on_late is not None:
-            on_late(late.found)
-        raise _late(name, timeout, late.found, late.trouble) from None
+        prefix = f"timed out after {text.span(timeout * 1000)} waiting for {name}"
+        if late.found is None:
+            report = FailureReport(f"{prefix}, whose status is unknown: {late.trouble}")
+        else:
+            cause, *reasons = f"{prefix}: {rollout.awaited(late.found)}".split("\n")
+            reasons.append("the cluster keeps trying")
+            report = FailureReport(cause, reasons=reasons)
+            if causes is not None:
+                report = causes.report(late.found, [cause, *reasons])
+        report.hint = report.hint or f"`zlayerd service ps {name}` shows the replicas"
+        raise report.as_timeout() from None
 
 
 def _progress(service: ServiceShown) -> str:
@@ -140,14 +157,3 @@ def _progress(service: ServiceShown) -> str:
         return f"{status_line}, {preparing[0]}{more}"
     stopping = sum(replica["state"] == "stopping" for replica in service["replicas"])
     return f"{status_line}, {stopping} stopping" if stopping and phase == "waiting" else status_line
-
-
-def _late(name: str, timeout: float, service: ServiceShown | None, trouble: str) -> ApiError:
-    """Return the error for a wait that timed out."""
-    span = text.span(timeout * 1000)
-    if service is None:
-        message = f"timed out after {span} waiting for {name}, whose status is unknown: {trouble}"
-    else:
-        message = f"timed out after {span} waiting for {name}: {rollout.awaited(service)}"
-    hint = f"the cluster keeps trying; `zlayerd service ps {name}` shows its replicas"
-    return ApiError(message, code="timeout", hint=hint)

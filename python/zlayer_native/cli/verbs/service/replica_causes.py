@@ -1,109 +1,253 @@
-"""During `--wait`, shows why replicas are not ready, with their last lines of output."""
+"""During `--wait`, reports why replicas fail: at once, and again if the wait fails.
+
+A replica may fail and be restarted or replaced between two reads of its service. The count of
+restarts and the list of former replicas still show that, and its log has the cause.
+"""
 
 from __future__ import annotations
 
-import contextlib
-from collections import deque
-from collections.abc import Callable
-from functools import partial
-from typing import TYPE_CHECKING, cast
+import time
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native.cli import output
+from zlayer_native.cli.output.failures import FailureReport, explain_hint
+from zlayer_native.cli.verbs.service.replica_log import Attempt, last_attempts
 from zlayer_native.client.http.client import Api
-from zlayer_native.errors import ApiError
-from zlayer_native.model.output.lines import OutputLines, Piece
 from zlayer_native.model.services import rollout
-from zlayer_native.model.text import cluster_clock, text
+from zlayer_native.model.text import cluster_clock
+from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first, reasons_in
+from zlayer_native.model.workload.remedies import remedy_for
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import (
         FormerReplica,
-        Output,
         ReplicaView,
+        Service,
         ServiceShown,
     )
 
-#: Maximum number of distinct causes to show, and of output lines for each; about one screen.
-_CAUSES_MAX, _LINES_MAX = 5, 10
-_LINE_CHARACTERS_MAX = 400
+#: Maximum number of distinct causes that are shown during a wait.
+_CAUSES_MAX = 5
+#: Maximum number of logs that are searched for a past failure after each read of the service.
+_LOGS_MAX = 3
 #: Milliseconds for which a failing probe is a normal part of a start.
 _STARTING_MS = 5000
-#: Parts of a log that are read to find its end; of a longer log, only the last seconds are read.
-_PARTS_MAX, _RECENT_SECS = 8, 5
+#: Seconds between a change and the start of the wait for it, and by which clocks may differ.
+_SLACK_SECS = 3
+
+
+class _Failure(NamedTuple):
+    replica: ReplicaView | FormerReplica
+    detail: str
+    output: Sequence[str]
 
 
 class ReplicaCauses:
-    """Prints each cause once on standard error, with the last lines of a replica that has it.
+    """Prints each cause once on standard error, and builds the report for a wait that fails.
 
     Args:
         api: the API.
         name: name of the service.
         version: the version that is waited for.
+        began: when the change was requested, by `time.monotonic`; by default just now. Failures
+            that were over before then are not reported.
     """
 
-    def __init__(self, api: Api, name: str, version: int) -> None:
+    def __init__(self, api: Api, name: str, version: int, began: float | None = None) -> None:
         self._api = api
         self._name = name
         self._version = version
-        self._causes: set[str] = set()
-        self._lines: set[str] = set()
+        self._began = (time.monotonic() if began is None else began) - _SLACK_SECS
+        #: The declaration of that version. After a rollback, the service shows another.
+        self._declared: Service | None = None
+        #: The failures that were shown, by their detail.
+        self._shown: dict[str, _Failure] = {}
+        #: Fence and restarts of the replicas whose past is known; -1 restarts for a former one.
+        self._checked: set[tuple[int, int]] = set()
+        #: Fences of the former replicas at the first read.
+        self._first_former: set[int] | None = None
+        self._progress: set[str] = set()
+        self._last_line = ""
+
+    def show_progress(self, progress: str) -> None:
+        """Print a line if it has changed. A crash loop goes back and forth, which is no news."""
+        key = progress.partition(", tried again in ")[0]  # A countdown is no news either.
+        if key != self._last_line and not (self._shown and key in self._progress):
+            self._progress.add(key)
+            self._last_line = key
+            output.note(progress)
 
     def show_new(self, service: ServiceShown) -> None:
         """Print the causes that were not known before."""
-        for replica in cast("list[ReplicaView]", rollout.in_trouble(service)):
-            is_starting = replica["state"] == "starting" and not replica["restarts"]
-            if is_starting and (replica["since_ms_ago"] or 0) < _STARTING_MS:
-                continue
-            if replica["detail"] not in self._causes and len(self._causes) < _CAUSES_MAX:
-                self._causes.add(replica["detail"])
-                output.note(rollout.cause(replica))
-                self._show_lines(service, replica)
+        if service["version"] == self._version:
+            self._declared = service["spec"]
+        if len(self._shown) >= _CAUSES_MAX:
+            return
+        for failure in self._failures(service):
+            if failure.detail not in self._shown and len(self._shown) < _CAUSES_MAX:
+                self._shown[failure.detail] = failure
+                self._last_line = failure.detail
+                cause, *reasons = reasons_in(_cause(failure))
+                remedy = remedy_for(cause, failure.output, self._declared or {})
+                FailureReport(
+                    cause, failure.replica["name"], failure.output, reasons, remedy
+                ).print()
 
     def show_remarks(self, service: ServiceShown) -> None:
         """Print what nodes say of healthy replicas, such as a limit that is not enforced."""
         for remark in rollout.remarks(service):
             output.note(remark)
 
-    def show_last(self, service: ServiceShown) -> None:
-        """At the end of a wait that failed, print the last lines of a replica that is to blame."""
-        unwell = [item for item in service["replicas"] if item["state"] != "healthy"]
-        candidates: list[ReplicaView | FormerReplica] = [*unwell, *reversed(service["former"])]
-        for replica in candidates:
-            if replica["version"] == self._version:
-                self._show_lines(service, replica)
-                return
+    def led_by_cause(self, service: ServiceShown | None, lines: Sequence[str]) -> Sequence[str]:
+        """Put the last failure of a replica before lines that only say what followed from it."""
+        if REPLICA_FAILURE.search(lines[0]):
+            return lines
+        known = cause_first(service["message"] if service else None)[:1]
+        known += [reasons_in(_cause(failure))[0] for failure in reversed(self._shown.values())]
+        cause = next(filter(REPLICA_FAILURE.match, known), None)
+        return lines if cause is None else [f"{self._name} failed: {cause}", *lines]
 
-    def _show_lines(self, service: ServiceShown, replica: ReplicaView | FormerReplica) -> None:
-        has_ended = replica in service["former"]
-        shares_slot = sum(other["slot"] == replica["slot"] for other in service["replicas"]) > 1
-        read = partial(
-            self._api.service_logs_show,
-            self._name,
-            slot=replica["slot"],
-            previous=has_ended,
-            fence=replica["fence"] if shares_slot and not has_ended else None,
+    def report(self, service: ServiceShown | None, lines: Sequence[str]) -> FailureReport:
+        """Add the last output, a fix and the next command to the description of a failed wait.
+
+        Args:
+            service: the service; None if it has been removed.
+            lines: the cause, and then the further reasons.
+        """
+        cause, *reasons = lines
+        if service and service["version"] == self._version:
+            self._declared = service["spec"]
+        culprit = self._culprit(service, cause) if service else None
+        detail = next((detail for detail in self._shown if reasons_in(detail)[0] in cause), None)
+        shown = self._shown.get(detail or "")
+        if shown and not (culprit and culprit.output):
+            culprit = shown
+        report = FailureReport(cause, reasons=reasons)
+        report.remedy = remedy_for(cause, culprit.output if culprit else (), self._declared or {})
+        above = self._shown.get(self._last_line)
+        is_above = (
+            above
+            and above.output
+            and culprit
+            and (above is shown or above.output == culprit.output)
         )
-        recent_ms = int((cluster_clock.now() - _RECENT_SECS) * 1000)
-        with contextlib.suppress(ApiError):  # The wait goes on without the output.
-            lines = self._last_lines(lambda cursors: read(cursors=cursors))
-            if lines is None:
-                lines = self._last_lines(lambda cursors: read(cursors=cursors, since_ms=recent_ms))
-            if lines and not self._lines.issuperset(lines):  # A crash loop repeats itself.
-                self._lines.update(lines)
-                for line in lines:
-                    output.note(f"  {replica['name']} | {line}")
+        if culprit and not is_above:
+            report.writer, report.output = culprit.replica["name"], culprit.output
+        if report.remedy:
+            report.hint = explain_hint("service", report.remedy)
+        elif service:
+            report.hint = self._hint(service, culprit)
+        return report
 
-    def _last_lines(self, read_after: Callable[[str], Output]) -> list[str] | None:
-        """Return the last lines that the program wrote; None if its log is too long to read."""
-        reader = OutputLines()
-        cursors = ""
-        last: deque[Piece] = deque(maxlen=_LINES_MAX)
-        for _ in range(_PARTS_MAX):
-            part = read_after(cursors)
-            if not part["items"]:
-                last.extend(reader.end())
-                return [text.plain(line["text"][:_LINE_CHARACTERS_MAX]) for line in last]
-            written = [item for item in part["items"] if item["stream"] in ("stdout", "stderr")]
-            last.extend(reader.take(written, ()))
-            cursors = part["cursors"]
-        return None
+    def _hint(self, service: ServiceShown, culprit: _Failure | None) -> str:
+        name = self._name
+        if culprit is not None and culprit.output:
+            if any(replica["fence"] == culprit.replica["fence"] for replica in service["replicas"]):
+                return f"`zlayerd service logs {name}` shows the whole output"
+            return f"`zlayerd service logs {name} --previous` shows the whole output"
+        if service["pending"]:
+            return f"`zlayerd service ps {name} --why` gives the reason for each node"
+        return f"`zlayerd service ps {name}` shows the replicas"
+
+    def _culprit(self, service: ServiceShown, cause: str) -> _Failure | None:
+        """Return the replica that a cause names, or else the last one of the version to fail."""
+        unwell = [replica for replica in service["replicas"] if replica["state"] != "healthy"]
+        restarted = [replica for replica in service["replicas"] if replica["restarts"]]
+        candidates: list[ReplicaView | FormerReplica] = [*unwell, *restarted]
+        candidates += [
+            replica
+            for replica in reversed(service["former"])
+            if replica.get("stop_cause") in (None, "failed", "rollback")
+        ]
+        candidates = [replica for replica in candidates if replica["version"] == self._version]
+        if named := REPLICA_FAILURE.search(cause):
+            candidates.sort(key=lambda replica: not _is_named(replica, named[0]))
+        elif service["pending"]:  # The cause is a lack of room, which no output explains.
+            return None
+        if not candidates:
+            return None
+        attempts = last_attempts(self._api, self._name, candidates[0])
+        return _Failure(candidates[0], cause, _output_for(cause, attempts))
+
+    def _failures(self, service: ServiceShown) -> Iterator[_Failure]:
+        """Yield the present failures with a new cause, and those since the last read."""
+        troubled = cast("list[ReplicaView]", rollout.in_trouble(service))
+        for replica in troubled:
+            is_starting = replica["state"] == "starting" and not replica["restarts"]
+            if is_starting and (replica["since_ms_ago"] or 0) < _STARTING_MS:
+                continue
+            if (detail := replica["detail"]) not in self._shown and len(self._shown) < _CAUSES_MAX:
+                attempts = last_attempts(self._api, self._name, replica)
+                yield _Failure(replica, detail, _output_for(detail, attempts))
+        if self._first_former is None:
+            self._first_former = {replica["fence"] for replica in service["former"]}
+        for past in self._unchecked(service)[:_LOGS_MAX]:
+            self._checked.add(_key(past))
+            if failure := self._past_failure(service, past):
+                yield failure
+
+    def _unchecked(self, service: ServiceShown) -> list[ReplicaView | FormerReplica]:
+        """Return the replicas that may have failed since they were last looked at."""
+        waited_ms = (time.monotonic() - self._began) * 1000
+        replicas: list[ReplicaView | FormerReplica] = [
+            *(item for item in reversed(service["former"]) if item.get("stop_cause") == "failed"),
+            *(
+                item
+                for item in service["replicas"]
+                if item["restarts"]
+                and not (item["state"] == "healthy" and (item["since_ms_ago"] or 0) > waited_ms)
+            ),
+        ]
+        return [
+            replica
+            for replica in replicas
+            if replica["version"] == self._version and _key(replica) not in self._checked
+        ]
+
+    def _past_failure(
+        self, service: ServiceShown, replica: ReplicaView | FormerReplica
+    ) -> _Failure | None:
+        """Return why a replica was restarted or replaced, unless that was before the change."""
+        began_ms = (cluster_clock.now() - (time.monotonic() - self._began)) * 1000
+        attempts = last_attempts(self._api, self._name, replica)
+        if ended := next((attempt for attempt in attempts if attempt.end), None):
+            return (
+                _Failure(replica, ended.end, [*ended.output]) if ended.at_ms >= began_ms else None
+            )
+        if "restarts" in replica or (attempts and 0 < attempts[0].at_ms < began_ms):
+            return None
+        # It failed before its program started, or it was stopped for not becoming healthy.
+        last_output = [*attempts[0].output] if attempts else []
+        for reason in cause_first(service["message"])[:1]:
+            if (named := REPLICA_FAILURE.match(reason)) and _is_named(replica, named[0]):
+                detail = reason[named.end() :]
+                is_shown = any(shown.startswith(detail) for shown in self._shown)
+                return None if is_shown else _Failure(replica, detail, last_output)
+        is_known = any(shown.replica["fence"] == replica["fence"] for shown in self._shown.values())
+        if is_known or (not attempts and replica["fence"] in (self._first_former or ())):
+            return None
+        detail = (attempts and attempts[0].last_note) or "failed, and was replaced"
+        return _Failure(replica, detail, last_output)
+
+
+def _cause(failure: _Failure) -> str:
+    return rollout.cause({**failure.replica, "detail": failure.detail})
+
+
+def _key(replica: ReplicaView | FormerReplica) -> tuple[int, int]:
+    return replica["fence"], cast("int", replica.get("restarts", -1))
+
+
+def _is_named(replica: ReplicaView | FormerReplica, prefix: str) -> bool:
+    """Whether a text such as `web.0 on node w1: ` is about this replica."""
+    is_slot = f".{replica['slot']} on " in prefix
+    return is_slot and prefix.endswith(f" {replica['node_name']}: ")
+
+
+def _output_for(cause: str, attempts: Sequence[Attempt]) -> list[str]:
+    """Return the output of the attempt that ended with this cause, or else the newest output."""
+    ended = (attempt for attempt in attempts if attempt.end and cause.endswith(attempt.end))
+    written = (attempt for attempt in attempts if attempt.output)
+    attempt = next(ended, None) or next(written, None)
+    return [*attempt.output] if attempt else []

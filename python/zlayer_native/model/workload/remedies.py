@@ -1,0 +1,173 @@
+"""Suggests the fix for a common failure, from its cause and the program's last output.
+
+This reads messages that are written for people, so it only gives advice and decides nothing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+#: The options of `zlayerd run` that are not named after their key.
+_OPTIONS = {
+    "exec": "COMMAND",
+    "ports": "--port",
+    "resources.cpu": "--cpu",
+    "resources.devices": "--gpu",
+    "resources.memory": "--memory",
+}
+
+
+class Remedy(NamedTuple):
+    """What to change.
+
+    Attributes:
+        text: the advice.
+        key: the key of the service or job file that it is about.
+    """
+
+    text: str
+    key: str
+
+
+class _Rule(NamedTuple):
+    #: Searched for in the cause or the output. `{0}` in the advice stands for its group.
+    pattern: str
+    key: str
+    #: `{key}` stands for the key, or for its option.
+    advice: str
+    #: Applies only if the declaration has none of these keys.
+    unless: tuple[str, ...] = ()
+
+
+#: The keys that bring a program's own files to the node.
+_SHIPPING = ("artifact", "image", "workdir")
+_NOT_SHIPPED = "your files are not on the node: send them with {artifact}"
+_NOT_INSTALLED = "{0} is not installed on the node: check its name, or add its package to {key}"
+_PORT_TAKEN = "stop the other process, or let the cluster choose a free port with `auto` in {key}"
+_NO_MODULE = r"(?:No module named|Could not import module) ['\"]?(\w+)"
+
+#: The first rule that matches applies.
+_OF_CAUSE = (
+    _Rule(
+        r"could not start: working directory (.+): No such file",
+        "workdir",
+        "{0} does not exist on the node: correct {key}, or leave it out",
+    ),
+    _Rule(
+        r"could not start: \S+ \(its arguments are left out\)",
+        "exec",
+        "give the program and each of its arguments as a separate word of {key}",
+    ),
+    _Rule(r"could not start: (?!/)\S*/\S+: No such file", "artifact", _NOT_SHIPPED, _SHIPPING),
+    _Rule(
+        r"could not start: (\S*/\S+): No such file",
+        "exec",
+        "{0}, or the interpreter in its #! line, is not on the node: check the path in {key}",
+    ),
+    _Rule(
+        r"could not start: python: No such file",
+        "exec",
+        "the node has no program called python: use python3 in {key}",
+        ("image",),
+    ),
+    _Rule(r"could not start: (\S+): No such file", "requirements", _NOT_INSTALLED, ("image",)),
+    _Rule(r"could not start: (\S+): No such file", "exec", "the image has no {0}: check {key}"),
+    _Rule(
+        r"could not start: (\S+): Permission denied",
+        "exec",
+        "make {0} executable with chmod +x, or start {key} with its interpreter",
+    ),
+    _Rule(
+        r"could not start: (\S+): Exec format error",
+        "exec",
+        "give {0} a #! line, or start {key} with its interpreter",
+    ),
+    _Rule(r"there is no user (\S+)", "user", "create the account {0} on the node, or change {key}"),
+    _Rule(
+        r"requirements: there is no file (\S+)",
+        "requirements",
+        "{key} is a path in the artifact: put {0} there, and check that it is not ignored",
+    ),
+    _Rule(
+        r"No solution found|No matching distribution",
+        "requirements",
+        "correct the names and versions in {key}",
+    ),
+    _Rule(
+        r"waiting for the program to listen on \S+:([0-9]+)",
+        "ports",
+        "unless the program is slow to start, it listens on another port than {0}: pass it"
+        " ${{PORT_<NAME>}}, or give its fixed port in {key}",
+    ),
+    _Rule(
+        r"(?:check got|answered) .HTTP/1\.[01] ([45][0-9][0-9])",
+        "health",
+        "{key} needs a path that responds with a status below 400, and this one gives {0}",
+    ),
+    _Rule(r"port [0-9]+ is in use by another process", "ports", _PORT_TAKEN),
+    _Rule(r"out of memory$", "resources.memory", "raise {key}, or make the program use less"),
+    _Rule(r"^timed out$", "timeout", "raise {key}, or make the task shorter"),
+    _Rule(r"label: wants ", "select", "correct {key}, or give a node this label"),
+    _Rule(r"cpu: wants [^,]+, has", "resources.cpu", "lower {key}, or add a larger node"),
+    _Rule(r"memory: wants [^,]+, has", "resources.memory", "lower {key}, or add a larger node"),
+    _Rule(r"gpu: wants [^,]+, has", "resources.devices", "lower {key}, or add a node with GPUs"),
+    _Rule(
+        r"exit code 0$",
+        "kind",
+        "a service has to keep running: to run a program once, set {key} to job",
+    ),
+)
+
+#: For a program that has exited with an error.
+_OF_OUTPUT = (
+    _Rule(
+        _NO_MODULE,
+        "requirements",
+        "if {0} is your own code, send it with {artifact}, and otherwise add its package to {key}",
+        _SHIPPING,
+    ),
+    _Rule(_NO_MODULE, "requirements", "add the package that provides {0} to {key}"),
+    _Rule(r"can't open file|cannot open \S+: No such file", "artifact", _NOT_SHIPPED, _SHIPPING),
+    _Rule(
+        r"can't open file '(?:[^']*/)?([^'/]+)'",
+        "exec",
+        "{0} is not at this path on the node: check {key}, and that the file is not ignored",
+    ),
+    _Rule(
+        r"(?m)sh: (?:line )?[0-9]+: ([\w.-]+): (?:command )?not found$",
+        "requirements",
+        _NOT_INSTALLED,
+        ("image",),
+    ),
+    _Rule(r"Address already in use", "ports", _PORT_TAKEN),
+    _Rule(
+        r"(?m)in __getitem__\n(?:.*\n){0,2}KeyError: '([A-Z][A-Z0-9_]*)'$",
+        "env",
+        "the program does not inherit your shell's variables: set {0} with {key}",
+    ),
+)
+
+
+def remedy_for(
+    cause: str, output: Sequence[str], declared: Mapping[str, Any], *, as_options: bool = False
+) -> Remedy | None:
+    """Return the likely fix for a failure; None if it is not a known one.
+
+    Args:
+        cause: what the cluster reports, such as `exit code 1`.
+        output: the last lines that the program wrote.
+        declared: the service or job.
+        as_options: name the options of `zlayerd run` instead of the keys of a file.
+    """
+    searches = [(rule, cause) for rule in _OF_CAUSE]
+    if re.search(r"exit code [1-9]", cause):
+        searches += [(rule, "\n".join(output)) for rule in _OF_OUTPUT]
+    for rule, text in searches:
+        if (match := re.search(rule.pattern, text)) and not any(map(declared.get, rule.unless)):
+            key = _OPTIONS.get(rule.key, f"--{rule.key}") if as_options else rule.key
+            artifact = "`--artifact .`" if as_options else "`artifact: .`"
+            advice = rule.advice.format(*match.groups(), key=f"`{key}`", artifact=artifact)
+            return Remedy(advice, rule.key)
+    return None
