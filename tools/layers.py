@@ -10,7 +10,7 @@ import subprocess
 import sys
 from typing import Any
 
-#: What each crate of ours may use of ours.
+#: Which of our crates each one may use, besides zlayer-collections.
 ARROWS: dict[str, set[str]] = {
     "base2histogram": set(),
     "zlayer-collections": set(),
@@ -82,7 +82,8 @@ def main() -> int:
         f"{name} has no arrows in tools/layers.py" for name in ours.values() if name not in ARROWS
     ]
     for member, name in ours.items():
-        wrong = {ours[used] for used in edges[member] if used in ours} - ARROWS.get(name, set())
+        allowed_crates = ARROWS.get(name, set()) | {"zlayer-collections"}
+        wrong = {ours[used] for used in edges[member] if used in ours} - allowed_crates
         problems += [
             f"{name} depends on {used}, which its room may not use" for used in sorted(wrong)
         ]

@@ -55,6 +55,7 @@ VALUES = {
     "{f' --run run' if run else ''}": [" --run 1"],
     "{task}": ["0"],
     "{source}": ["train.0:model"],
+    "{kind}.{key}": ["service.health", "job.timeout"],
     "{kind}": ["service", "job"],
     "{noun}": ["service", "job"],
     "{expect.role}": ["client"],
@@ -67,6 +68,7 @@ VALUES = {
     "-f FILE": ["-f app/service.yaml"],
     "--from-folder {folder}": ["--from-folder passwords"],
     "put {secret} FILE": ["put key"],  # `follow` names the file.
+    "{FILE_NAME}": ["app/service.yaml"],
     "FOLDER": ["app"],
     "PATH": ["/data"],
     "RESOURCE=AMOUNT": ["gpu=8"],

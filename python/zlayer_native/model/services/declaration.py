@@ -11,12 +11,14 @@ from pydantic import Field, model_validator
 from zlayer_native._public import public
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.origins import Path
+from zlayer_native.model.reporting.problems import nearest, shown
 from zlayer_native.model.services.route import UNREADY_FIRST, Route
 from zlayer_native.model.validation.fields import Switch, choice
 from zlayer_native.model.workload.blocks import Health, Restart, Update
 from zlayer_native.model.workload.fields import Replicas
 from zlayer_native.model.workload.files import FileName
 from zlayer_native.model.workload.network_fields import NETWORK_UNREADY_FIRST, Aliases, Published
+from zlayer_native.model.workload.spellings import means_job
 from zlayer_native.model.workload.workload import Errors, Workload
 
 if TYPE_CHECKING:
@@ -42,6 +44,9 @@ _PROCESS_KEYS = (
     ("stop", "signal"),
     ("logs",),
 )
+
+#: The values of `kind` in a file.
+_KINDS = ("service", "per_node", "job")
 
 
 @public
@@ -106,9 +111,16 @@ class Service(Workload):
     @classmethod
     def _reject_job(cls, data: Any) -> Any:
         """Reject a job with a single error, instead of one for each of its keys."""
-        if isinstance(data, dict) and data.get("kind") == "job":
-            expected = "service or per_node; use `zlayerd job apply` for it"
+        if isinstance(data, dict) and means_job(data.get("kind")):
+            expected = "service or per_node; use `zlayerd job apply` for kind: job"
             raise field_errors([(("kind",), field_error("this is a job", expected))])
+        kind = data.get("kind") if isinstance(data, dict) else None
+        if isinstance(kind, str) and kind not in _KINDS:
+            # The other keys can't be judged before it is known whether this is a job.
+            closest = "job" if "job" in kind.lower() else nearest(kind, _KINDS)
+            hint = f", did you mean {closest}?" if closest else ""
+            error = field_error(f"got {shown(kind)}{hint}", f"one of {', '.join(_KINDS)}")
+            raise field_errors([(("kind",), error)])
         return data
 
     @model_validator(mode="after")

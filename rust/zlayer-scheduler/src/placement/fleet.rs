@@ -245,6 +245,11 @@ impl Fleet {
     /// available.
     #[must_use]
     pub fn emptied(&self) -> Self {
+        self.without_work(true)
+    }
+
+    /// Return the fleet as it would be if nothing ran. With `opens_nodes`, all nodes that can run replicas are available.
+    pub(crate) fn without_work(&self, opens_nodes: bool) -> Self {
         let mut fleet = self.clone();
         fleet.services.clear();
         fleet.reserved.clear();
@@ -253,7 +258,7 @@ impl Fleet {
             let entry = &mut fleet.entries[index as usize];
             entry.services.clear();
             entry.room.clear();
-            if entry.availability != Availability::RunsNothing {
+            if opens_nodes && entry.availability != Availability::RunsNothing {
                 entry.availability = Availability::Available;
             }
             fleet.refresh(index);

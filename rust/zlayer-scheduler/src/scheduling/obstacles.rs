@@ -72,9 +72,13 @@ impl FleetState {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
         let is_pinned = spec.kind == Kind::Service && spec.is_pinned();
         let mut bound = slots.iter().filter(|_| is_pinned);
-        let pinned =
-            bound.find_map(|slot| bound_node(service, *slot, spec, &self.fleet, &self.view));
-        self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid)
+        let pinned = bound.find_map(|slot| bound_node(service, *slot, spec, &self.fleet, &self.view));
+        let mut misses =
+            self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid);
+        if spec.is_job() {
+            misses.iter_mut().for_each(Miss::rank_for_job);
+        }
+        misses
     }
 
     /// Describe each miss. This costs one pass over the replicas of the services on those nodes.
@@ -256,8 +260,15 @@ impl FleetState {
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {
         let id = wanted.service.id;
         let demand = &*self.view.demand(wanted.service, wanted.spec);
-        let mut empty = self.fleet.emptied();
-        let max_count = empty.place(id, demand, count, &SortedMap::new()).len();
+        let place_on_empty = |opens_nodes| {
+            let mut empty = self.fleet.without_work(opens_nodes);
+            (empty.place(id, demand, count, &SortedMap::new()).len(), empty)
+        };
+        // An unavailable node is named only if the available nodes are too few.
+        let (max_count, empty) = match place_on_empty(false) {
+            (max_count, _) if max_count < count as usize => place_on_empty(true),
+            enough => enough,
+        };
         if max_count < count as usize {
             return Err(format!("the nodes could hold only {max_count}, even if they were empty"));
         }
@@ -268,6 +279,7 @@ impl FleetState {
         misses.retain(|miss| {
             placed < max_count && empty.replicas_on(id, miss.node) > fitted(miss.node)
         });
+        misses.iter_mut().for_each(Miss::rank_for_job);
         let prefix =
             if placed > 0 { format!("{placed} would fit; for the next, ") } else { String::new() };
         Ok((prefix, misses))

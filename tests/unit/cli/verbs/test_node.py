@@ -48,11 +48,20 @@ def test_a_list_is_aligned_columns_in_a_pipe(zlayerd: Zlayerd) -> None:
         "TTL",
         "LABELS",
         "HEALTH",
+        "CORES",
+        "MEMORY",
     ]
     assert first[:4] == ["1000", "w00", "Ready", "session_opened"]
-    assert first[4:] == ["12s ago", "1s ago", "10s", "gpu=a100,zone=eu-1", "ok"]
+    assert first[4:9] == ["12s ago", "1s ago", "10s", "gpu=a100,zone=eu-1", "ok"]
     assert second[1:4] == ["w01", "Suspect", "connection_lost"]
     assert third[1:6] == ["w02", "Unreachable", "lease_expired", "12s ago", "-"]
+
+
+def test_a_list_shows_what_each_node_offers(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+    inventory = {"os": "linux", "arch": "x86_64", "cpu_millicores": 3500, "memory_bytes": 8 << 30}
+    inventory |= {"devices": [], "ports": {"first": 20000, "last": 20099}}
+    cluster.state.add_node(1003, "w03", inventory=inventory)
+    assert zlayerd("node", "ls").rows[-1][-2:] == ["3.5", "8.0GiB"]
 
 
 def test_columns_start_at_the_same_place_in_every_line(zlayerd: Zlayerd) -> None:
@@ -141,7 +150,7 @@ def test_wrong_usage_exits_2(zlayerd: Zlayerd, args: list[str], says: str) -> No
     assert says in zlayerd("node", "ls", *args, code=2).err
 
 
-def test_what_the_api_refuses_is_told_with_its_reason(zlayerd: Zlayerd) -> None:
+def test_an_api_rejection_is_shown_with_its_reason(zlayerd: Zlayerd) -> None:
     refused = zlayerd("node", "ls", "-l", "zone in eu", code=1).err
     assert "selector 'zone in eu': character 9: expected '(' and values" in refused
 
@@ -207,14 +216,12 @@ def test_drain_and_undrain(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert cluster.state.nodes[1000]["draining"] is False
 
 
-def test_remove_needs_a_yes_where_nobody_can_be_asked(
-    zlayerd: Zlayerd, cluster: FakeCluster
-) -> None:
+def test_remove_requires_yes_without_a_terminal(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert "pass --yes" in zlayerd("node", "remove", 1000, stdin="y\n", code=2).err
     assert 1000 in cluster.state.nodes
 
 
-def test_remove(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_remove_deletes_a_node_by_id_or_name(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     assert zlayerd("node", "remove", 1000, "--yes").out == "removed 1000 (w00)\n"
     assert list(cluster.state.nodes) == [1001, 1002]
     done = zlayerd("node", "remove", "w01", "-y", "-o", "json")
@@ -252,7 +259,9 @@ def test_one_unknown_node_removes_none(zlayerd: Zlayerd, cluster: FakeCluster) -
     assert len(cluster.state.nodes) == 3
 
 
-def test_prune_removes_who_has_long_been_gone(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_prune_removes_nodes_that_have_long_been_gone(
+    zlayerd: Zlayerd, cluster: FakeCluster
+) -> None:
     """By the cluster's time, which is years behind that of this machine."""
     now = 1_750_000_000_000
     cluster.state.clock["time_ms"] = now
@@ -348,7 +357,7 @@ def test_every_verb_takes_several_nodes(
 
 
 @pytest.mark.parametrize(("verb", "values", "is_done"), VERBS_FOR_SEVERAL)
-def test_the_others_are_changed_where_one_can_t_be(
+def test_other_nodes_are_changed_when_one_is_not_found(
     zlayerd: Zlayerd,
     cluster: FakeCluster,
     verb: list[str],
@@ -407,7 +416,7 @@ def test_no_other_node_is_tried_while_nobody_leads(
         ),
     ],
 )
-def test_what_chooses_no_node_changes_nothing(
+def test_an_invalid_node_selection_changes_nothing(
     zlayerd: Zlayerd, cluster: FakeCluster, args: list[str], says: str
 ) -> None:
     before = json.dumps(cluster.state.nodes)
@@ -473,7 +482,7 @@ def test_a_drain_has_a_reason(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
 
 
 @pytest.mark.parametrize(("state", "days"), [("Draining", "3d"), ("Unreachable", "9d")])
-def test_since_is_that_of_the_state_shown(
+def test_the_since_column_matches_the_state_shown(
     zlayerd: Zlayerd, cluster: FakeCluster, state: str, days: str
 ) -> None:
     now, day = int(time.time() * 1000) - 60_000, 86_400_000

@@ -79,7 +79,7 @@ def test_a_state_is_one_word(
     assert zlayerd("service", "ls").rows[1][2] == state
 
 
-def test_no_services_are_a_remark(zlayerd: Zlayerd) -> None:
+def test_an_empty_service_list_prints_a_hint(zlayerd: Zlayerd) -> None:
     assert "zlayerd service apply" in zlayerd("service", "ls").err
 
 
@@ -191,7 +191,7 @@ def test_wait_exits_3_when_the_update_failed(
     assert list(services.views) == ["web"]  # What follows in the file is not applied.
 
 
-def test_what_went_back_to_the_version_of_the_file_is_done(
+def test_a_rollback_to_the_applied_version_counts_as_done(
     zlayerd: Zlayerd, services: FakeServices, file: Path
 ) -> None:
     services.views["web"].update(phase="rolled_back")
@@ -205,7 +205,7 @@ def test_wait_names_what_it_waited_for(
     services.progress = [{"phase": "rolling", "message": "health of web.1, 9 s of 300 s"}]
     done = zlayerd("service", "apply", "-f", file, "--wait", "--timeout", "0s", code=1)
     assert "timed out after 0ms waiting for web: health of web.1, 9 s of 300 s" in done.err
-    assert "hint: the cluster keeps trying" in done.err
+    assert "the cluster keeps trying\nhint: `zlayerd service ps web`" in done.err
 
 
 def test_a_change_ends_the_pause_of_a_wait(
@@ -301,10 +301,11 @@ def test_a_failed_update_leads_to_its_output(
     zlayerd: Zlayerd, services: FakeServices, file: Path
 ) -> None:
     services.former = [1]
+    services.former_fields = {"version": 2}
     services.progress = [{"phase": "rolled_back", "version": 1}]
-    told = zlayerd("service", "apply", "-f", file, "--wait", code=3).err
-    assert "`zlayerd service logs web --previous`" in told
     services.output = {1: [(1, "stderr", "no such table\n")]}
+    told = zlayerd("service", "apply", "-f", file, "--wait", code=3).err
+    assert "web.1 | no such table\nhint: `zlayerd service logs web --previous`" in told
     assert zlayerd("service", "logs", "web", "--previous").out == "web.1 | no such table\n"
 
 
@@ -346,15 +347,16 @@ def test_diff_of_a_new_service_and_of_a_wrong_file(
     ("wanted", "verb", "count"),
     [
         ("web=6", {"scale": {"replicas": 6}}, 6),
+        ("web 3", {"scale": {"replicas": 3}}, 3),
         ("web=0", {"scale": {"replicas": 0}}, 0),
         ("web=+3", {"scale_by": {"by": 3}}, 5),
         ("web=-1", {"scale_by": {"by": -1}}, 1),
     ],
 )
-def test_scale(
+def test_scale_changes_the_number_of_replicas(
     zlayerd: Zlayerd, services: FakeServices, wanted: str, verb: dict[str, Any], count: int
 ) -> None:
-    assert f"web: version 1, {count} wanted" in zlayerd("service", "scale", wanted).out
+    assert f"web: version 1, {count} wanted" in zlayerd("service", "scale", *wanted.split()).out
     assert services.changes[0]["verb"] == verb
 
 
@@ -380,7 +382,7 @@ def test_scale_wants_a_name_and_a_number(
         (["rm", "web", "-y"], "remove"),
     ],
 )
-def test_a_verb_asks_for_its_change(
+def test_each_subcommand_requests_its_change(
     zlayerd: Zlayerd, services: FakeServices, args: list[str], verb: Any
 ) -> None:
     answer = json.loads(zlayerd("service", *args, "-o", "json").out)
@@ -388,7 +390,7 @@ def test_a_verb_asks_for_its_change(
     assert [change["verb"] for change in services.changes] == [verb]
 
 
-def test_rm_needs_a_yes_where_nobody_can_be_asked(zlayerd: Zlayerd, services: FakeServices) -> None:
+def test_rm_requires_yes_without_a_terminal(zlayerd: Zlayerd, services: FakeServices) -> None:
     assert "pass --yes" in zlayerd("service", "rm", "web", stdin="y\n", code=2).err
     assert list(services.views) == ["web"]
 

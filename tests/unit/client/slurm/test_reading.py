@@ -192,7 +192,7 @@ def test_a_bad_directive_is_refused_with_its_line(directive: str, part: str) -> 
     assert part in str(refused.value)
 
 
-def test_what_is_ignored_is_named() -> None:
+def test_ignored_options_get_a_note() -> None:
     made = request("--mail-type=ALL", "--mail-user a@b -p any", "--signal=USR1", typed="-Ax")
     assert placement(made, [{"labels": {}}])["select"] is None
     assert made.notes == [
@@ -250,7 +250,7 @@ def test_a_script_from_windows_runs_and_other_bytes_stay() -> None:
 @pytest.mark.parametrize(
     "content", [b"", b"echo", b"\n#!/bin/sh", b"#!\n", "#!/x".encode("utf-16")]
 )
-def test_what_is_no_script_is_refused(content: bytes) -> None:
+def test_an_invalid_script_is_rejected(content: bytes) -> None:
     with pytest.raises(ConfigError, match=r"^job\.sh.*(interpreter|UTF-8)"):
         read_script(content, "job.sh")
 

@@ -14,6 +14,8 @@ from zlayer_native.model.jobs.reading import read_jobs
 from zlayer_native.model.jobs.spec import _fields, job_declaration_of, job_to_spec
 from zlayer_native.model.services import read_services
 from zlayer_native.model.services.advice import advise
+from zlayer_native.model.services.declaration import Service
+from zlayer_native.model.workload.messages import OWN_KEYS
 
 PAGE = (Path(__file__).parents[4] / "docs/guides/jobs.md").read_text()
 HEAD = "name: a\nkind: job\nexec: [a]\n"
@@ -54,7 +56,7 @@ def test_a_mistake_is_one_problem_with_its_line(tmp_path: Path, text: str, told:
     assert told in problem
 
 
-def test_a_job_is_no_service_whatever_its_other_keys(tmp_path: Path) -> None:
+def test_a_job_file_is_rejected_as_a_service(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as raised:
         read_services(written(tmp_path, f"{HEAD}count: 3\nretries: 1"))
     (problem,) = raised.value.problems
@@ -62,7 +64,7 @@ def test_a_job_is_no_service_whatever_its_other_keys(tmp_path: Path) -> None:
     assert "zlayerd job apply" in problem
 
 
-def test_what_is_shown_can_be_declared_again() -> None:
+def test_a_shown_job_can_be_declared_again() -> None:
     job = Job(
         name="a",
         python="a:main",
@@ -121,3 +123,9 @@ def test_a_job_keeps_gpus_usable_unless_it_says_how_to_spread(
     job = Job(name="a", exec=["a"], place=place)
     assert job_to_spec(Job(**job.model_dump())) == spec
     assert job.model_dump(exclude_unset=True)["place"] == place
+
+
+def test_each_key_of_only_one_kind_is_known_as_such() -> None:
+    of_jobs, of_services = {*Job.model_fields}, {*Service.model_fields}
+    assert {*OWN_KEYS["job"]} == of_jobs - of_services
+    assert {*OWN_KEYS["service"]} == of_services - of_jobs

@@ -60,7 +60,7 @@ def test_toml_and_yaml_agree_on_what_only_they_have(tmp_path: Path, written: str
     assert yaml.cluster.peers[0].labels == {"x": written}
 
 
-def test_what_a_program_gives_becomes_what_json_writes() -> None:
+def test_non_string_label_values_are_converted_as_in_json() -> None:
     given = {"a": 4, "b": True, "c": False, "d": 1.5, "e": "x"}
     cluster = zl.ClusterMode.parse(bent(WORKER, labels=given))
     assert isinstance(cluster, zl.WorkerTier)
@@ -79,7 +79,7 @@ def test_labels_of_machines_as_they_are() -> None:
     assert cluster.labels == labels
 
 
-def test_the_reserved_prefix_is_a_rule_that_bites(tmp_path: Path) -> None:
+def test_a_label_with_the_reserved_prefix_is_rejected(tmp_path: Path) -> None:
     problems = refused(
         tmp_path / "a.yaml",
         "cluster: {mode: worker-tier, role: worker, servers: ['a:1'], labels: {zlayer.io/a: b}}",
@@ -93,6 +93,6 @@ def test_a_name_may_have_upper_case(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("huge", [10**5000, -(10**5000)], ids=["positive", "negative"])
-def test_a_huge_number_is_no_label(huge: Any) -> None:
+def test_a_huge_integer_is_rejected_as_a_label(huge: Any) -> None:
     with pytest.raises(zl.ConfigError, match="a huge integer"):
         zl.ClusterMode.parse(bent(WORKER, labels={"x": huge}))

@@ -154,7 +154,7 @@ def test_the_ttl_is_made_of_the_five_fields() -> None:
     assert cluster.adaptive_ttl_config() == AdaptiveTtlConfig(11, 601, 0, 51, 300)
 
 
-def test_the_base_of_the_modes_is_none_itself() -> None:
+def test_the_base_class_of_the_modes_cannot_be_instantiated() -> None:
     with pytest.raises(TypeError, match="the class of a specific mode"):
         ClusterMode()
 
@@ -376,7 +376,7 @@ def test_every_check_names_key_problem_and_expectation(
 
 
 @pytest.mark.parametrize("block", [None, 5, "raft", [], [RAFT], True])
-def test_a_cluster_that_is_no_block_is_refused(tmp_path: Path, block: object) -> None:
+def test_a_cluster_value_that_is_not_a_mapping_is_rejected(tmp_path: Path, block: object) -> None:
     if block is None:  # All of its keys may be comments.
         assert load_document(tmp_path, {"cluster": block}).cluster == SingleNode()
         return

@@ -66,7 +66,7 @@ def test_there_are_fourteen() -> None:
 
 
 @pytest.mark.parametrize("role", ROLES)
-def test_a_block_of_all_fields_is_the_same_as_the_least_one(tmp_path: Path, role: str) -> None:
+def test_a_block_with_all_fields_equals_the_minimal_block(tmp_path: Path, role: str) -> None:
     whole = {**FOURTEEN, **ROLES[role], **QUIET}
     least = {**ROLES[role], **QUIET}
     assert zl.ClusterMode.parse(whole) == zl.ClusterMode.parse(least)
@@ -90,7 +90,7 @@ def test_every_attribute_can_be_read_whatever_the_role(role: str) -> None:
 
 @pytest.mark.parametrize("bad", [False, True], ids=["valid", "invalid"])
 @pytest.mark.parametrize("role", ROLES)
-def test_what_the_other_role_has_is_ignored_and_said_once(
+def test_keys_of_the_other_role_are_ignored_with_one_warning(
     tmp_path: Path, role: str, bad: bool
 ) -> None:
     foreign = {key: 1.5 if bad else value for key, value in FOREIGN[role].items()}
@@ -119,7 +119,7 @@ def test_a_key_that_no_role_knows_is_an_error(tmp_path: Path, role: str) -> None
 
 
 @pytest.mark.parametrize("role", ROLES)
-def test_the_class_of_the_mode_makes_that_of_the_role(role: str) -> None:
+def test_the_worker_tier_constructor_builds_the_config_of_the_role(role: str) -> None:
     made = zl.WorkerTier(**ROLES[role])
     assert made == zl.ClusterMode.parse(ROLES[role])
     assert pickle.loads(pickle.dumps(made)) == made
@@ -137,7 +137,7 @@ def test_the_class_of_the_mode_wants_a_role() -> None:
 
 @pytest.mark.parametrize("format", ["yaml", "toml", "json"])
 @pytest.mark.parametrize("role", ROLES)
-def test_what_is_written_back_loads_again(tmp_path: Path, role: str, format: str) -> None:
+def test_a_serialized_configuration_loads_again(tmp_path: Path, role: str, format: str) -> None:
     config = load_document(tmp_path, {"cluster": {**FOURTEEN, **ROLES[role], **FOREIGN[role]}})
     text = render(config, format)  # type: ignore[arg-type]
     assert load(tmp_path / f"again.{format}", text) == config

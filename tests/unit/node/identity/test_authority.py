@@ -18,7 +18,7 @@ from zlayer_native.node.identity.keys import new_key
 from zlayer_native.node.identity.server_certificates import ServerCertificates
 
 
-def test_it_is_the_same_when_it_is_opened_again(tmp_path: Path) -> None:
+def test_an_authority_is_unchanged_when_reopened(tmp_path: Path) -> None:
     made = Authority.create(tmp_path / "cluster")
     opened = Authority.open(tmp_path / "cluster")
     assert opened.cluster_id == made.cluster_id
@@ -26,7 +26,7 @@ def test_it_is_the_same_when_it_is_opened_again(tmp_path: Path) -> None:
     assert Authority.open_or_create(tmp_path / "cluster").ca_pem == made.ca_pem
 
 
-def test_its_files_are_private(tmp_path: Path) -> None:
+def test_the_files_of_an_authority_are_private(tmp_path: Path) -> None:
     Authority.create(tmp_path / "cluster")
     found = {p.name: stat.S_IMODE(p.stat().st_mode) for p in (tmp_path / "cluster").iterdir()}
     assert found == dict.fromkeys(("ca.key", "ca.pem", "token.key", "cluster.json"), 0o600)
@@ -113,7 +113,7 @@ def test_a_retiring_ca_is_still_trusted(tmp_path: Path) -> None:
         Authority.open(tmp_path / "new")
 
 
-def test_its_repr_says_which_cluster_and_no_more(tmp_path: Path) -> None:
+def test_the_repr_of_an_authority_shows_only_the_cluster_id(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "cluster", "c1")
     assert repr(authority) == "Authority('c1')"
     assert repr(authority.token_signer) == "TokenSigner('c1')"
@@ -126,7 +126,9 @@ class TestServerCertificates:
         authority = Authority.open_or_create(tmp_path / "cluster", now=lambda: now)
         return ServerCertificates(authority, tmp_path / "cluster", node_id, lambda: now)
 
-    def test_they_survive_a_restart_and_are_renewed_at_half_life(self, tmp_path: Path) -> None:
+    def test_certificates_survive_a_restart_and_are_renewed_at_half_life(
+        self, tmp_path: Path
+    ) -> None:
         begin = datetime.now(UTC)
         first = self.make(tmp_path, begin)
         server, join = first.server(), first.join()
@@ -141,7 +143,7 @@ class TestServerCertificates:
     @pytest.mark.parametrize(
         "ahead", [timedelta(hours=3), timedelta(days=40), timedelta(days=3000)]
     )
-    def test_one_of_the_future_is_replaced_once_the_clock_is_right(
+    def test_a_future_dated_certificate_is_replaced_once_the_clock_is_right(
         self, tmp_path: Path, ahead: timedelta
     ) -> None:
         now = datetime.now(UTC)
@@ -184,7 +186,7 @@ class TestServerCertificates:
         with pytest.raises(IdentityError, match="too open"):
             self.make(tmp_path, now).server()
 
-    def test_their_keys_are_known_as_the_clusters_own(self, tmp_path: Path) -> None:
+    def test_server_keys_are_recognized_as_the_clusters_own(self, tmp_path: Path) -> None:
         now = datetime.now(UTC)
         self.make(tmp_path, now).server()
         authority = Authority.open(tmp_path / "cluster")

@@ -28,7 +28,9 @@ async def monitored(*events: dict[str, object]) -> tuple[SessionMonitor, list[bo
     return monitor, seen
 
 
-async def test_it_knows_whether_the_cluster_answers(caplog: pytest.LogCaptureFixture):
+async def test_the_monitor_tracks_whether_the_session_is_connected(
+    caplog: pytest.LogCaptureFixture,
+):
     caplog.set_level(logging.INFO, "zlayer_native")
     _, seen = await monitored(
         {"type": "connected", "server": "a:1"},
@@ -63,7 +65,7 @@ async def test_a_worker_whose_identity_was_copied_is_told_to_set_its_folder_asid
     assert not ended.value.retryable
 
 
-async def test_dials_that_come_to_nothing_are_told_of_once_a_minute(
+async def test_failed_connection_attempts_are_logged_once_a_minute(
     caplog: pytest.LogCaptureFixture,
 ):
     session, clock = FakeSession({}), Clock()

@@ -43,7 +43,7 @@ def test_a_file_that_is_there_is_not_replaced(folder: Path) -> None:
     assert (folder / "b").read_bytes() == b"old"
 
 
-def test_what_breaks_off_leaves_nothing(folder: Path) -> None:
+def test_an_interrupted_write_leaves_no_file(folder: Path) -> None:
     def break_off() -> None:
         with NewFile(folder / "b") as new:
             new.write(b"half")
@@ -54,7 +54,7 @@ def test_what_breaks_off_leaves_nothing(folder: Path) -> None:
     assert list(folder.iterdir()) == []
 
 
-def test_a_file_that_somebody_prepared_is_not_used(folder: Path) -> None:
+def test_a_planted_file_is_not_reused(folder: Path) -> None:
     prepared = folder / ".b.part"
     prepared.touch(mode=0o666)
     inode = prepared.stat().st_ino

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -21,8 +22,9 @@ app = options.new_app()
 @app.command()
 def command(
     remote: ChangingRemote,
+    paths: options.FileArguments = None,
     file: Annotated[
-        list[str],
+        list[str] | None,
         typer.Option(
             "--file",
             "-f",
@@ -30,7 +32,7 @@ def command(
             help="YAML file with services and jobs, or a directory of such files; - for standard"
             " input; repeatable.",
         ),
-    ],
+    ] = None,
     var: Annotated[
         list[str] | None,
         typer.Option("--var", metavar="NAME=VALUE", help="Set one of the files' vars; repeatable."),
@@ -91,6 +93,7 @@ def command(
     timeout.
 
     Examples:
+        zlayerd apply zlayer.yaml --wait
         zlayerd apply -f shop/ --wait -m "Fix the cart"
         zlayerd apply -f shop/ --app shop --prune --wait
         zlayerd apply -f shop/ --var-file staging.yaml --dry-run
@@ -103,6 +106,7 @@ def command(
     from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.applications.sources import Sources
 
+    file = options.files(paths, file)
     limit = None if timeout is None else options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
@@ -118,6 +122,7 @@ def command(
     if pull:
         pull_again(parts)
     apply_options = How(dry_run=dry_run, force=force, converges=True)
+    began = time.monotonic()
     with remote.connect() as api:
         if application is not None:
             done, begun = released(api, application, parts, apply_options, prune=prune)
@@ -135,7 +140,7 @@ def command(
                 if output.is_document(output_format) and done:
                     output.document(output_format, {"items": [*map(_as_document, done)]})
         if wait:  # A release waits neither for jobs, nor for services that it has not changed.
-            wait_for_each(api, done, limit)
+            wait_for_each(api, done, limit, began)
 
 
 def _show_release(
