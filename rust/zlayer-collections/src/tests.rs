@@ -65,7 +65,10 @@ fn apply(operation: Operation, map: &mut SortedMap<u8, u32>, model: &mut BTreeMa
         Operation::PopFirst => assert_eq!(map.pop_first(), model.pop_first()),
         Operation::PopFirstBelow(limit) => {
             let first = model.first_entry().filter(|entry| *entry.key() < limit);
-            assert_eq!(map.pop_first_if(|key| *key < limit), first.map(btree_map::OccupiedEntry::remove));
+            assert_eq!(
+                map.pop_first_if(|key| *key < limit),
+                first.map(btree_map::OccupiedEntry::remove)
+            );
         }
         Operation::RetainUnlessMultipleOf(divisor) => {
             map.retain(|key, _| key % divisor != 0);

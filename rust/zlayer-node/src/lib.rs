@@ -48,6 +48,7 @@ mod port_metrics;
 mod requests;
 mod server_verifier;
 mod streams;
+mod task;
 mod tls;
 mod wire_records;
 mod wire_tasks;

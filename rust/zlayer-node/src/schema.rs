@@ -113,7 +113,8 @@ impl Schemas {
             .takes::<requests::AccountingQuery>()
             .gives::<crate::answers::queue::QueueView>()
             .gives::<crate::answers::queue::UsageReport>();
-        schemas.module("cluster_load", "The load of the cluster and of its nodes.")
+        schemas
+            .module("cluster_load", "The load of the cluster and of its nodes.")
             .gives::<crate::answers::load::ClusterLoad>()
             .gives::<crate::answers::load::NodeLoads>();
         schemas.add_server_schemas();

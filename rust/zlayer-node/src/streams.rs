@@ -27,6 +27,7 @@ use zlayer_core::record::NodeId;
 
 use crate::artifacts::link::Source;
 use crate::dial::dial_any;
+use crate::task::boxed;
 use crate::tls::STREAM_ALPN;
 
 /// Timeout for a worker to open a stream, and for a server to accept it.
@@ -95,11 +96,11 @@ impl Carrier {
             builder.worker_threads(1).thread_name("zlayer-streams").enable_all().build()
         };
         match self.0.get_or_init(start) {
-            Ok(runtime) => drop(runtime.spawn(async {
+            Ok(runtime) => drop(runtime.spawn(boxed(async {
                 if let Err(error) = stream.await {
                     tracing::debug!(%error, "a stream broke");
                 }
-            })),
+            }))),
             Err(error) => tracing::warn!(%error, "can't start the thread of streams"),
         }
     }

@@ -93,7 +93,8 @@ fn word() -> impl Strategy<Value = String> {
 }
 
 fn condition() -> impl Strategy<Value = ValueRule> {
-    let values = || proptest::collection::vec(r"|a|b|in|A\.1", 1..4).prop_map(FromIterator::from_iter);
+    let values =
+        || proptest::collection::vec(r"|a|b|in|A\.1", 1..4).prop_map(FromIterator::from_iter);
     prop_oneof![
         Just(ValueRule::Exists),
         Just(ValueRule::NotExists),

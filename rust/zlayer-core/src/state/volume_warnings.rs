@@ -334,7 +334,8 @@ impl State {
         let service = &new.service.name;
         let mut recorded =
             self.volumes().slots_of(service).flat_map(|(_, existing)| existing.names.keys());
-        let has_others = recorded.any(|name| new.spec.named_volumes().all(|existing| existing != name));
+        let has_others =
+            recorded.any(|name| new.spec.named_volumes().all(|existing| existing != name));
         let is_new = self.declared_service(service).is_none();
         (is_new && has_others && self.slots_with_data(new).is_empty()).then(|| {
             new.warning(format!(

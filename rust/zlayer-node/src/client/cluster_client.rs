@@ -26,6 +26,7 @@ use crate::locks::{HoldClock, LockClient, LockRequest};
 use crate::requests::{AdminResponse, ValueWrite};
 use crate::session::channel::{Channel, channel_slot};
 use crate::session::{Identity, Jitter, Servers, Trust, WorkerSession, check_caller, parse_server};
+use crate::task::boxed;
 use crate::wake_fd::WakeFd;
 
 /// Maximum number of pending requests, as on a server.
@@ -179,8 +180,8 @@ impl ClusterClient {
         let (locks, waiting) = RemoteLocks::new(calls.clone());
         let (lock_client, keeping) = LockClient::new(Arc::new(locks), clock);
         let stopping = CancellationToken::new();
-        runtime.spawn(stop_on_panic(stopping.clone(), waiting));
-        runtime.spawn(stop_on_panic(stopping.clone(), keeping));
+        runtime.spawn(boxed(stop_on_panic(stopping.clone(), waiting)));
+        runtime.spawn(boxed(stop_on_panic(stopping.clone(), keeping)));
         let watches = Arc::default();
         Ok(Self {
             runtime,
@@ -197,7 +198,7 @@ impl ClusterClient {
     /// Spawn work whose result goes into the completions. The work is cancelled if the client stops
     /// first.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(self.stopping.clone().run_until_cancelled_owned(work));
+        self.runtime.spawn(self.stopping.clone().run_until_cancelled_owned(boxed(work)));
     }
 
     /// Carry out a request. [`ClusterClient::drain`] returns its answer under the same ticket.

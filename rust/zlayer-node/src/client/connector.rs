@@ -12,6 +12,7 @@ use crate::session::channel::ChannelSlot;
 use crate::session::{
     H2Client, H2ConnectionTask, Identity, Jitter, Servers, Trust, dial_for_calls,
 };
+use crate::task::boxed;
 use zlayer_wire::v1::{ListServersRequest, ListServersResponse};
 
 /// Time limit of one dial.
@@ -104,9 +105,9 @@ impl Connector {
         };
         self.slot.put(None);
         if replaced {
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 drop(timeout(DRAIN_TIMEOUT, connection.ended()).await);
-            });
+            }));
         }
         replaced
     }

@@ -26,6 +26,7 @@ use crate::batcher::Batcher;
 use crate::dial::dial_any;
 use crate::peer_identity;
 use crate::session::{H2Client, WholeRequests};
+use crate::task::boxed;
 
 /// Timeout from the first packet until HTTP/2 is running: enough for a handshake on a busy machine.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -170,7 +171,7 @@ impl PeerChannel {
         let is_pinged = self.is_pinged;
         let serving = self.serving.clone();
         let candidates = addresses.candidates(target.id, &target.addr);
-        let task = self.dialling.spawn(async move {
+        let task = self.dialling.spawn(boxed(async move {
             let names: Vec<_> = candidates.iter().map(String::as_str).collect();
             let dialling = dial_any(&names, |socket| {
                 addresses.record_host(target.id, socket.ip());
@@ -182,7 +183,7 @@ impl PeerChannel {
             };
             dialled
                 .map_err(|why| DialFailure { why: format!("{target}: {why}"), at: Instant::now() })
-        });
+        }));
         let ended =
             || Err(DialFailure { why: "the server is shutting down".into(), at: Instant::now() });
         let boxed: Pin<Box<dyn Future<Output = Dialled> + Send>> =
@@ -234,10 +235,10 @@ async fn start(socket: TlsStream<TcpStream>, is_pinged: bool) -> hyper::Result<H
         .keep_alive_while_idle(true)
         .handshake(TokioIo::new(WholeRequests::new(socket)))
         .await?;
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "connection to a server");
         }
-    });
+    }));
     Ok(H2Client::direct(requests))
 }

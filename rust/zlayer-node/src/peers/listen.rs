@@ -29,6 +29,7 @@ use crate::handshakes::{Handshake, HandshakeError};
 use crate::limits::ConnectionLimit;
 use crate::peer_identity::{self, ServerIdentity};
 use crate::port_metrics::PortMetrics;
+use crate::task::boxed;
 use crate::tls;
 
 /// Concurrent requests on one connection.
@@ -74,9 +75,9 @@ impl PeerListener {
                 let handshake = handshakes.admit(address.ip());
                 let this = Arc::clone(&this);
                 let connections = Arc::clone(&connections);
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     this.serve(socket, address, handshake, &connections).await;
-                });
+                }));
             }
         };
         tokio::select! {
@@ -122,13 +123,13 @@ impl PeerListener {
             .max_frame_size(1 << 20)
             .max_concurrent_streams(STREAMS_MAX)
             .serve_connection(TokioIo::new(socket), service);
-        let serving = self.threads.raft.spawn(async move {
+        let serving = self.threads.raft.spawn(boxed(async move {
             tokio::select! {
                 // The other end has the error, and logs it.
                 _ = timeout(Duration::from_millis(valid_ms), connection) => {}
                 () = closing.cancelled() => {}
             }
-        });
+        }));
         // Fails only if the thread ends.
         let _ = serving.await;
     }

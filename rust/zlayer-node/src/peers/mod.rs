@@ -44,6 +44,7 @@ use crate::accept;
 use crate::error::NodeError;
 use crate::options::ServerOptions;
 use crate::port_metrics::PortMetrics;
+use crate::task::boxed;
 use credentials::Credentials;
 use listen::{PeerListener, TransferHandler};
 use threads::{Threads, start_threads};
@@ -117,10 +118,10 @@ impl PeerNet {
             connections_max: CONNECTIONS_MIN.max(CONNECTIONS_PER_NODE * nodes),
         };
         let (open, closed) = channel::<()>();
-        let accepting = threads.others.spawn(async move {
+        let accepting = threads.others.spawn(boxed(async move {
             let _open = open;
             listener.run(socket).await
-        });
+        }));
         let accepting = Mutex::new(Some(accepting));
         let closed = Mutex::new(closed);
         let runtimes = Mutex::new(Some(runtimes));

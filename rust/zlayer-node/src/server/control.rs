@@ -21,6 +21,7 @@ use crate::accept::{BoundListener, Listener};
 use crate::peers::PeerNet;
 use crate::port_metrics::RejectionLog;
 use crate::refusal::SessionRefusal;
+use crate::task::boxed;
 
 /// Time for the final statuses to reach the workers at shutdown: twice the time that a connection
 /// takes to close.
@@ -48,7 +49,7 @@ impl ControlThread {
     pub(super) fn run(self, runtime: &Runtime) {
         let Self { shared, forwarder, ticker, shards, listener, net } = self;
         runtime.block_on(async {
-            let mut ticker = tokio::spawn(ticker.run());
+            let mut ticker = tokio::spawn(boxed(ticker.run()));
             let accepting = accept(&shared, &forwarder, &shards, listener);
             tokio::select! {
                 Err(error) = accepting => shared.common.fail(format!("the worker port: {error}")),

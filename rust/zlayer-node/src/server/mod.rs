@@ -71,6 +71,7 @@ use crate::locks::{HoldClock, LockRequest};
 use crate::options::ServerOptions;
 use crate::requests::{AdminRequest, AdminResponse, NodesQuery, TokensQuery};
 use crate::requests::{StoredValue, ValueWrite};
+use crate::task::boxed;
 use crate::tls;
 use admin::state::Admin;
 use admin::{api_token_views, ca_views, members, token_views, value_watch, views};
@@ -152,9 +153,9 @@ impl ServerNode {
     fn begin(&self, ticket: u64, request: ControlRequest) {
         if let Some(pending) = self.parts.completions.begin(ticket) {
             let forwarder = Arc::clone(&self.parts.forwarder);
-            self.parts.control.spawn(async move {
+            self.parts.control.spawn(boxed(async move {
                 pending.complete(forwarder.submit(request).await);
-            });
+            }));
         }
     }
 
@@ -189,9 +190,9 @@ impl ServerNode {
         let Some(acquired) = self.parts.completions.begin(ticket) else { return };
         let ended = self.parts.completions.begin_uncounted(ended);
         let cancelled = self.parts.lock_client.register(ticket);
-        self.parts
-            .control
-            .spawn(Arc::clone(&self.parts.lock_client).hold(request, cancelled, acquired, ended));
+        self.parts.control.spawn(boxed(
+            Arc::clone(&self.parts.lock_client).hold(request, cancelled, acquired, ended),
+        ));
     }
 
     /// Cancel the acquisition with this ticket. If the lock has already been acquired, it stays
@@ -206,7 +207,7 @@ impl ServerNode {
             let lock_client = Arc::clone(&self.parts.lock_client);
             self.parts
                 .control
-                .spawn(async move { pending.complete(lock_client.release(lock).await) });
+                .spawn(boxed(async move { pending.complete(lock_client.release(lock).await) }));
         }
     }
 
@@ -215,9 +216,9 @@ impl ServerNode {
     pub fn await_lock(&self, ticket: u64, lock: HeldLock, limit: Duration) {
         let pending = self.parts.completions.begin_uncounted(ticket);
         let shared = Arc::clone(&self.parts.shared);
-        self.parts.control.spawn(async move {
+        self.parts.control.spawn(boxed(async move {
             pending.complete(Ok(lock_calls::await_claim(&shared.common, &lock, limit).await));
-        });
+        }));
     }
 
     /// Submit independent writes, in as few log entries as possible. [`ServerNode::drain`] returns
@@ -225,10 +226,10 @@ impl ServerNode {
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (pending, writes) = self.parts.completions.begin_all(writes);
         let forwarder = Arc::clone(&self.parts.forwarder);
-        self.parts.control.spawn(async move {
+        self.parts.control.spawn(boxed(async move {
             let commands = writes.into_iter().map(Command::from).collect();
             pending.complete(forwarder.submit_writes(commands).await);
-        });
+        }));
     }
 
     /// Read the value of a key from this server's state.
@@ -258,13 +259,13 @@ impl ServerNode {
         let pending = self.parts.completions.begin_uncounted(ticket);
         let shared = Arc::clone(&self.parts.shared);
         let watch = self.value_watches.get(watch);
-        self.parts.control.spawn(async move {
+        self.parts.control.spawn(boxed(async move {
             pending.complete(Ok(match watch.next(&shared.admin, prefix, seen, mark).await {
                 Some(part) if as_json => value_watch::document(&part),
                 Some(part) => value_watch::changes(&part),
                 None => zlayer_core::command::Outcome::Done.into(),
             }));
-        });
+        }));
     }
 
     /// End a watch of values.
@@ -344,10 +345,10 @@ impl ServerNode {
     pub fn next_material_request(&self, ticket: u64) {
         let pending = self.parts.completions.begin_uncounted(ticket);
         let sessions = Arc::clone(&self.shared().sessions);
-        self.parts.control.spawn(async move {
+        self.parts.control.spawn(boxed(async move {
             let request = sessions.material_requests.next().await;
             pending.complete(Ok(AdminResponse::document(&request)));
-        });
+        }));
     }
 
     /// Decrypt a secret for the embedding program's own use. The response is `{"text": …}`, with
@@ -355,7 +356,7 @@ impl ServerNode {
     pub fn open_secret(&self, ticket: u64, name: String) {
         let pending = self.parts.completions.begin_uncounted(ticket);
         let sessions = Arc::clone(&self.shared().sessions);
-        self.parts.control.spawn(async move {
+        self.parts.control.spawn(boxed(async move {
             let opened = async {
                 let state = &sessions.common.state;
                 let value = state.with_state(|state| Some(state.secret(&name)?.value.clone()))?;
@@ -364,7 +365,7 @@ impl ServerNode {
             };
             let text = opened.await;
             pending.complete(Ok(AdminResponse::Document(serde_json::json!({"text": text}))));
-        });
+        }));
     }
 
     /// Respond to a request for material with the content, or with the reason why it is
@@ -516,10 +517,10 @@ impl ServerNode {
                 }
                 (None, None) => return false,
             };
-        self.parts.control.spawn(async move {
+        self.parts.control.spawn(boxed(async move {
             // Fails only if the wait below has timed out.
             let _ = done.send(task.await);
-        });
+        }));
         result.recv_timeout(timeout).unwrap_or(false)
     }
 

@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::common::Common;
+use crate::task::boxed;
 
 /// Run a task on `runtime`; if it panics, stop the server permanently with a reason that has the
 /// task's `name`.
@@ -17,10 +18,10 @@ pub(crate) fn supervise(
     name: &'static str,
     task: impl Future<Output = ()> + Send + 'static,
 ) {
-    let task = runtime.spawn(async move {
+    let task = runtime.spawn(boxed(async move {
         task.await;
         Ok::<(), std::convert::Infallible>(())
-    });
+    }));
     watch(runtime, common, name, task);
 }
 
@@ -32,7 +33,7 @@ pub(crate) fn watch(
     task: JoinHandle<Result<(), impl Display + Send + 'static>>,
 ) {
     let common = common.clone();
-    runtime.spawn(async move {
+    runtime.spawn(boxed(async move {
         match task.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => common.fail(format!("{name}: {error}")),
@@ -43,7 +44,7 @@ pub(crate) fn watch(
                 }
             }
         }
-    });
+    }));
 }
 
 /// Return the message of a panic.

@@ -16,6 +16,7 @@ use super::start::ServerParts;
 use crate::artifacts::error::{ArtifactError, Reason};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
 use crate::requests::{AdminError, AdminRequest, AdminResponse, NodesQuery};
+use crate::task::boxed;
 
 /// A server as seen from one scope. Within a project, names are local, and nothing of other
 /// projects is visible.
@@ -31,9 +32,9 @@ impl Within<'_> {
         let Self { parts, scope } = self;
         if let Some(pending) = parts.completions.begin(ticket) {
             let forwarder = Arc::clone(&parts.forwarder);
-            parts.control.spawn(async move {
+            parts.control.spawn(boxed(async move {
                 pending.complete(handle_in_scope(&forwarder, &scope, request).await);
-            });
+            }));
         }
     }
 

@@ -25,6 +25,7 @@ use super::options::{SessionOptions, parse_server};
 use super::protocol::{Effect, Input, LinkId, Protocol, SessionConfig};
 use crate::clock::Clock;
 use crate::error::NodeError;
+use crate::task::boxed;
 use crate::wire_records::inventory_to_wire;
 
 /// Receives a session's events. It runs on the session's own task, so it must be quick and must not
@@ -366,7 +367,7 @@ impl<O: Observer> Driver<O> {
             if self.protocol.is_over() {
                 link.close().await;
             } else {
-                tokio::spawn(link.close());
+                tokio::spawn(boxed(link.close()));
             }
         }
     }

@@ -12,6 +12,7 @@ use zlayer_core::events::incident::STALL_MS;
 use zlayer_wire::v1::ReplicaReport;
 
 use super::control::Control;
+use crate::task::boxed;
 
 /// Time between two checks, milliseconds.
 const CHECK_MS: u64 = 1_000;
@@ -52,7 +53,7 @@ impl LoopWatchdog {
     pub(super) fn feed(self: &Arc<Self>, runtime: &Handle) {
         let mut state = self.lock();
         match state.missed_checks.replace(0) {
-            None => drop(runtime.spawn(Arc::clone(self).watch())),
+            None => drop(runtime.spawn(boxed(Arc::clone(self).watch()))),
             Some(CHECKS_MAX..) => self.send(&state),
             Some(_) => {}
         }

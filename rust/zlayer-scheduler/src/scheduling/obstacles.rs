@@ -72,7 +72,8 @@ impl FleetState {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
         let is_pinned = spec.kind == Kind::Service && spec.is_pinned();
         let mut bound = slots.iter().filter(|_| is_pinned);
-        let pinned = bound.find_map(|slot| bound_node(service, *slot, spec, &self.fleet, &self.view));
+        let pinned =
+            bound.find_map(|slot| bound_node(service, *slot, spec, &self.fleet, &self.view));
         let mut misses =
             self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid);
         if spec.is_job() {

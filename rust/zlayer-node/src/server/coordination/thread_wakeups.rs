@@ -9,6 +9,8 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::watch::{Receiver, Sender};
 
+use crate::task::boxed;
+
 /// A channel, and its copy for this thread.
 struct Mirror {
     source: Receiver<u64>,
@@ -35,7 +37,7 @@ pub(super) fn on_this_thread(source: Receiver<u64>) -> Receiver<u64> {
         let receiver = local.subscribe();
         let mirror = Arc::new(Mirror { source, local });
         mirrors.push(Arc::downgrade(&mirror));
-        tokio::spawn(forward_changes(mirror));
+        tokio::spawn(boxed(forward_changes(mirror)));
         receiver
     })
 }

@@ -32,6 +32,7 @@ use crate::inherited::ForkEntry;
 use crate::limits::RateLimits;
 use crate::server::services::state::Services;
 use crate::server::supervision::panic_text;
+use crate::task::boxed;
 
 /// Maximum size of a query in bytes. The longest name fits, with EDNS options and padding.
 const QUERY_BYTES_MAX: usize = 1_232;
@@ -223,13 +224,13 @@ impl Responder {
             let Ok(stream) = TcpStream::from_std(stream) else { continue };
             let responder = Arc::clone(self);
             let mut place = admission.admit(source.ip());
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 let refused = &responder.services.sessions.metrics.dns_port.refused_connections;
                 tokio::select! {
                     limit = place.closed() => refused.add(limit),
                     () = responder.serve_connection(stream, source.ip()) => {}
                 }
-            });
+            }));
         }
     }
 

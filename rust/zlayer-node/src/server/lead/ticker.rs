@@ -27,6 +27,7 @@ use crate::server::leases::silence::{self, AwaitedServers};
 use crate::server::port::state::Port;
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
+use crate::task::boxed;
 
 /// Interval between ticks. This is the engine's default, from which its time bounds are derived.
 const TICK: Duration = Duration::from_millis(100);
@@ -201,7 +202,7 @@ impl Ticker {
             .with_state(|state| self.sessions.leases.locks.due(state, now));
         let (false, Some(leader)) = (items.is_empty(), self.state.leader_id()) else { return };
         let log = Arc::clone(&self.sessions.common.log);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let count = items.len();
             let released = match log.confirm_leader().await {
                 Ok(()) => log.propose_if_leader(leader, Command::ReleaseLocks { items }).await,
@@ -218,7 +219,7 @@ impl Ticker {
                     tracing::warn!(%error, "expired locks could not be freed; retrying");
                 }
             }
-        });
+        }));
     }
 
     /// Set the log's timestamp back if a clock that was ahead has stamped entries.
@@ -236,11 +237,11 @@ impl Ticker {
             "the log's newest timestamp was ahead of the servers' clocks, and was set back"
         );
         let correction = self.sessions.common.log.propose_if_leader(leader, correction);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             if let Err(error) = correction.await {
                 tracing::warn!(%error, "the timestamp could not be corrected");
             }
-        });
+        }));
     }
 
     /// Once a quorum has confirmed the leader, acknowledge the reports that arrived while it was
@@ -355,11 +356,11 @@ impl Ticker {
                 let command = Command::HoldExpiry { due: held.due, leases: held.leases };
                 let Some(leader) = self.state.leader_id() else { return };
                 let proposal = self.sessions.common.log.propose_if_leader(leader, command);
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     if let Err(error) = proposal.await {
                         tracing::warn!(%error, "the held expiry could not be recorded as an event");
                     }
-                });
+                }));
             }
         }
     }

@@ -20,6 +20,7 @@ use crate::server::leases::open_error::SessionOpenError;
 use crate::server::leases::silence::{self, Silence};
 use crate::server::session::remote_sessions::{Answers, RemoteSession, ended};
 use crate::server::session::state::Sessions;
+use crate::task::boxed;
 
 /// Interval between checks whether a quorum has confirmed the leader again. The log checks at the
 /// same interval.
@@ -87,7 +88,7 @@ pub(crate) fn serve_follower(
     let mut checks = interval(silence::CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut silence = Silence::default();
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         loop {
             tokio::select! {
                 biased;
@@ -113,7 +114,7 @@ pub(crate) fn serve_follower(
             }
         }
         let _ = follower.answers.send(Err(not_leading()));
-    });
+    }));
     let responses =
         stream::unfold(responses, async |mut responses| Some((responses.recv().await?, responses)));
     Ok(Box::pin(responses))

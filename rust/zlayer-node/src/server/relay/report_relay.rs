@@ -18,6 +18,7 @@ use super::forward::Forwarder;
 use crate::requests::{AdminResponse, WorkerReportsRequest};
 use crate::server::control_request::ControlRequest;
 use crate::server::services::state::Services;
+use crate::task::boxed;
 
 /// Delay before a failed request is retried. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -155,11 +156,11 @@ impl ReportRelay {
         tracing::debug!(node_id, error, "the inventory of a worker is not recorded yet");
         self.services.sessions.worker_reports.hold_refused(node_id, inventory.cloned());
         let services = Arc::clone(&self.services);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             sleep(REFUSED_INTERVAL).await;
             // A node that was removed in the meantime has no session, so it is not retried.
             let is_member = services.common.state.with_state(|state| state.node(node_id).is_some());
             services.sessions.worker_reports.retry_refused(node_id, is_member);
-        });
+        }));
     }
 }

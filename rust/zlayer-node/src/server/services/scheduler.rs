@@ -19,6 +19,7 @@ use super::revivals::confirm_revivals;
 use super::state::Services;
 use crate::answers::services::ServiceChanged;
 use crate::requests::{AdminError, AdminResponse, Handled, Reply, ServiceRequest, refusal_of};
+use crate::task::boxed;
 
 /// Maximum time that a request waits for other changes of the same service: a full queue on a slow
 /// disk. With its own commit, that stays below the time limit of a forwarded request.
@@ -84,11 +85,11 @@ impl Scheduler {
             for note in notes {
                 let log = Arc::clone(&services.common.log);
                 // The planner repeats a command that is lost.
-                tokio::spawn(async move { log.propose_if_leader(leader, note).await });
+                tokio::spawn(boxed(async move { log.propose_if_leader(leader, note).await }));
             }
             for decision in decisions {
                 let services = Arc::clone(services);
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     match commit(&services, leader, &decision).await {
                         Ok(_) => drop(
                             services
@@ -102,7 +103,7 @@ impl Scheduler {
                             tracing::debug!(service, %error, "a change of replicas was not committed");
                         }
                     }
-                });
+                }));
             }
             end_releases(services, leader).await;
         }

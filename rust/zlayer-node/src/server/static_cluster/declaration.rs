@@ -14,6 +14,7 @@ use zlayer_core::state::State;
 
 use super::cluster::StaticCluster;
 use crate::server::common::Common;
+use crate::task::boxed;
 
 /// Delay before the declaration is retried. The feature level of a new cluster rises right after
 /// its start.
@@ -150,10 +151,10 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
             leaders.sort_unstable();
             let log = Arc::clone(&common.log);
             // A slow disk must not keep this node from seeing who leads.
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 let outcome = log.propose(Command::NoteLeaders { leaders }).await;
                 tracing::debug!(noted = ?outcome, "the leaders are recorded");
-            });
+            }));
         }
         tokio::select! {
             // An error means that the log has stopped, and the server with it.

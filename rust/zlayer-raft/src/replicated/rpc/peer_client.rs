@@ -158,8 +158,9 @@ impl PeerClient {
         let now = Instant::now();
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let before = logged.get(&from);
-        let is_new = before
-            .is_none_or(|(logged_at, logged_kind)| *logged_kind != kind || logged_at.elapsed() > LOG_PAUSE);
+        let is_new = before.is_none_or(|(logged_at, logged_kind)| {
+            *logged_kind != kind || logged_at.elapsed() > LOG_PAUSE
+        });
         if is_new {
             logged.insert(from, (now, kind));
             tracing::warn!(peer = from, %refusal, "a peer rejected this server");

@@ -103,7 +103,8 @@ fn an_array_that_fills_the_open_nodes_waits_for_cores_and_not_for_a_closed_node(
 fn a_service_that_fills_the_open_nodes_does_not_blame_a_node_that_has_left() {
     let mut rig = named(&[2, 2]);
     rig.set_liveness(1_000, Liveness::Left, Reason::Leaving);
-    rig.request("web", ServiceVerb::Apply { replicas: Some(9), spec: Box::new(service(1)) }).unwrap();
+    rig.request("web", ServiceVerb::Apply { replicas: Some(9), spec: Box::new(service(1)) })
+        .unwrap();
     rig.pass(100);
     let full = "node b: cpu: wants 1, free 0, held by another replica of this service";
     assert_eq!(shortage(&rig, "web"), full);
