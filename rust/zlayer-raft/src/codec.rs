@@ -106,6 +106,17 @@ pub fn unpack_command(bytes: &[u8], depth_max: usize) -> Result<Command, String>
     Command::deserialize(&mut reader).map_err(|error| error.to_string())
 }
 
+/// Converts a JSON value to a command.
+///
+/// The value takes a detour through `MessagePack`, so that the command's deserializer, which reaches
+/// about 150 types, is compiled for one format only.
+///
+/// # Errors
+/// The value is not a command.
+pub fn command_from_value(value: &serde_json::Value) -> Result<Command, String> {
+    decode_named(&encode_named(value)?)
+}
+
 fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     bytes.push(FORMAT);

@@ -28,6 +28,7 @@ pub(crate) use admin::RESPONSE_TYPES;
 pub use applications::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 pub(crate) use commands::{InStaticMode, classify_command};
 pub use jobs::{JobQuery, JobsQuery};
+pub(crate) use json::deserialize_command;
 pub use json::{admin_request_from_json, command_from_json};
 pub use listings::{NodesQuery, TokensQuery};
 pub(crate) use policy::{Effect, Policy, Route, TimeLimit};

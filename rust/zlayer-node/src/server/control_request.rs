@@ -37,7 +37,7 @@ const PACKED_DEPTH_MAX: usize = 16;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ControlRequest {
     /// Propose a command.
-    Command(Command),
+    Command(#[serde(deserialize_with = "crate::requests::deserialize_command")] Command),
     /// Handle an admin request. Its name on the wire is `asked`, as in earlier releases.
     #[serde(rename = "asked")]
     Admin(AdminRequest),
