@@ -139,6 +139,9 @@ pub struct Keys<'a, K, V>(pub(crate) Iter<'a, K, V>);
 /// An iterator over the values of a map.
 pub struct Values<'a, K, V>(pub(crate) Iter<'a, K, V>);
 
+/// An iterator over the mutable values of a map.
+pub struct ValuesMut<'a, K, V>(pub(crate) IterMut<'a, K, V>);
+
 /// An iterator that consumes a map and yields its keys, or consumes a set.
 pub struct IntoKeys<K, V>(pub(crate) IntoIter<K, V>);
 
@@ -177,6 +180,7 @@ macro_rules! projecting_iterator {
 projecting_iterator!(IterMut<'a, K, V>, (&'a K, &'a mut V), |(key, value)| (key, value));
 projecting_iterator!(Keys<'a, K, V>, &'a K, |(key, _)| key);
 projecting_iterator!(Values<'a, K, V>, &'a V, |(_, value)| value);
+projecting_iterator!(ValuesMut<'a, K, V>, &'a mut V, |(_, value)| value);
 projecting_iterator!(IntoKeys<K, V>, K, |(key, _)| key);
 projecting_iterator!(SetRange<'a, T>, &'a T, |(item, ())| item);
 

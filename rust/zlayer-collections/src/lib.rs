@@ -13,6 +13,6 @@ mod set;
 mod tests;
 
 pub use entry::{Entry, OccupiedEntry, VacantEntry};
-pub use iter::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, SetRange, Values};
+pub use iter::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, SetRange, Values, ValuesMut};
 pub use map::SortedMap;
 pub use set::SortedSet;

@@ -7,7 +7,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::{Bound, Index, RangeBounds};
 
 use crate::entry::{Entry, OccupiedEntry, VacantEntry};
-use crate::iter::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, Values};
+use crate::iter::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, Values, ValuesMut};
 
 /// Maximum number of entries in a chunk, and so the most that an insertion or a removal moves.
 pub(crate) const CHUNK_MAX: usize = if cfg!(test) { 4 } else { 128 };
@@ -76,8 +76,8 @@ impl<K, V> SortedMap<K, V> {
     }
 
     /// Iterate over mutable values in the order of their keys.
-    pub fn values_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut V> {
-        self.iter_mut().map(|(_, value)| value)
+    pub fn values_mut(&mut self) -> ValuesMut<'_, K, V> {
+        ValuesMut(self.iter_mut())
     }
 
     /// Consume the map, and iterate over its keys in order.

@@ -133,8 +133,8 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
             && batch.items + count <= ITEMS_MAX
             && batch.bytes + bytes <= BYTES_MAX
         {
-            batch.items = batch.items + count;
-            batch.bytes = batch.bytes + bytes;
+            batch.items += count;
+            batch.bytes += bytes;
             waiting = batch.queue.send(waiting).err()?.0;
         }
         let (queue, receiver) = mpsc::unbounded_channel();

@@ -167,7 +167,8 @@ async fn drain(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> std::io::R
         match socket.read(&mut chunk).await? {
             0 => return Ok(()),
             bytes => {
-                remaining = remaining.checked_sub(bytes).ok_or(std::io::ErrorKind::QuotaExceeded)?
+                remaining =
+                    remaining.checked_sub(bytes).ok_or(std::io::ErrorKind::QuotaExceeded)?;
             }
         }
     }

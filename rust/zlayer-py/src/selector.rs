@@ -1,7 +1,8 @@
 //! Label selectors, for `_bridge/selector.py`.
 
+use std::collections::HashMap;
+
 use pyo3::prelude::*;
-use zlayer_collections::SortedMap;
 use zlayer_core::selector::Selector as Core;
 
 use crate::errors::config_error;
@@ -19,9 +20,8 @@ impl Selector {
     }
 
     /// Whether these labels meet every requirement.
-    #[allow(clippy::needless_pass_by_value)] // PyO3 makes the map.
-    fn matches(&self, labels: SortedMap<String, String>) -> bool {
-        self.0.matches(&labels)
+    fn matches(&self, labels: HashMap<String, String>) -> bool {
+        self.0.matches(&labels.into_iter().collect())
     }
 
     fn __repr__(&self) -> String {

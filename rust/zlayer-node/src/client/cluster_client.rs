@@ -218,7 +218,7 @@ impl ClusterClient {
             let calls = self.calls.clone();
             let group_pending = pending.take_first(group.transactions.len());
             self.spawn(async move {
-                group_pending.complete(transactions::transact(&calls, group).await)
+                group_pending.complete(transactions::transact(&calls, group).await);
             });
         }
     }

@@ -11,7 +11,7 @@ use zlayer_core::state::State;
 use zlayer_raft::{Leadership, PeerHealth, Role};
 
 use super::common::Common;
-use crate::is_healthy::members::{MemberSight, PeerListsView};
+use crate::answers::members::{MemberSight, PeerListsView};
 
 /// How a cluster finds its leader and replicates its decisions. The default methods implement
 /// [`CommonLog`].

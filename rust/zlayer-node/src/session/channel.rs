@@ -82,7 +82,7 @@ impl Channel {
     /// Wait until a different connection has replaced connection `number`.
     pub(crate) async fn replaced(&self, number: ConnectionNumber) {
         let is_other = |current: &Option<(ConnectionNumber, Client)>| {
-            current.as_ref().is_some_and(|(connected, _)| *now != number)
+            current.as_ref().is_some_and(|(connected, _)| *connected != number)
         };
         // An error means that the client has shut down.
         let _ = self.current.clone().wait_for(is_other).await;

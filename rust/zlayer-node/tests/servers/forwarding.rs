@@ -1,8 +1,8 @@
 //! Commands and admin requests at followers, forwarded to the leader.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use zlayer_collections::SortedSet;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{CertificateRecord, Labels, Profile};
 use zlayer_core::time::UnixMs;
@@ -73,7 +73,7 @@ fn requests_during_an_election_wait_for_the_new_leader() {
     fleet.kill(other);
     let outcome = fleet.propose_at(follower, redeem(&jti, 2));
     // It says who is missing, unless the command may have been carried out.
-    let silent: SortedSet<u64> =
+    let silent: BTreeSet<u64> =
         [leader, other].into_iter().map(|at| fleet.options[at].node_id).collect();
     match outcome {
         Err(AdminError::Log(ProposeError::Unknown { .. })) => {}
@@ -98,7 +98,7 @@ fn commands_in_flight_when_the_leader_dies_are_applied_once() {
             fleet.submit(follower, redeem(&jti, key))
         })
         .collect();
-    let ids: SortedSet<_> = fleet
+    let ids: BTreeSet<_> = fleet
         .answers(follower, &tickets)
         .into_iter()
         .map(|answer| match answer {

@@ -130,7 +130,7 @@ impl<'a> Neighbourhood<'a> {
                     peer.fences.extend(fences);
                 }
                 Err(reason) => {
-                    faults.extend(fences.into_iter().map(|fence| (fence, reason.clone())))
+                    faults.extend(fences.into_iter().map(|fence| (fence, reason.clone())));
                 }
             }
         }

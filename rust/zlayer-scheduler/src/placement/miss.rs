@@ -95,7 +95,7 @@ impl Fleet {
             let lack = entry.room.lacks_even_if_empty(demand);
             let (now, empty) = entry.room.shortfall(demand);
             let is_open = entry.availability == Availability::Available;
-            let has_left = slot.availability == Availability::NotReady(Liveness::Left);
+            let has_left = entry.availability == Availability::NotReady(Liveness::Left);
             let is_full =
                 matches!(reason.kind(), ReasonKind::Cpu | ReasonKind::Memory | ReasonKind::Device);
             let gap = match (self.suits(node, demand), &lack) {

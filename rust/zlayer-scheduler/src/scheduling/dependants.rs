@@ -26,10 +26,10 @@ pub(super) struct Dependants {
 
 impl Dependants {
     /// Register `dependant` to be woken when `needed` changes from its current state.
-    pub(super) fn add(&mut self, state: &State, needed: String, dependant: &ServiceRecord) {
-        let awaits_tasks = dependant.awaits_tasks_of(local_name(&needed));
-        let new = || (progress(state, &needed), SortedSet::new());
-        let (last_progress, names) = self.by_need.entry(needed.clone()).or_insert_with(new);
+    pub(super) fn add(&mut self, state: &State, needed: &str, dependant: &ServiceRecord) {
+        let awaits_tasks = dependant.awaits_tasks_of(local_name(needed));
+        let new = || (progress(state, needed), SortedSet::new());
+        let (last_progress, names) = self.by_need.entry(needed.to_owned()).or_insert_with(new);
         names.insert(dependant.name.clone());
         if awaits_tasks {
             *last_progress = None; // Then every change matters.

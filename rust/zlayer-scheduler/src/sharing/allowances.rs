@@ -26,7 +26,7 @@ struct Allowance {
 /// One resource that a replica asks for, and that a quota limits.
 struct Limit<'a> {
     /// The quota is that of an owner, not of the whole project.
-    is_owner_limit: bool,
+    is_per_owner: bool,
     resource: &'a str,
     wants: u64,
     held: u64,
@@ -38,16 +38,10 @@ impl<'a> Limit<'a> {
         quota: &'a Quota,
         held: &'a Amounts,
         demand: &'a Demand,
-        is_owner_limit: bool,
+        is_per_owner: bool,
     ) -> impl Iterator<Item = Self> {
         let limit = move |resource, wants, held, max: Option<u64>| {
-            max.filter(|_| wants > 0).map(|max| Limit {
-                is_owner_limit,
-                resource,
-                wants,
-                held,
-                max,
-            })
+            max.filter(|_| wants > 0).map(|max| Limit { is_per_owner, resource, wants, held, max })
         };
         let devices = demand.devices.iter().filter_map(move |device| {
             let max = quota.devices.get(&device.kind).copied();
@@ -120,7 +114,7 @@ impl Allowances {
     /// Whether the owner's own quota is exhausted, so that another owner's replica exiting would
     /// not help.
     pub(crate) fn is_owner_full(&self, holder: Holder<'_>, demand: &Demand) -> bool {
-        self.limits(holder, demand).any(|limit| limit.is_owner_limit && limit.places() == 0)
+        self.limits(holder, demand).any(|limit| limit.is_per_owner && limit.places() == 0)
     }
 
     pub(crate) fn hold(&mut self, holder: Holder<'_>, demand: &Demand, count: u32) {
@@ -178,7 +172,7 @@ impl Allowances {
         let resource = limit.resource;
         let max = limit.show(limit.max);
         let wants = limit.show(limit.wants.saturating_mul(count.into()));
-        let (whose, raise) = if limit.is_owner_limit {
+        let (whose, raise) = if limit.is_per_owner {
             ("each owner in ", AdviceVerb::ProjectOwnerQuota)
         } else {
             ("", AdviceVerb::ProjectQuota)
@@ -197,7 +191,7 @@ impl Allowances {
         }
         let Holder { project, owner } = holder;
         let resource = limit.resource;
-        let whose = if limit.is_owner_limit { format!("owner {owner} in ") } else { String::new() };
+        let whose = if limit.is_per_owner { format!("owner {owner} in ") } else { String::new() };
         let amounts = [limit.wants.saturating_mul(count.into()), limit.held, limit.max];
         let [wants, held, max] = amounts.map(|amount| limit.show(amount));
         Some(format!(

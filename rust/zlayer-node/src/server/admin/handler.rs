@@ -203,7 +203,7 @@ impl Handlers for Handler {
     async fn node_loads(&self, ids: Vec<u64>, project: Option<String>) -> Handled<NodeLoads> {
         let admin = Arc::clone(&self.admin);
         read(&self.admin.services, move |_, _, _| {
-            Reply::new(&load::of_nodes(&admin, &Scope::of(project.as_deref()), &ids))
+            Reply::new(&load::of_nodes(&admin, &Scope::new(project.as_deref()), &ids))
         })
         .await
     }

@@ -106,7 +106,7 @@ fn work_on(state: &State, scope: &Scope, node: NodeId) -> Vec<WorkOnNode> {
         let work = by_name.entry(scope.holder(&service.name)).or_default();
         work.count += count;
         if let Ok(spec) = service.spec(version) {
-            work.reserved.add(&Amounts::of(&spec.place, count));
+            work.reserved.add(&Amounts::for_replicas(&spec.place, count));
         }
         if scope.contains(&service.name) {
             work.title = job_title::of(service, version);

@@ -1,5 +1,6 @@
 //! Raft membership: forming the cluster, transferring the leadership, and listing the servers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const FORM_RETRY: Duration = Duration::from_millis(300);
 const SILENT_MS_MAX: u64 = 5_000;
 
 /// The `(raft_addr, api_addr)` of each server, by id.
-pub(crate) fn addresses(members: Vec<MemberOptions>) -> SortedMap<u64, (String, String)> {
+pub(crate) fn addresses(members: Vec<MemberOptions>) -> BTreeMap<u64, (String, String)> {
     members.into_iter().map(|member| (member.id, (member.raft_addr, member.api_addr))).collect()
 }
 

@@ -94,7 +94,7 @@ impl Artifacts {
         if let Some(log) = log.upgrade() {
             let members = log.members();
             servers.extend(members.peers.into_iter().map(|(id, peer)| (id, peer.raft_addr)));
-            voters = members.voters;
+            voters = members.voters.into_iter().collect();
         } else if let Some(cluster) = &self.static_cluster {
             servers.extend(cluster.peers.iter().map(|peer| (peer.id, peer.api_addr.clone())));
             voters.extend(servers.keys());

@@ -224,7 +224,7 @@ impl EventFollower {
 
     fn set_draining(&self, node: NodeId, draining: bool) {
         self.sessions.registry.for_each_of_node(node, |connection| {
-            connection.draining.store(draining, Ordering::Relaxed)
+            connection.draining.store(draining, Ordering::Relaxed);
         });
     }
 

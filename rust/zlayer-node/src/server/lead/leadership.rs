@@ -88,7 +88,7 @@ pub(crate) fn adopt_session(sessions: &Sessions, info: SessionInfo) {
         }
         Ok(()) | Err(SessionOpenError::NotLeading) => {}
         Err(SessionOpenError::Refused(refusal)) => {
-            sessions.registry.end_session(node, session, refusal)
+            sessions.registry.end_session(node, session, refusal);
         }
     }
 }

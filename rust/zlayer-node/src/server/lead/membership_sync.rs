@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use zlayer_collections::{SortedMap, SortedSet};
+use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{NodeId, ServerRecord};
 use zlayer_core::state::State;
@@ -152,7 +152,7 @@ impl MembershipSync {
             MembershipStep::Add { raft_addr, api_addr } => {
                 self.replicated.add_learner(id, raft_addr, api_addr).await
             }
-            MembershipStep::Promote => self.replicated.promote(SortedSet::from([id])).await,
+            MembershipStep::Promote => self.replicated.promote([id].into()).await,
             MembershipStep::Remove => self.replicated.remove(id).await,
         };
         done.map_err(|error| error.to_string())

@@ -134,7 +134,7 @@ impl OwnMembership {
         }
         let connected = RefCell::new(Vec::new());
         self.sessions.registry.each(|connection| {
-            connected.borrow_mut().push((connection.node_id, connection.not_after))
+            connected.borrow_mut().push((connection.node_id, connection.not_after));
         });
         self.sessions.common.state.with_state(|state| {
             let connected = connected.into_inner().into_iter();

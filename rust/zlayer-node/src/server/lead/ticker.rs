@@ -108,7 +108,10 @@ impl Ticker {
     pub(crate) async fn run(mut self) {
         let stopping = self.sessions.common.stopping.clone();
         const {
-            assert!(TICK.as_millis() == silence::CHECK_INTERVAL.as_millis(), "each tick is a check")
+            assert!(
+                TICK.as_millis() == silence::CHECK_INTERVAL.as_millis(),
+                "each tick is a check"
+            );
         };
         const { assert!(TICK.as_millis() == QUICK_PROBE_MS as u128, "each tick sends a probe") };
         let mut ticks = interval(TICK);

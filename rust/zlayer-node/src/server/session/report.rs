@@ -466,8 +466,8 @@ impl<I> ReportStream<I> {
         match phase {
             SessionPhase::Open { .. } => {
                 self.sessions.metrics.sessions_closed.add(1);
-                let handover = hand_over.then_some(Handover::Asked);
-                self.sessions.leases.session_ended(node, self.session, end, handover);
+                let request = hand_over.then_some(Handover::Asked);
+                self.sessions.leases.session_ended(node, self.session, end, request);
             }
             SessionPhase::Leaving => {
                 self.sessions.metrics.sessions_closed.add(1);

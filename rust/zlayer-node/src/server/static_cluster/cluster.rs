@@ -17,8 +17,8 @@ use super::admin_secrets::AdminSecrets;
 use super::departures::Departures;
 use super::observations::Observations;
 use super::peer_lists::PeerLists;
+use crate::answers::members::MemberSight;
 use crate::clock::Clock;
-use crate::is_healthy::members::MemberSight;
 use crate::options::StaticOptions;
 use crate::peers::PeerTransport;
 

@@ -217,7 +217,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
                 ready(
                     sealed
                         .inspect_err(|reason| {
-                            tracing::error!(why = reason, "entries can't be sent")
+                            tracing::error!(why = reason, "entries can't be sent");
                         })
                         .ok(),
                 )

@@ -98,7 +98,7 @@ fn members_on_a_node_keep_all_their_devices_until_the_last_has_ended() {
     let mut rig = Rig::new(&[3], 0);
     let gpu = |id: &str| Device { kind: "gpu".into(), id: id.into() };
     change_inventory(&mut rig, 1_000, |inventory| {
-        inventory.devices = ["a", "b", "c"].map(gpu).into()
+        inventory.devices = ["a", "b", "c"].map(gpu).into();
     });
     rig.program = Box::new(|start| (u64::from(start.task) * 1_000, TaskEnd::Succeeded));
     let mut spec = job(1, gang(3));

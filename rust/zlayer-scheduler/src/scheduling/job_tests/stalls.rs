@@ -150,7 +150,7 @@ fn slow_disconnected_embedded_or_progressing_workers_are_not_stalled() {
             worker.refusal = Some(status(ReplicaState::Installing, ""));
         }),
         ("a lost connection", |rig| {
-            rig.set_liveness(FIRST, Liveness::Suspect, Reason::LeaseExpired)
+            rig.set_liveness(FIRST, Liveness::Suspect, Reason::LeaseExpired);
         }),
         ("a program that embeds the worker", |rig| {
             let mut inventory = rig.state.node(FIRST).unwrap().inventory.clone();

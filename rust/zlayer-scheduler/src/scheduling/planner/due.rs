@@ -141,7 +141,7 @@ impl Planner {
             self.paused.set(&name, Some(now.plus(pause_ms)));
             return service.weight() / SCAN_SHARE;
         }
-        watched(state, service).for_each(|needed| self.dependants.add(state, needed, service));
+        watched(state, service).for_each(|needed| self.dependants.add(state, &needed, service));
         // Only a request can be refused.
         drafts.extend(self.with_needs(state, Arc::clone(service), None, now));
         service.weight()

@@ -144,7 +144,7 @@ impl World {
                 self.harness.feed(Input::WatchEnded(link, failure(kind)));
             }
             (LinkState::Open { watched: true, .. }, 2) => {
-                self.harness.feed(Input::Assigned(link, 1))
+                self.harness.feed(Input::Assigned(link, 1));
             }
             (LinkState::Open { last_seq, .. }, _) => {
                 let seq = last_seq.saturating_sub(u64::from(self.random.upto(9) == 0));
