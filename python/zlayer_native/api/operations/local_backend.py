@@ -226,19 +226,8 @@ class LocalBackend:
             raise Refused(f"{len(matches)} nodes are named {wanted}: give the id", code="ambiguous")
         return matches[0]
 
-    async def change_node(self, node_id: int, what: str, **body: Any) -> None:
-        node = NodeOperations(self._core, owner())
-        match what:
-            case "cordon":
-                await node.cordon(node_id, on=body["cordoned"])
-            case "drain":
-                await node.drain(node_id, on=body.pop("draining"), **body)
-            case "labels":
-                await node.label(node_id, body["set"], body["unset"])
-            case "choose":
-                await node.choose_machine(node_id, body["machine"])
-            case _:
-                await node.rename(node_id, body["name"])
+    async def change_node(self, node_id: int, verb: str, **body: Any) -> None:
+        await getattr(NodeOperations(self._core, owner()), verb)(node_id, **body)
 
     async def preview_drain(self, **query: Any) -> Any:
         request: Any = {"preview_drain": query}

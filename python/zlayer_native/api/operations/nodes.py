@@ -11,26 +11,30 @@ from zlayer_native.model.generated.commands import Command, MachineChoice, Remov
 
 @dataclass(frozen=True)
 class NodeOperations:
-    """Changes nodes in the name of `actor`. Every method raises as `Proposes.propose`."""
+    """Changes nodes in the name of `actor`. Every method raises as `Proposes.propose`.
+
+    The method `VERB` implements the route `nodes_VERB`, and its arguments are named after the
+    fields of that route's body. Both backends of `Connection` rely on that.
+    """
 
     core: Proposes
     actor: str
 
-    async def cordon(self, node_id: int, *, on: bool) -> None:
+    async def cordon(self, node_id: int, *, cordoned: bool) -> None:
         """Stop placing new replicas on a node, or allow that again."""
-        await self._propose({"type": "set_cordoned", "node_id": node_id, "cordoned": on})
+        await self._propose({"type": "set_cordoned", "node_id": node_id, "cordoned": cordoned})
 
     async def drain(
         self,
         node_id: int,
         *,
-        on: bool,
+        draining: bool,
         force: bool = False,
         reason: str = "",
         keep_serving: bool = False,
     ) -> None:
         """Start or stop moving a node's replicas to other nodes."""
-        command: SetDraining = {"type": "set_draining", "node_id": node_id, "draining": on}
+        command: SetDraining = {"type": "set_draining", "node_id": node_id, "draining": draining}
         # These fields need higher feature levels, so they are sent only if they are set.
         if force:
             command["force"] = True
@@ -40,10 +44,10 @@ class NodeOperations:
             command["reason"] = reason
         await self._propose(command)
 
-    async def label(self, node_id: int, labels: Mapping[str, str], unset: Iterable[str]) -> None:
+    async def label(self, node_id: int, set: Mapping[str, str], unset: Iterable[str]) -> None:
         """Set labels of a node, and remove those with the keys `unset`."""
         await self._propose(
-            {"type": "set_labels", "node_id": node_id, "set": dict(labels), "unset": [*unset]}
+            {"type": "set_labels", "node_id": node_id, "set": dict(set), "unset": [*unset]}
         )
 
     async def rename(self, node_id: int, name: str) -> None:

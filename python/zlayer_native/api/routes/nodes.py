@@ -233,7 +233,7 @@ class Nodes(Handlers):
             raise parsing.invalid_field("keep_serving", "it applies only when starting a drain")
         await self._as_caller(request).drain(
             node_id,
-            on=draining,
+            draining=draining,
             force=body.force,
             reason=body.reason,
             keep_serving=body.keep_serving,
@@ -255,7 +255,7 @@ class Nodes(Handlers):
     async def cordon(self, request: Request, body: Cordoned) -> Json[NodeCordoned]:
         """Cordon or uncordon a node. A cordoned node keeps its replicas but gets no new ones."""
         node_id, cordoned = node_id_of(request), body.cordoned
-        await self._as_caller(request).cordon(node_id, on=cordoned)
+        await self._as_caller(request).cordon(node_id, cordoned=cordoned)
         return Json({"id": node_id, "cordoned": cordoned})
 
     async def label(self, request: Request, body: LabelsChange) -> Json[LabelsChanged]:

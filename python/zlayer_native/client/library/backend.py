@@ -63,8 +63,8 @@ class ClusterBackend(ApplyBackend, Protocol):
     async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> NodesListed:
         """Return a page of the nodes."""
 
-    async def change_node(self, node_id: int, what: str, **body: Any) -> None:
-        """Set a node's `cordon`, `drain`, `labels` or `name`, or `choose` its machine."""
+    async def change_node(self, node_id: int, verb: str, **body: Any) -> None:
+        """Change a node as the route `nodes_VERB` does with this body."""
 
     async def preview_drain(self, **query: Any) -> DrainPreview:
         """Return the replicas that a drain could not move to another node."""

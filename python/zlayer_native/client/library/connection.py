@@ -340,7 +340,7 @@ class Connection(ProcessBound):
         `cordon`, and `InvalidRequest` for an invalid label.
         """
         await self._backend.change_node(
-            await self._id_of(node_id), "labels", set=dict(labels or {}), unset=[*unset]
+            await self._id_of(node_id), "label", set=dict(labels or {}), unset=[*unset]
         )
 
     async def rename(self, node_id: int | str, name: str) -> None:
@@ -349,7 +349,7 @@ class Connection(ProcessBound):
         The node of a server is named in its configuration. Raises as `cordon`, and `InvalidRequest`
         for an invalid name.
         """
-        await self._backend.change_node(await self._id_of(node_id, True), "name", name=name)
+        await self._backend.change_node(await self._id_of(node_id, True), "rename", name=name)
 
     async def choose_machine(
         self, node_id: int | str, machine: Literal["current", "refused"]
@@ -359,7 +359,9 @@ class Connection(ProcessBound):
         `current` keeps the machine that is the node now. `refused` stops its worker and replicas,
         and admits the other one. Raises as `cordon`, and `InvalidRequest` if there is no other.
         """
-        await self._backend.change_node(await self._id_of(node_id), "choose", machine=machine)
+        await self._backend.change_node(
+            await self._id_of(node_id), "choose_machine", machine=machine
+        )
 
     async def exec(
         self,

@@ -63,14 +63,6 @@ _CHANGES: dict[tuple[Kind, str], tuple[Callable[..., Any], bool]] = {
     ("jobs", "requeue"): (Api.jobs_requeue, True),
     ("jobs", "retry"): (Api.jobs_retry, True),
 }
-#: The method for each subject of `change_node`.
-_NODE_CHANGES: dict[str, Callable[..., object]] = {
-    "cordon": Api.nodes_cordon,
-    "drain": Api.nodes_drain,
-    "labels": Api.nodes_label,
-    "name": Api.nodes_rename,
-    "choose": Api.nodes_choose_machine,
-}
 #: The error class for each code that is not a refusal.
 _ERRORS: dict[str, type[errors.ZLayerError]] = {
     "no_leader": errors.NoLeader,
@@ -315,8 +307,8 @@ class RemoteBackend(HttpBackend):
             return (await self.call(directory.identity, wanted))["id"]
         return (await self.call(directory.node, wanted))["id"]
 
-    async def change_node(self, node_id: int, what: str, **body: Any) -> None:
-        await self.send(_NODE_CHANGES[what], int(node_id), body)
+    async def change_node(self, node_id: int, verb: str, **body: Any) -> None:
+        await self.send(getattr(Api, f"nodes_{verb}"), int(node_id), body)
 
     async def preview_drain(self, **query: Any) -> DrainPreview:
         return await self.call(
