@@ -15,7 +15,7 @@ class Advance(TypedDict):
 
 
 class Advice(TypedDict):
-    """A command that may help. It is a suggestion for a person: some, such as `volume_discard`, lose data."""
+    """A command that may help. Do not run it automatically: some commands, such as `volume_discard`, lose data."""
 
     verb: Literal[
         "service_ls",
@@ -1054,7 +1054,7 @@ class QueueEntry(TypedDict):
 
 
 class Quota(TypedDict):
-    """The most that a project may reserve at a time. A resource that is not listed has no limit."""
+    """Maximum resources that a project may reserve at a time. A resource that is not listed has no limit."""
 
     cpu_millicores: NotRequired[int | None]
     memory_bytes: NotRequired[int | None]
@@ -1670,7 +1670,7 @@ class Verdict(TypedDict):
 
 
 class VersionNote(TypedDict):
-    """Why a version was made, and from what. Changing only the note does not create a new version."""
+    """The message and git commit of a version. Changing only the note does not create a new version."""
 
     message: NotRequired[str]
     commit: NotRequired[str]

@@ -85,7 +85,7 @@ class BackupHeader(TypedDict):
     applied_index: int
     """Index of the entry that was applied last."""
     stamp_ms: int
-    """Newest stamp of an entry, Unix time in milliseconds."""
+    """Newest timestamp of an entry, Unix time in milliseconds."""
     hash: str
     """[`State::contents_hash`] of the state, 16 hex digits."""
     nodes: int

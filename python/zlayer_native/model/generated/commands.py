@@ -29,8 +29,8 @@ class SetDraining(TypedDict):
     """Whether the node is to drain."""
     force: NotRequired[bool]
     """
-    Stop its replicas at once, before their successors run elsewhere. Requires feature level
-    2.
+    Stop the node's replicas immediately, before their successors run elsewhere. Requires
+    feature level 2.
     """
     keep_serving: NotRequired[bool]
     """
@@ -43,8 +43,8 @@ class SetDraining(TypedDict):
 
 class RemoveNode(TypedDict):
     """
-    Removes a node permanently: the id is not reused and its certificates are refused.
-    Returns`Done`.
+    Removes a node permanently: the id is not reused and its certificates are refused. Returns
+    `Done`.
     """
 
     type: Literal["remove_node"]
@@ -52,8 +52,8 @@ class RemoveNode(TypedDict):
     """Id of the node."""
     force: NotRequired[bool]
     """
-    Remove it even if it has named volumes, or has a lease and runs a singleton. Requires
-    feature level 4.
+    Remove the node even if it has named volumes, or has a lease and runs a singleton.
+    Requires feature level 4.
     """
 
 
@@ -62,7 +62,7 @@ class HoldExpiry(TypedDict):
 
     type: Literal["hold_expiry"]
     due: int
-    """Leases that came due."""
+    """Number of leases that are due."""
     leases: int
     """Total number of leases."""
 
@@ -97,11 +97,11 @@ class NoteSoftware(TypedDict):
     version: str
     """Version of zlayer-native."""
     commit: str
-    """Commit that it was built from; may be empty."""
+    """Commit that the software was built from; may be empty."""
 
 
 class NoteWorkerAddress(TypedDict):
-    """Records at which address workers reach a server. Returns`Done`."""
+    """Records at which address workers reach a server. Returns `Done`."""
 
     type: Literal["note_worker_address"]
     id: int
@@ -122,11 +122,11 @@ class RemoveServer(TypedDict):
 
 
 class JoinPeer(TypedDict):
-    """Adds the node of a server that is a node itself, or changes its name. Returns`Done`."""
+    """Adds the node record of a server that is also a node, or changes its name. Returns `Done`."""
 
     type: Literal["join_peer"]
     id: int
-    """1..=999."""
+    """Id of the server, from 1 to 999."""
     name: str
     """Display name."""
     labels: NotRequired[dict[str, str]]
@@ -142,7 +142,7 @@ class Adopt(TypedDict):
 
 
 class Put(TypedDict):
-    """Puts a value. Returns`Written`."""
+    """Puts a value. Returns `Written`."""
 
     type: Literal["put"]
     key: str
@@ -154,7 +154,10 @@ class Put(TypedDict):
 
 
 class Delete(TypedDict):
-    """Deletes a key. Returns`Written` with the revision that it had, 0 where there was none."""
+    """
+    Deletes a key. Returns `Written` with the key's last revision, or 0 if the key did not
+    exist.
+    """
 
     type: Literal["delete"]
     key: str
@@ -164,18 +167,18 @@ class Delete(TypedDict):
 
 
 class Transact(TypedDict):
-    """Writes several keys, or none, if all conditions hold. Returns`Written`."""
+    """Writes several keys atomically, if all conditions hold. Returns `Written`."""
 
     type: Literal["transact"]
     writes: list[Write]
-    """What to write, each key once."""
+    """The writes; at most one for each key."""
     conditions: NotRequired[list[Condition]]
     """Revisions that keys must have."""
 
 
 class AcquireLock(TypedDict):
     """
-    Acquires a lock that is free, or waits in its queue. Returns`Locked` or `Queued`;
+    Acquires a lock that is free, or waits in its queue. Returns `Locked` or `Queued`;
     idempotent for the same holder.
     """
 
@@ -195,7 +198,7 @@ class AcquireLock(TypedDict):
 class ReleaseLocks(TypedDict):
     """
     Releases locks that are still held under these fences, and takes waiters with these fences
-    out of their queues. Returns`Released`.
+    out of their queues. Returns `Released`.
     """
 
     type: Literal["release_locks"]
@@ -206,19 +209,19 @@ class ReleaseLocks(TypedDict):
 class CorrectClock(TypedDict):
     """
     Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times
-    that were recorded meanwhile are clamped to the new time. Returns`Done`; does nothing
+    that were recorded meanwhile are clamped to the new time. Returns `Done`; does nothing
     where the cluster's time is not ahead of `to_ms`.
     """
 
     type: Literal["correct_clock"]
     to_ms: int
-    """The right time, by the clocks of a majority of the servers."""
+    """The correct time, according to the clocks of a majority of the servers."""
 
 
 class RaiseFeatureLevel(TypedDict):
     """
-    Raises the active feature level, once every server has announced support for it.
-    Returns`Done`; does nothing where the level is as high already.
+    Raises the active feature level, once every server has announced support for it. Returns
+    `Done`; does nothing if the level is already that high.
     """
 
     type: Literal["raise_feature_level"]
@@ -227,7 +230,7 @@ class RaiseFeatureLevel(TypedDict):
 
 
 class HoldFeatureLevel(TypedDict):
-    """Holds the active feature level where it is, or releases it. Returns`Done`."""
+    """Holds the active feature level where it is, or releases it. Returns `Done`."""
 
     type: Literal["hold_feature_level"]
     held: bool
@@ -248,7 +251,7 @@ class SetCordoned(TypedDict):
 
 
 class SetLabels(TypedDict):
-    """Changes labels of a node. Returns`Done`."""
+    """Changes labels of a node. Returns `Done`."""
 
     type: Literal["set_labels"]
     node_id: int
@@ -260,7 +263,7 @@ class SetLabels(TypedDict):
 
 
 class SetName(TypedDict):
-    """Changes the name of a worker or a client. Returns`Done`."""
+    """Changes the name of a worker or a client. Returns `Done`."""
 
     type: Literal["set_name"]
     node_id: int
@@ -270,7 +273,7 @@ class SetName(TypedDict):
 
 
 class SetGrants(TypedDict):
-    """Changes what a worker or a client may ask the cluster for. Returns`Done`."""
+    """Changes what a worker or a client may ask the cluster for. Returns `Done`."""
 
     type: Literal["set_grants"]
     node_id: int
@@ -282,7 +285,7 @@ class SetGrants(TypedDict):
 
 
 class RemoveProject(TypedDict):
-    """Removes a project that has nothing in it. Returns`Done`."""
+    """Removes an empty project. Returns `Done`."""
 
     type: Literal["remove_project"]
     name: str
@@ -290,7 +293,7 @@ class RemoveProject(TypedDict):
 
 
 class NoteUpload(TypedDict):
-    """Records that a project has uploaded an artifact, and so may use it. Returns`Done`."""
+    """Records that a project has uploaded an artifact, and so may use it. Returns `Done`."""
 
     type: Literal["note_upload"]
     project: str
@@ -301,8 +304,8 @@ class NoteUpload(TypedDict):
 
 class RevokeApiToken(TypedDict):
     """
-    Revokes an API token: its secret is refused from then on, and its name is free.
-    Returns`Done`.
+    Revokes an API token: its secret is refused from then on, and its name is free. Returns
+    `Done`.
     """
 
     type: Literal["revoke_api_token"]
@@ -318,15 +321,15 @@ class RemoveVolume(TypedDict):
 
     type: Literal["remove_volume"]
     service: str
-    """Qualified name of its service."""
+    """Qualified name of the volume's service."""
     slot: int
     """The slot that has the volume."""
     name: str
-    """Its name in the declaration."""
+    """Name of the volume in the declaration."""
 
 
 class RemoveSecret(TypedDict):
-    """Removes a secret that no service uses. Returns`Done`."""
+    """Removes a secret that no service uses. Returns `Done`."""
 
     type: Literal["remove_secret"]
     name: str
@@ -334,7 +337,7 @@ class RemoveSecret(TypedDict):
 
 
 class NoteAccess(TypedDict):
-    """Records that a caller has entered a replica, as an event. Returns`Done`."""
+    """Records an event for a caller's access to a replica, such as `exec`. Returns `Done`."""
 
     type: Literal["note_access"]
     node_id: int
@@ -344,13 +347,16 @@ class NoteAccess(TypedDict):
 
 
 class NoteServerSecret(TypedDict):
-    """Records the admin secret of a server's machine, which every server accepts. Returns`Done`."""
+    """
+    Records the admin secret of a server's machine, which every server accepts. Returns
+    `Done`.
+    """
 
     type: Literal["note_server_secret"]
     id: int
     """Id of the server."""
     hash: str
-    """Its hash, as in [`ApiSecret`]; empty for none."""
+    """Hash of the secret, as in [`ApiSecret`]; empty for none."""
 
 
 class StartCaRotation(TypedDict):
@@ -368,7 +374,7 @@ class StartCaRotation(TypedDict):
 
 
 class CancelCaRotation(TypedDict):
-    """Ends a rotation of the CA whose next CA has signed nothing yet. Returns`Done`."""
+    """Cancels a CA rotation, if the new CA has not signed anything yet. Returns `Done`."""
 
     type: Literal["cancel_ca_rotation"]
 
@@ -376,12 +382,12 @@ class CancelCaRotation(TypedDict):
 class ConfirmCertificates(TypedDict):
     """
     Records that nodes and clients have connected with their newest certificates, for a
-    rotation of the CA. Returns`Done`.
+    rotation of the CA. Returns `Done`.
     """
 
     type: Literal["confirm_certificates"]
     node_ids: list[int]
-    """Their ids."""
+    """Ids of the nodes and clients."""
 
 
 class NoteInventory(TypedDict):
@@ -396,7 +402,7 @@ class NoteInventory(TypedDict):
 
 class ChangeService(TypedDict):
     """
-    Changes a service: a user's request, and the resulting replica changes. Returns`Written`
+    Changes a service: a user's request, and the resulting replica changes. Returns `Written`
     with the service's new revision.
     """
 
@@ -428,7 +434,7 @@ class Redeemed(TypedDict):
     labels: dict[str, str]
     """The recorded labels."""
     first: bool
-    """False for a repeat."""
+    """Whether this was the key's first use of the token; false for a retry."""
 
 
 class IdentityCopied(TypedDict):
@@ -442,7 +448,7 @@ class IdentityCopied(TypedDict):
 
 
 class Transitioned(TypedDict):
-    """Outcome of `Transition`: one answer for each item, in order."""
+    """Outcome of `Transition`: one result for each item, in order."""
 
     type: Literal["transitioned"]
     epochs: list[int | None]
@@ -464,13 +470,13 @@ class SecretWritten(TypedDict):
     version: int
     """Number of values that the secret has had."""
     changed: bool
-    """False if it had this value already."""
+    """False if the secret already had this value."""
     restarted: list[str]
     """Names of the services that got a new version."""
     outdated: NotRequired[list[str]]
     """
-    Names of those that keep the old value, because their project no longer allows them as
-    they are.
+    Names of the services that keep the old value, because their project no longer allows
+    their declarations.
     """
 
 
@@ -486,8 +492,8 @@ class SecretsWritten(TypedDict):
     """Names of the services that got a new version."""
     outdated: list[str]
     """
-    Names of those that keep the old values, because their project no longer allows them as
-    they are.
+    Names of the services that keep the old values, because their project no longer allows
+    their declarations.
     """
 
 
@@ -509,7 +515,7 @@ class Queued(TypedDict):
     fence: int
     """Fence under which the lock will be held."""
     ahead: int
-    """Number of waiters that come before."""
+    """Number of waiters ahead in the queue."""
 
 
 class Released(TypedDict):
@@ -561,7 +567,7 @@ class DeclaredNode(TypedDict):
     """A node that a configuration lists."""
 
     id: int
-    """1..=999."""
+    """Id of the node, from 1 to 999."""
     labels: dict[str, str]
     """Labels of the node, for placement."""
 
@@ -586,9 +592,12 @@ class SealedSecret(TypedDict):
     """One value of a secret, encrypted."""
 
     id: str
-    """Keyed hash of the name and the value, 32 hexadecimal digits: equal values have the same."""
+    """
+    Keyed hash of the name and the value, 32 hexadecimal digits. Equal values have the same
+    id.
+    """
     key_id: str
-    """Identifies the key that it is encrypted with, 32 hexadecimal digits."""
+    """Id of the encryption key, 32 hexadecimal digits."""
     is_text: bool
     """Whether an environment variable can hold the value."""
     sealed: str
@@ -604,13 +613,13 @@ class SlotCopies(TypedDict):
     """New copies of one slot's volumes."""
 
     service: str
-    """Qualified name of their service, or the key of a shared volume."""
+    """Qualified name of the volumes' service, or the key of a shared volume."""
     slot: int
-    """Their slot."""
+    """The slot that has the volumes."""
     token: int
     """Random number of the operation that holds the slot."""
     ids: dict[str, int]
-    """Their ids, by the names of the volumes."""
+    """Ids of the copies, by volume name."""
 
 
 class DiskNote(TypedDict):
@@ -619,9 +628,12 @@ class DiskNote(TypedDict):
     node_id: int
     """Id of the node."""
     found: list[DiskVolume]
-    """The copies; they replace those that were recorded."""
+    """The copies, which replace those recorded for the node."""
     is_reported: bool
-    """Its worker has reported to the leader, so the disk is known again after a restore."""
+    """
+    Whether the node's worker has reported to the leader, so that its disk is known again
+    after a restore.
+    """
 
 
 class NodeMachine(TypedDict):
@@ -649,7 +661,7 @@ CaStage: TypeAlias = Literal["trust", "sign"]
 
 
 Liveness: TypeAlias = Literal["Ready", "Suspect", "Unreachable", "Left"]
-"""Whether a node is alive, as the leader decided it last."""
+"""Whether a node is alive, according to the leader's last decision."""
 
 
 Reason: TypeAlias = Literal[
@@ -665,7 +677,10 @@ Reason: TypeAlias = Literal[
 
 
 class Quota(TypedDict):
-    """The most that a project may reserve at a time. A resource that is not listed has no limit."""
+    """
+    Maximum resources that a project may reserve at a time. A resource that is not listed has
+    no limit.
+    """
 
     cpu_millicores: NotRequired[int | None]
     """Thousandths of a core."""
@@ -704,9 +719,9 @@ PlainIncident: TypeAlias = Literal["stall_ended"]
 
 class VolumeChangeSwitchFields(TypedDict):
     node_id: int
-    """The node that has them."""
+    """The node that has the copies."""
     ids: dict[str, int]
-    """Their ids, by the names of the volumes."""
+    """Ids of the copies, by volume name."""
 
 
 Stall: TypeAlias = Literal["daemon", "guard"]
@@ -737,23 +752,23 @@ class CreateToken(TypedDict):
     expires_ms: int
     """Expiry time."""
     uses_max: int
-    """Distinct keys that it admits, at least 1."""
+    """Maximum number of distinct keys that the token admits, at least 1."""
     grants: NotRequired[list[str]]
     """Grants of every identity of this token. Requires feature level 3."""
     labels: NotRequired[dict[str, str]]
-    """Labels of every node that it admits, as [`crate::record::TokenRecord::labels`]."""
+    """Labels of every node that the token admits; see [`crate::record::TokenRecord::labels`]."""
     labels_allowed: NotRequired[list[str]]
-    """Keys that a worker may set, as [`crate::record::TokenRecord::labels_allowed`]."""
+    """Label keys that a worker may set; see [`crate::record::TokenRecord::labels_allowed`]."""
     name: NotRequired[str]
     """Display name."""
     role: NotRequired[Role]
-    """Role of the machines that it admits."""
+    """Role of the machines that the token admits."""
 
 
 class Redeem(TypedDict):
     """
-    Counts one use of a token, once for each (token, key), and allots a node id.
-    Returns`Redeemed`.
+    Counts one use of a token, once for each (token, key), and allots a node id. Returns
+    `Redeemed`.
     """
 
     type: Literal["redeem"]
@@ -771,15 +786,15 @@ class Redeem(TypedDict):
 
 class RenewCertificate(TypedDict):
     """
-    Records the successor of a certificate. Returns`Done`, or `IdentityCopied` if it has one
-    with another key. Idempotent for the same pair of keys.
+    Records a renewed certificate. Returns `Done`, or `IdentityCopied` if the old certificate
+    was already renewed with another key. Idempotent for the same pair of keys.
     """
 
     type: Literal["renew_certificate"]
     node_id: int
     """Id of the node."""
     old_key_hash: str
-    """Key hash that the proof was made with; must be one of the node's."""
+    """Hash of the key that signed the renewal request; must be one of the node's keys."""
     certificate: CertificateRecord
     """The certificate that will be signed once this is committed."""
 
@@ -800,14 +815,14 @@ class NoteCertificate(TypedDict):
 class RedeemServer(TypedDict):
     """
     Counts one use of a token for servers, once for each (token, key), and records a server.
-    Returns`Redeemed`.
+    Returns `Redeemed`.
     """
 
     type: Literal["redeem_server"]
     jti: str
     """Token id."""
     id: int
-    """1..=999, never given before; 0: the next one."""
+    """Id from 1 to 999 that has never been used; 0 selects the next free id."""
     raft_addr: str
     """`host:port` for the other servers."""
     api_addr: str
@@ -849,7 +864,7 @@ class DeclareNodes(TypedDict):
 
 
 class CreateApiToken(TypedDict):
-    """Makes an API token. Returns `Done`, also for a retry."""
+    """Creates an API token. Returns `Done`, also for a retry."""
 
     type: Literal["create_api_token"]
     name: str
@@ -861,9 +876,12 @@ class CreateApiToken(TypedDict):
     grants: NotRequired[list[str]]
     """Additional permissions."""
     project: NotRequired[str | None]
-    """The project that it is limited to. Requires feature level 5."""
+    """The project that the token is limited to. Requires feature level 5."""
     user: NotRequired[str | None]
-    """The account that its work runs as, in place of its project's. Requires feature level 6."""
+    """
+    The account that the token's workloads run as, instead of the project's account. Requires
+    feature level 6.
+    """
 
 
 class RotateApiToken(TypedDict):
@@ -880,8 +898,8 @@ class RotateApiToken(TypedDict):
 
 class PutSecret(TypedDict):
     """
-    Sets a secret, and restarts the services that use another value of it.
-    Returns`SecretWritten`.
+    Sets a secret, and restarts the services that use another value of it. Returns
+    `SecretWritten`.
     """
 
     type: Literal["put_secret"]
@@ -893,18 +911,18 @@ class PutSecret(TypedDict):
 
 class PutSecrets(TypedDict):
     """
-    Sets several secrets of one project, or none of them. Each service that uses other values
+    Sets several secrets of one project atomically. Each service that uses a changed secret
     gets one new version. Returns `SecretsWritten`. Requires feature level 6.
     """
 
     type: Literal["put_secrets"]
     values: dict[str, SealedSecret]
-    """Their values, encrypted, by name."""
+    """The encrypted values, by name of the secret."""
 
 
 class SwitchVolumes(TypedDict):
     """
-    Switches the volumes of several held slots to copies on one node, or none of them. Returns
+    Atomically switches the volumes of several held slots to their copies on one node. Returns
     `Done`, also for a retry. Requires feature level 6.
     """
 
@@ -923,24 +941,24 @@ class NoteDisks(TypedDict):
 
     type: Literal["note_disks"]
     disks: list[DiskNote]
-    """What each of these nodes has."""
+    """The data that was found on each node."""
 
 
 class ClaimNode(TypedDict):
     """
-    Records which machine is a node, unless the node has changed since that was decided.
-    Returns`Done` in both cases.
+    Records the machine that holds a node's identity, unless the node has changed since the
+    leader decided that. Returns `Done` in both cases.
     """
 
     type: Literal["claim_node"]
     node_id: int
     """Id of the node."""
     epoch: int
-    """Its epoch at the decision."""
+    """The node's epoch at the time of the decision."""
     machine: NodeMachine
-    """Its machine from now on."""
+    """The node's new machine."""
     holder: NotRequired[NodeMachine | None]
-    """Its machine at the decision."""
+    """The node's machine at the time of the decision."""
 
 
 class RefuseMachine(TypedDict):
@@ -956,13 +974,13 @@ class RefuseMachine(TypedDict):
 
 
 class ChooseMachine(TypedDict):
-    """Settles which of two machines is a node. Returns`Done`."""
+    """Chooses which of two machines keeps a node's identity. Returns `Done`."""
 
     type: Literal["choose_machine"]
     node_id: int
     """Id of the node."""
     choice: MachineChoice
-    """The machine that is the node from now on."""
+    """The machine that keeps the identity."""
 
 
 class Readmit(TypedDict):
@@ -984,8 +1002,8 @@ class Readmit(TypedDict):
 
 class AdvanceCaRotation(TypedDict):
     """
-    Ends a stage of a rotation of the CA: the next one begins, or the rotation ends.
-    Returns`Done`.
+    Ends a stage of a rotation of the CA: the next one begins, or the rotation ends. Returns
+    `Done`.
     """
 
     type: Literal["advance_ca_rotation"]
@@ -994,7 +1012,7 @@ class AdvanceCaRotation(TypedDict):
 
 
 class NoteServerCa(TypedDict):
-    """Records that a server has applied a stage of a rotation of the CA. Returns`Done`."""
+    """Records that a server has applied a stage of a rotation of the CA. Returns `Done`."""
 
     type: Literal["note_server_ca"]
     id: int
@@ -1017,16 +1035,16 @@ class TransitionItem(TypedDict):
     incarnation: NotRequired[int]
     """Incarnation of the worker process; 0 keeps the recorded one."""
     ttl_ms: NotRequired[int]
-    """TTL handed out with it, milliseconds; 0 keeps the recorded one."""
+    """TTL that the worker was given with this change, milliseconds; 0 keeps the recorded TTL."""
     detail: NotRequired[str]
     """Human-readable details."""
     folded: NotRequired[int]
     """
-    Changes since the last one of this node that were not proposed, because they came too
-    fast.
+    Number of this node's earlier changes that were coalesced into this one, because they came
+    too fast.
     """
     closed_by_peer: NotRequired[bool]
-    """The node's own end has closed or reset its connection. Requires feature level 6."""
+    """Whether the node closed or reset the connection. Requires feature level 6."""
 
 
 class ProjectRecord(TypedDict):
@@ -1035,34 +1053,34 @@ class ProjectRecord(TypedDict):
     name: str
     """Name of the project."""
     user: NotRequired[str | None]
-    """Account that its programs run as; none for the worker's own."""
+    """Account that the project's programs run as; none for the worker's own account."""
     quota: Quota
-    """The most that its replicas and tasks may reserve at a time."""
+    """Maximum resources that the project's replicas and tasks may reserve at a time."""
     weight: int
-    """Its share of a busy cluster, relative to other projects."""
+    """The project's share of a busy cluster, relative to other projects."""
     max_priority: NotRequired[int | None]
-    """Highest priority of its jobs; none for any."""
+    """Highest priority of the project's jobs; none for no limit."""
     allow_paths: list[str]
     """Host directories that the project may use, including everything below them."""
     select: str
-    """The nodes that it may use."""
+    """The nodes that the project may use."""
     sandbox: bool
-    """Whether its programs must run in a sandbox or a container."""
+    """Whether the project's programs must run in a sandbox or a container."""
     defaults: NotRequired[ProjectDefaults]
-    """What a task or replica reserves unless its declaration says so itself."""
+    """Resources that a task or replica reserves unless its declaration sets them."""
     hard_limits: NotRequired[bool]
-    """Whether its jobs get `limit: hard`. This field and the next are of feature level 7."""
+    """
+    Whether the project's jobs get `limit: hard`. This field and the next require feature
+    level 7.
+    """
     max_time_ms: NotRequired[int | None]
-    """
-    Longest `timeout` of its jobs, which is also that of a job without one, milliseconds;
-    absent for no limit.
-    """
+    """Maximum and default `timeout` of the project's jobs, milliseconds; absent for no limit."""
     no_services: NotRequired[bool]
-    """Whether it may run only jobs. Services come before all jobs in the queue."""
+    """Whether the project may run only jobs. Services come before all jobs in the queue."""
     owner_quota: NotRequired[Quota]
-    """The most that each of its owners may reserve at a time."""
+    """Maximum resources that each owner in the project may reserve at a time."""
     preemptible: NotRequired[bool]
-    """Whether its jobs get `preemptible: true`, unless they are interactive."""
+    """Whether the project's jobs get `preemptible: true`, unless they are interactive."""
 
 
 class VolumeChangeSwitch(TypedDict):
@@ -1078,15 +1096,15 @@ class IncidentStalled(TypedDict):
 
 
 class Transition(TypedDict):
-    """Liveness changes that the leader decided, in order. Returns`Transitioned`."""
+    """Applies liveness changes that the leader has decided, in order. Returns `Transitioned`."""
 
     type: Literal["transition"]
     items: list[TransitionItem]
-    """Each is applied only where `epoch` still holds."""
+    """The changes. Each is applied only if its node still has the given `epoch`."""
 
 
 class PutProject(TypedDict):
-    """Creates a project, or replaces its settings. Returns`Done`."""
+    """Creates a project, or replaces its settings. Returns `Done`."""
 
     type: Literal["put_project"]
     project: ProjectRecord
@@ -1100,7 +1118,7 @@ VolumeChange: TypeAlias = VolumeChangeSwitch | PlainVolumeChange
 
 
 Incident: TypeAlias = IncidentStalled | IncidentGuardDied | IncidentDeletionDeferred | PlainIncident
-"""Something about a worker that is recorded as an event."""
+"""A problem of a worker, or its end, that is recorded as an event."""
 
 
 class ChangeVolumes(TypedDict):
@@ -1111,9 +1129,9 @@ class ChangeVolumes(TypedDict):
 
     type: Literal["change_volumes"]
     service: str
-    """Qualified name of their service."""
+    """Qualified name of the volumes' service."""
     slot: int
-    """Their slot."""
+    """The slot that has the volumes."""
     token: int
     """Random number of the operation; 0 to switch a slot that has no volumes yet."""
     change: VolumeChange
@@ -1123,7 +1141,7 @@ class ChangeVolumes(TypedDict):
 class NoteIncident(TypedDict):
     """
     Records an incident of a worker as an event, unless that would repeat the last one.
-    Returns`Done`.
+    Returns `Done`.
     """
 
     type: Literal["note_incident"]

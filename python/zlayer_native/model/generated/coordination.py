@@ -22,7 +22,7 @@ class LockRequest(TypedDict):
 
 
 class HeldLock(TypedDict):
-    """A lock under the fence with which it was granted, or will be."""
+    """A lock's name, and the fence with which it was or will be granted."""
 
     name: str
     """Name of the lock."""
@@ -36,7 +36,7 @@ class Condition(TypedDict):
     key: str
     """The key."""
     revision: int
-    """Its revision; 0: there is no such key."""
+    """The revision that the key must have; 0 if the key must not exist."""
 
 
 class LockEnd(TypedDict):

@@ -35,13 +35,13 @@ class NodeNetwork(TypedDict):
     """A node's settings for private networks."""
 
     support: NetworkSupport
-    """Whether it can run replicas in them."""
+    """Whether the node can run replicas in private networks."""
     range: str
     """First address of the /16 that private addresses are from."""
     port: int
-    """UDP port of its tunnel."""
+    """UDP port of the node's tunnel."""
     key: str
-    """Public key of its tunnel, in base64; empty if it has none."""
+    """Public key of the node's tunnel, in base64; empty if it has none."""
 
 
 class Inventory(TypedDict):
@@ -66,13 +66,13 @@ class Inventory(TypedDict):
     there are none, the worker runs replicas as processes.
     """
     containers: NotRequired[ContainerSupport]
-    """Which containers it can run; omitted for `no_crun`. From feature level 5."""
+    """Which containers the worker can run; omitted for `no_crun`. From feature level 5."""
     feature_level: NotRequired[int | None]
     """Highest feature level of the services that the worker can run; 3 if omitted."""
     gpu_model: NotRequired[str]
     """
-    Model of its GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted if
-    unknown. From feature level 6.
+    Model of the worker's GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted
+    if unknown. From feature level 6.
     """
     network: NotRequired[NodeNetwork | None]
     """The worker's support for private networks; omitted if it has none. From feature level 7."""

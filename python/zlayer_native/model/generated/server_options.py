@@ -22,10 +22,7 @@ class TtlOptions(TypedDict):
 
 
 class ServerLimits(TypedDict):
-    """
-    Limits of the worker port. Every default is chosen from the threat list unless it says
-    otherwise.
-    """
+    """Limits of the worker port, which protect it against floods and misbehaving peers."""
 
     threads: NotRequired[int]
     """Threads that serve connections. Default 2."""

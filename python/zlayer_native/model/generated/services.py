@@ -191,14 +191,14 @@ class LogLine(TypedDict):
 
 class VerbApplyFields(TypedDict):
     spec: Spec
-    """What is declared."""
+    """The declaration."""
     replicas: NotRequired[int | None]
-    """Replicas that are wanted; none keeps the number, or stands for 1 for a new service."""
+    """Desired number of replicas; none keeps the current number, or means 1 for a new service."""
 
 
 class VerbScaleFields(TypedDict):
     replicas: int
-    """Replicas that are wanted."""
+    """Desired number of replicas."""
 
 
 class VerbScaleByFields(TypedDict):
@@ -213,7 +213,7 @@ class VerbRollBackFields(TypedDict):
 
 class VerbRebalanceFields(TypedDict):
     max_moves: int
-    """Replicas that are moved at most."""
+    """Maximum number of replicas to move."""
 
 
 HealthState: TypeAlias = Literal[
@@ -409,7 +409,7 @@ class LogsPart(TypedDict):
 
 
 class VerbApply(TypedDict):
-    """Declare the service: make it, or roll out what is new."""
+    """Create the service, or roll out a changed declaration."""
 
     apply: VerbApplyFields
 
@@ -486,8 +486,8 @@ class ReplicaOnNode(TypedDict):
 
 class Advice(TypedDict):
     """
-    A command that may help. It is a suggestion for a person: some, such as `volume_discard`,
-    lose data.
+    A command that may help. Do not run it automatically: some commands, such as
+    `volume_discard`, lose data.
     """
 
     verb: AdviceVerb
@@ -497,7 +497,7 @@ class Advice(TypedDict):
     argument: str
     """A further value that the verb takes, such as the number of a run; may be empty."""
     project: str | None
-    """The project that it acts in; null if it concerns the cluster."""
+    """The project that the command acts in; null if it concerns the cluster."""
     needs_admin: bool
     """Whether the command requires a token that is not limited to a project."""
     command: str
@@ -517,7 +517,7 @@ class JobVerbRetry(TypedDict):
 
 
 class JobVerbFetched(TypedDict):
-    """Note that all outputs of an ended run were downloaded."""
+    """Record that all outputs of a finished run were downloaded."""
 
     fetched: JobVerbFetchedFields
 

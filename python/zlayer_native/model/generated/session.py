@@ -83,7 +83,7 @@ class GuardDeath(TypedDict):
     pid: int
     """Process id of the guard."""
     replicas: int
-    """Number of replicas that died with it."""
+    """Number of replicas that died with the guard."""
 
 
 class LeftFiles(TypedDict):
@@ -97,32 +97,32 @@ class LeftFiles(TypedDict):
     fence: int
     """Fence of the lane."""
     files: int
-    """Number of the files that are there."""
+    """Number of files that remain on the node."""
     bytes: int
-    """Their size, in bytes."""
+    """Total size of the files, in bytes."""
     task: int
     """Index of a task whose folder has the files of `names`."""
     names: list[str]
     """The largest files in that folder; may be empty."""
     deleted: bool
-    """The worker has deleted files of the lane to make room."""
+    """Whether the worker has deleted files of the lane to free disk space."""
 
 
 class DiskVolume(TypedDict):
     """A copy of a volume on a worker's disk."""
 
     service: str
-    """Qualified name of its service."""
+    """Qualified name of the volume's service."""
     slot: int
     """The slot for which the copy was made."""
     name: str
-    """Its name in the declaration."""
+    """Name of the volume in the declaration."""
     id: int
     """Id of the copy."""
     is_staged: NotRequired[bool]
     """The copy was received by a move or an import, and has not been put to use."""
     superseded_at: NotRequired[int | None]
-    """If it is the source of a move: the slot's number of failed moves at that time."""
+    """If the copy is the source of a move: the slot's number of failed moves at that time."""
 
 
 class Connected(TypedDict):
@@ -351,8 +351,8 @@ class TaskRange(TypedDict):
 
     seq: int
     """
-    Sequence number of the first task. A lane never uses one twice, so an outcome can be
-    reported again and again.
+    Sequence number of the first task. A lane never reuses a number, so reporting an outcome
+    is idempotent.
     """
     first: int
     """Index of the first task."""
@@ -368,18 +368,18 @@ class TaskRange(TypedDict):
 
 
 class GangMember(TypedDict):
-    """The place of a task in a gang."""
+    """The position of a task in a gang."""
 
     rank: int
     """Position among all members; the task's index."""
     node_rank: int
-    """Position of its node among those of the gang."""
+    """Position of the member's node among the gang's nodes."""
     node_count: int
-    """Number of those nodes."""
+    """Number of nodes that the gang runs on."""
     local_rank: int
-    """Position among the members on its node."""
+    """Position among the members on the same node."""
     local_count: int
-    """Number of those members."""
+    """Number of members on the same node."""
     master_addr: str
     """IP address of the node of rank 0."""
     master_port: int
@@ -483,20 +483,23 @@ TaskEnd: TypeAlias = (
 
 
 class Lane(TypedDict):
-    """What a replica of a job has to run."""
+    """The tasks that one replica of a job has to run."""
 
     run: int
     """Number of the run."""
     tasks: list[TaskRange]
     """Tasks without a recorded outcome, in the order in which they run."""
     next_seq: int
-    """Sequence number of the next task that is handed to it."""
+    """Sequence number of the next task that is assigned to the lane."""
     recall_below: int
     """Tasks with a lower sequence number are returned to the run unless they have started."""
     gang: GangMember | None
-    """Its place in a gang."""
+    """The lane's position in its gang, if the job is a gang."""
     kill: NotRequired[bool]
-    """Its task is killed at once, even if it is already stopping. Requires feature level 7."""
+    """
+    Whether the lane's task is killed immediately, even if it is already stopping. Requires
+    feature level 7.
+    """
 
 
 class ReplicaStatus(TypedDict):
@@ -534,7 +537,7 @@ class TaskOutcome(TypedDict):
     count: int
     """Number of tasks."""
     end: TaskEnd
-    """How they ended."""
+    """How the tasks ended."""
     busy_ms: NotRequired[int]
     """Sum of their run times, milliseconds."""
     checkpoint: NotRequired[StoredOutput | None]

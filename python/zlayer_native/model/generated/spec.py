@@ -17,9 +17,9 @@ class Logs(TypedDict):
     """How much of a replica's output is kept."""
 
     max_bytes: NotRequired[int]
-    """Size at which a file is followed by the next one, bytes."""
+    """Size at which a log file is rotated, bytes."""
     files: NotRequired[int]
-    """Files that are kept."""
+    """Number of log files that are kept."""
     keep_stopped_ms: NotRequired[int]
     """Time for which the output is kept after the replica's end, milliseconds."""
 
@@ -51,13 +51,13 @@ class Artifact(TypedDict):
     name: str
     """File name. Its suffix says whether and how the file is unpacked."""
     url: NotRequired[str | None]
-    """Where workers download it; none if the servers store it."""
+    """URL from which workers download the file; none if the servers store it."""
 
 
 class Image(TypedDict):
     """
-    An image in a registry. A version has the same content on all nodes, whatever becomes of
-    its tag.
+    An image in a registry. A version has the same content on all nodes, even if the tag is
+    moved.
     """
 
     reference: str
@@ -71,21 +71,24 @@ class Image(TypedDict):
     """Name of the secret with the registry's login."""
     keeps_entrypoint: bool
     """
-    The words of `run` are arguments of the image's entrypoint. Without any, the image's
-    command is used.
+    Whether the words of `run` are arguments of the image's entrypoint. If there are no words,
+    the image's command is used.
     """
 
 
 class VersionNote(TypedDict):
     """
-    Why a version was made, and from what. Changing only the note does not create a new
+    The message and git commit of a version. Changing only the note does not create a new
     version.
     """
 
     message: NotRequired[str]
     """A one-line description; may be empty."""
     commit: NotRequired[str]
-    """The git commit of its file, with `-dirty` if there were uncommitted changes; may be empty."""
+    """
+    The git commit of the service's file, with `-dirty` if there were uncommitted changes; may
+    be empty.
+    """
     application: NotRequired[str]
     """
     Only in a request: the application for whose release the declaration is checked. Requires
@@ -100,14 +103,14 @@ class VersionNote(TypedDict):
 
 class Route(TypedDict):
     """
-    The requests that a proxy sends to a service. Its texts have no character that is special
-    in a proxy's rules.
+    The requests that a proxy forwards to a service. No field may contain a character that is
+    special in a proxy's rules.
     """
 
     hosts: list[str]
     """Host names, in lower case."""
     path: str
-    """`/`, or a path without a final slash. All below it is included."""
+    """`/`, or a path without a final slash. All paths below it are included."""
     port: str
     """Name of the port that gets the requests."""
     middlewares: NotRequired[list[str]]
@@ -118,20 +121,20 @@ class Volume(TypedDict):
     """A folder that a replica is given."""
 
     at: NotRequired[str | None]
-    """Where a container sees it."""
+    """Path at which a container mounts the volume."""
     host: NotRequired[str | None]
     """
     An existing path on the node; none for a named volume, which the worker makes for the
     slot.
     """
     read_only: NotRequired[bool]
-    """A container may not write to it."""
+    """Whether a container mounts the volume read-only."""
     seed: NotRequired[bool]
     """Whether a new volume is filled with the files that the image has at that path."""
     shared: NotRequired[bool]
     """
-    It is one folder of the project, for all services and jobs that name it. Requires feature
-    level 6.
+    Whether the volume is a single directory of the project, shared by all services and jobs
+    that name it. Requires feature level 6.
     """
 
 
@@ -210,14 +213,14 @@ NeededEnd: TypeAlias = Literal["any", "failure"]
 
 
 class PublishedPort(TypedDict):
-    """A port of a node that leads to a service's replicas there."""
+    """A node port that is forwarded to a service's replicas on that node."""
 
     port: int
     """Port of the node."""
     target: int
     """Port of the replicas."""
     address: NotRequired[str | None]
-    """The node's IPv4 address at which it is open; absent for all."""
+    """The node's IPv4 address on which the port is open; absent for all addresses."""
     udp: NotRequired[bool]
     """Whether the port is UDP instead of TCP."""
 
@@ -289,7 +292,10 @@ class Restart(TypedDict):
     reset_after_ms: NotRequired[int]
     """Run time after which the restart delay is reset, in milliseconds."""
     give_up_after: NotRequired[int | None]
-    """Restarts in a row without a good run after which the replica has failed; none for never."""
+    """
+    Consecutive restarts without a good run after which the replica has failed; none for no
+    limit.
+    """
 
 
 class Demand(TypedDict):
@@ -304,17 +310,17 @@ class Demand(TypedDict):
     cpu_millicores: NotRequired[int]
     """Thousandths of a core."""
     memory_bytes: NotRequired[int]
-    """Bytes."""
+    """Memory in bytes."""
     devices: NotRequired[list[DeviceDemand]]
-    """Devices, one entry for a kind."""
+    """Devices, with one entry for each kind."""
     ports: NotRequired[list[PortDemand]]
     """Ports, in the order in which they are granted."""
     affinity: NotRequired[Affinity]
     """Which of several suitable nodes is preferred."""
     over: NotRequired[str]
     """
-    Key of the label that tells zones apart; empty: all nodes are one zone. Nodes without it
-    are a zone together.
+    Key of the label that distinguishes zones; if empty, all nodes are one zone. Nodes without
+    the label form one zone.
     """
     max_per_node: NotRequired[int]
     """Maximum number of replicas of the service on one node; 0 for any number."""
@@ -326,13 +332,13 @@ class Demand(TypedDict):
     workers; else empty. The service's record fills it in.
     """
     exclude: NotRequired[list[int]]
-    """Ids of the nodes that it is never placed on."""
+    """Ids of the nodes that the replica is never placed on."""
     node: NotRequired[int | None]
-    """Id of the only node that it may be placed on."""
+    """Id of the only node that the replica may be placed on."""
     nodes: NotRequired[list[int]]
     """
-    Ids of the only nodes that it may be placed on; empty for any. Workers do not get this
-    field and the next.
+    Ids of the only nodes that the replica may be placed on; empty for any. This field and the
+    next are not sent to workers.
     """
 
 
@@ -373,9 +379,12 @@ class Network(TypedDict):
     names: list[str]
     """Names of the networks, within the project."""
     aliases: NotRequired[list[str]]
-    """Further names of the service in them."""
+    """Additional names of the service in these networks."""
     ports: NotRequired[list[PortDemand]]
-    """The named ports in its namespace. They replace `place.ports`, which are ports of the node."""
+    """
+    The named ports in the replica's namespace. They replace `place.ports`, which are ports of
+    the node.
+    """
     publish: NotRequired[list[PublishedPort]]
     """Node ports that are forwarded to the service."""
 
@@ -460,8 +469,8 @@ class JobSpec(TypedDict):
     """
     keep_for_ms: NotRequired[int]
     """
-    Time for which a finished run is kept, milliseconds. The newest one is kept whatever its
-    age.
+    Time for which a finished run is kept, milliseconds. The newest run is kept regardless of
+    its age.
     """
     temporary: NotRequired[bool]
     """The job is removed `keep_for_ms` after its last run has ended."""
@@ -479,9 +488,9 @@ class JobSpec(TypedDict):
     """
     keep_results_for_ms: NotRequired[int | None]
     """
-    Time for which a run with files on nodes, or with outputs that nobody has fetched, is kept
-    at least, milliseconds. The leader unsets it below [`super::RESULTS_LEVEL`]. Workers do
-    not get it.
+    Minimum retention of a run that has files on nodes or outputs that were never fetched,
+    milliseconds. The leader unsets this key below [`super::RESULTS_LEVEL`]. Not sent to
+    workers.
     """
     needs_end: NotRequired[dict[str, NeededEnd]]
     """
@@ -501,23 +510,26 @@ class JobSpec(TypedDict):
     outputs: NotRequired[list[str]]
     """Files to keep from each task: paths or patterns, relative to the task's working directory."""
     preemptible: NotRequired[bool]
-    """Its tasks may be stopped, and started again later, to make room for a higher priority."""
+    """
+    The job's tasks may be stopped, and restarted later, to free resources for a higher
+    priority.
+    """
     requeue_on: NotRequired[list[int]]
     """
-    Exit codes with which a task asks to be started again, without using a retry. Workers do
-    not get it.
+    Exit codes with which a task requests a restart that does not use a retry. Not sent to
+    workers.
     """
     wait_for_reader: NotRequired[bool]
     """
-    A task waits for the caller that follows its output, as in a pipe. The leader unsets it
-    while a node is too old for it.
+    A task waits for the caller that follows its output, as in a pipe. The leader unsets this
+    key while any node is too old to support it.
     """
 
 
 class ProbeEndpoint(TypedDict):
     """
-    A probe over TLS, or at a given address. It is a variant of its own so that a worker that
-    does not know it refuses the replica, instead of probing something else.
+    A probe over TLS, or at a given address. It is a separate variant so that an older worker
+    rejects the replica, instead of probing something else.
     """
 
     endpoint: ProbeEndpointFields
@@ -555,7 +567,7 @@ class Spec(TypedDict):
     kind: NotRequired[ServiceKind]
     """Whether this is a replicated service, a per-node service or a job."""
     singleton: NotRequired[bool]
-    """Two replicas of it may never run at once."""
+    """Whether two replicas must never run at the same time."""
     run: Run
     """How a replica is run."""
     env: NotRequired[dict[str, str]]
@@ -590,20 +602,21 @@ class Spec(TypedDict):
     """A command that each worker runs once in a copy of the artifact; replicas get the result."""
     certificates: NotRequired[dict[str, str]]
     """
-    Those `files` that are certificates, each with the file of its private key. A worker
-    checks that the two fit.
+    The `files` that are certificates, each with the file of its private key. A worker checks
+    that the two match.
     """
     env_from_secret: NotRequired[dict[str, str]]
     """Variables whose values are secrets: the name of the secret for each."""
     exact_requirements: NotRequired[bool]
     """
-    Packages are installed as uv or pip would, with the project itself. The leader sets it,
-    once all nodes are new enough; without it, they are installed as at feature level 4.
+    Whether packages are installed as uv or pip would, including the project itself. The
+    leader sets this field once all nodes are new enough; without it, packages are installed
+    as at feature level 4.
     """
     files: NotRequired[dict[str, ReplicaFile]]
     """Files that each replica gets, by name."""
     files_at: NotRequired[dict[str, str]]
-    """The paths at which a container sees some of those files too, by their names."""
+    """Additional paths at which a container sees some of `files`, by file name."""
     image: NotRequired[Image | None]
     """The image that a replica runs in."""
     init: NotRequired[bool]
@@ -617,20 +630,23 @@ class Spec(TypedDict):
     defaults.
     """
     needs: NotRequired[list[str]]
-    """Services that have to be healthy, and jobs that have to have succeeded, before it starts."""
+    """
+    Services that must be healthy, and jobs that must have succeeded, before this service
+    starts.
+    """
     network: NotRequired[Network | None]
     """The private networks of a replica; absent for its node's network."""
     note: NotRequired[VersionNote | None]
-    """Only in a request: the note of the version, if the request makes one."""
+    """Only in a request: the note of the new version, if the request creates one."""
     owner: NotRequired[str]
     """
-    Name of the token whose own account is `user`; empty if it runs as its project's account.
-    The leader sets it.
+    Name of the token whose own account is `user`; empty if the service runs as its project's
+    account. The leader sets this field.
     """
     pids: NotRequired[int | None]
     """Maximum number of processes and threads of a replica; none for no limit."""
     project: NotRequired[str]
-    """Name of its project; empty in `default`. The leader sets it."""
+    """Name of the service's project; empty in `default`. The leader sets this field."""
     reachable_route: NotRequired[bool]
     """
     A replica is unhealthy while the route's port listens on loopback alone and its node has
