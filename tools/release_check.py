@@ -95,6 +95,7 @@ _CARGO_FILES = ("Cargo.lock", "*Cargo.toml")
 #: The simulator also compiles the guard's rules.
 _OF_SIMULATOR = (
     *_CARGO_FILES,
+    "rust/zlayer-collections/*",
     "rust/zlayer-lease/*",
     "rust/zlayer-core/*",
     "rust/zlayer-scheduler/*",
