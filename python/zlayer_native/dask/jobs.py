@@ -37,7 +37,9 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
 _NAME = re.compile(r"zlayer-dask-[0-9a-f]{8}")
-#: Age at which a key without jobs is considered abandoned. It exceeds any upload's duration.
+#: Age after which a Dask cluster's secret (its TLS key) counts as abandoned if no job uses it. The
+#: secret is stored before the first job's files are uploaded, so this exceeds the duration of any
+#: upload.
 _KEY_AGE_SECS = 6 * 3600
 #: Seconds that a job may wait before the reason is logged.
 _QUIET_SECS = 5.0
@@ -52,7 +54,7 @@ _log = get_logger("distributed.deploy.zlayer")
 
 
 class DaskJobs:
-    """The state that the jobs of one Dask cluster share: a name, a key, a program, a connection."""
+    """What the jobs of one Dask cluster share: a name, a TLS key, a program and a connection."""
 
     def __init__(self, where: Mapping[str, Any], python: str, keys: Mapping[str, Any]) -> None:
         self.name = f"zlayer-dask-{secrets.token_hex(4)}"
@@ -62,12 +64,15 @@ class DaskJobs:
         self._python = python
         self.keys = {**keys}
         self._reasons: set[str] = set()
-        self.declare("scheduler", {})  # Report a wrong key before anything is made.
+        self.declare("scheduler", {})  # Report an invalid job setting before anything is created.
         self.cluster = connect(**where)
         self._reaper: reaper.Reaper | None = None
 
     def declare(self, part: str, options: Mapping[str, Any], **keys: Any) -> Job:
-        """Return the job of a process, whose program gets `options`."""
+        """Return the job declaration for the scheduler or one worker; `part` ends its name.
+
+        `options` are passed to the job's program, and `keys` are further keys of the job file.
+        """
         keys = {"keep_for": "1m", **self.keys, **keys}
         keys["env"] = {**keys.get("env", {}), "DASK_JOB_OPTIONS": json.dumps(options)}
         keys["files"] = {
@@ -79,7 +84,7 @@ class DaskJobs:
         return Job(name=f"{self.name}-{part}", exec=command, temporary=True, retries=0, **keys)
 
     async def open(self) -> None:
-        """Store the key and the settings, and remove those that vanished callers left behind."""
+        """Store the TLS key and Dask's settings as a secret, and remove abandoned secrets."""
         for secret in await self.cluster.secrets.list():
             age = cluster_clock.now() - secret.updated.timestamp()
             if _NAME.fullmatch(secret.name) and age > _KEY_AGE_SECS:
@@ -175,7 +180,10 @@ class SchedulerJob(ProcessInterface):
         return program.LISTENING in output
 
     async def _hold(self) -> None:
-        """Keep a call open to the scheduler. Unlike heartbeats, it lasts while the GIL is held."""
+        """Keep a request open to the scheduler, so that it knows that this process is alive.
+
+        Unlike heartbeats, this also works while another thread holds the GIL.
+        """
         while True:
             with contextlib.suppress(OSError):
                 comm = await dial(self.external_address, **self._tls)
@@ -237,7 +245,8 @@ class WorkerJob(ProcessInterface):
 
     def _is_given_up(self, job: JobView, run: JobRun) -> bool:
         """Assess an ended run: the worker is restarted unless it seems unable to work."""
-        if run.ended_ms == self._judged_ms:  # Its replacement could not be started last time.
+        # This run was already assessed, but the job could not be restarted then.
+        if run.ended_ms == self._judged_ms:
             return False
         self._judged_ms = run.ended_ms
         has_joined, self.has_joined = self.has_joined, False

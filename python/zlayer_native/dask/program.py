@@ -15,7 +15,8 @@ from typing import Any
 
 #: Name of the secret file: a line with the caller's settings, then the key and the certificate.
 KEY_FILE = "dask.pem"
-#: The call that a cluster manager keeps open for as long as it wants its scheduler.
+#: Name of the RPC that `ZlayerCluster` keeps open to its scheduler. The scheduler shuts down once
+#: no such call has been open for `abandon_after` seconds.
 HOLD = "zlayer_hold"
 #: The line that a scheduler prints once it can be reached.
 LISTENING = "the scheduler is listening"
@@ -37,7 +38,7 @@ def _common_options() -> dict[str, Any]:
 
 
 async def _scheduler(abandon_after: float) -> None:
-    """Run the scheduler until it is closed, or unheld for `abandon_after` seconds."""
+    """Run the scheduler until it is closed, or has no `HOLD` call for `abandon_after` seconds."""
     from distributed import Scheduler
 
     holders = set()

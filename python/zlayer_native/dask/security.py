@@ -1,4 +1,4 @@
-"""The key of one Dask cluster."""
+"""The TLS key of one Dask cluster."""
 
 from __future__ import annotations
 
@@ -8,7 +8,11 @@ from zlayer_native.system.shared_key import new_shared_key
 
 
 def new_security() -> Security:
-    """Like `Security.temporary`, whose certificate is only valid from this machine's time on."""
+    """Return Dask's TLS settings with a new key and a self-signed certificate.
+
+    `Security.temporary` is not used: its certificate becomes valid at this machine's current time,
+    so a node whose clock is behind would reject it.
+    """
     public, private = new_shared_key("dask-internal")
     roles = {
         f"tls_{role}_{part}": text

@@ -27,20 +27,20 @@ if TYPE_CHECKING:
     from zlayer_native.node.worker.client import Client
 
 SERVERS_MAX, WORKERS_MAX = 7, 50
-#: Short enough that a lost worker is Unreachable within seconds, even after an election, and long
-#: enough for a busy one.
+#: Lease settings in seconds. They are short enough that a lost worker becomes Unreachable within
+#: seconds, even after an election, and long enough that a busy worker does not.
 _SHORT_LEASES = {
     "cluster.heartbeat_min_ttl": 2,
     "cluster.heartbeat_max_ttl": 7,
     "cluster.heartbeat_grace": 3,
     "cluster.failover_heartbeat_ttl": 10,
 }
-#: Long enough that a busy machine causes no election. Only a paused leader takes this long to
-#: replace.
+#: This election timeout is long enough that a busy machine causes no election. It delays an
+#: election only if the leader is paused.
 _CALM_ELECTIONS = {"cluster.election_timeout": 4}
 _TEXT_LOGS = {"log.format": "text"}
 _ALL_GRANTS = ("kv:rw:", "lock:", "elect:", "nodes:read", "services:read", "events:read")
-#: For a report: lines per log, number of services, and seconds per request.
+#: Limits for the report of a failed test: lines per log, services, and seconds per request.
 _LOG_LINES, _LOG_SERVICES, _LOG_SECS = 100, 20, 20.0
 
 
@@ -80,7 +80,8 @@ class TemporaryCluster:
         self._workers = workers
         self._timeout = timeout
         settings = settings or {}
-        # These four constrain each other, so a test that sets one gets none of ours.
+        # The four lease settings constrain each other, so none of the defaults is used if a test
+        # sets any of them.
         leases = _SHORT_LEASES if _SHORT_LEASES.keys().isdisjoint(settings) else {}
         elections = _CALM_ELECTIONS if servers > 1 else {}
         self._settings = {**_TEXT_LOGS, **leases, **elections, **settings}
@@ -156,7 +157,7 @@ class TemporaryCluster:
     # --- Clients ----------------------------------------------------------------------------------
 
     def client(self, *, grants: Sequence[str] = _ALL_GRANTS) -> blocking.Client:
-        """Return a new client for `with`. It has all grants, unless `grants` names them."""
+        """Return a new client, to be used in a `with` block. By default it has all grants."""
         from zlayer_native import blocking
 
         return blocking.Client(**self.client_options(grants=grants))
@@ -377,7 +378,10 @@ class TemporaryCluster:
             self.leader()
 
     def logs(self) -> dict[str, str]:
-        """Return the last 100 lines of each daemon by its name, and of each `service NAME`."""
+        """Return the last 100 log lines of each daemon and service.
+
+        The keys are the daemons' names, and `service NAME` for each service.
+        """
         from zlayer_native.pytest_plugin.services import last_output
 
         if (daemons := self._running) is None:

@@ -1,4 +1,4 @@
-"""A test cluster's servers and workers by name, and its API at any responding server."""
+"""Looks up a test cluster's daemons by name, and connects to any server that responds."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from zlayer_native.node.temporary.waiting import WaitTimeout, polls
 
 _Result = TypeVar("_Result")
 
-#: The query of a read that includes every acknowledged change, also at a follower.
+#: Query parameters that make a read include every acknowledged change, even on a follower.
 FRESH = {"consistency": "linearizable"}
 
 
@@ -99,7 +99,7 @@ class Daemons:
         return [{**node} for node in page["items"]]
 
     def incarnation(self, worker: str) -> int:
-        """Return the incarnation of the worker's process that the cluster last saw."""
+        """Return the number that identifies the worker process which the cluster last saw."""
         return next(
             (int(node["incarnation"]) for node in self.nodes() if node["name"] == worker), 0
         )

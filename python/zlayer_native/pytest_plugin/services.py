@@ -20,7 +20,7 @@ from zlayer_native.pytest_plugin.daemons import Daemons
 
 
 def connected(api: Api) -> RemoteConnection:
-    """Return a connection that uses this client, and closes it."""
+    """Return a blocking connection that uses `api`. Closing the connection closes `api`."""
     return RemoteConnection(connection.RemoteConnection(api))
 
 
@@ -48,7 +48,10 @@ def apply(
 
 
 def is_application(path: str | os.PathLike[str]) -> bool:
-    """Whether a path has more than plain services that can be applied one after another."""
+    """Whether the files at `path` must be applied together, as by `zlayerd apply`.
+
+    That is so if they have jobs, `needs`, or files that declare neither a service nor a job.
+    """
     try:
         sources = Sources([os.fspath(path)], {}, [])
     except ConfigError:
@@ -85,7 +88,7 @@ def _check_workers(cluster: RemoteConnection, name: str) -> None:
 
 
 def show(daemons: Daemons, service: str | ServiceChange | Applied, *, wait: bool) -> ServiceView:
-    """Return a service, with `wait` once its rollout is done."""
+    """Return a service. With `wait`, first wait until its rollout is done."""
     name = service if isinstance(service, str) else service.name
     with connected(daemons.api()) as cluster:
         view = cluster.services.get(name)

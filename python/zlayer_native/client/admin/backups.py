@@ -46,7 +46,7 @@ def verify_artifact(file: Path) -> None:
 
 
 def _in_use(api: Api) -> dict[str, int]:
-    """Return the size of each artifact that a kept version uses, by hash."""
+    """Return the size of each artifact that a retained service or job version uses, by hash."""
     try:
         return {item["sha256"]: item["size"] for item in api.artifacts_index()["items"]}
     except ApiError as error:

@@ -22,7 +22,7 @@ _LISTED_MAX = 10
 
 
 def list_tokens(api: Api, prefix: str = "") -> TokensPage:
-    """List the tokens whose ids begin with `prefix`, as the API's list."""
+    """Return the tokens whose ids begin with `prefix`, with all pages merged into one."""
     try:
         return read_list(
             TOKENS,

@@ -23,7 +23,7 @@ class Prunable(NamedTuple):
     removable: list[Node]
     #: Kept, because their replicas may still run.
     with_replicas: list[Node]
-    #: Kept; each with the names of its volumes.
+    #: Kept, because they have named volumes. Each node is paired with the names of those.
     with_volumes: list[tuple[Node, str]]
     #: Kept, because they have not reported since a restore, and may have volumes.
     unreported: list[Node]

@@ -52,7 +52,7 @@ def users_of(
 
 
 def awaited_version(service: ServiceShown, restarted: Collection[str]) -> int:
-    """Return the service's version that has the new values; 0 if its rollout was abandoned.
+    """Return the service version with the new secret values; 0 if its rollout was abandoned.
 
     A service that is not in `restarted` already had the values, even if its last update was rolled
     back.

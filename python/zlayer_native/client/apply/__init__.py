@@ -1,11 +1,14 @@
-"""The one `apply`, behind `zlayerd apply`, `service apply`, `job apply` and their Python methods.
+"""The implementation of `apply`, shared by the command line and the Python methods.
 
-parts      what is applied, and how
+It serves `zlayerd apply`, `service apply` and `job apply`. A *part* is one of the services or jobs
+that are applied together.
+
+parts      defines a part, and the options of an `apply`
 shipping   packs the local files of each part
 checks     orders the parts, and has the cluster check each one
-warnings   what all of them warn of; `inherited_volumes` and `unused_volumes` have more
+warnings   adds the client's warnings, with `inherited_volumes` and `unused_volumes`
 applying   runs these steps, uploads, and makes the changes
-releasing  the same for `--app`, whose changes are one request
-left_over  finds what has left the files
+releasing  does the same for `--app`, with all changes in one request
+left_over  finds services and jobs that are no longer in the files
 diff       compares a part with the cluster
 """

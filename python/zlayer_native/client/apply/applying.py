@@ -41,7 +41,7 @@ class Outcome(NamedTuple):
 async def apply_all(
     backend: ApplyBackend, given: Sequence[Part], how: How
 ) -> AsyncGenerator[Outcome]:
-    """Check parts from files, upload their files, and then yield each part once it is applied.
+    """Check the services and jobs, upload their files, and yield each one once it is applied.
 
     The next part is not sent until the caller asks for it, so the caller may wait in between.
 
@@ -99,7 +99,7 @@ async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> lis
     """Return the parts in dependency order, packed, and with the results of their dry runs."""
     checks.check_routes(given)
     by_name = {part.name: part for part in given}
-    # A file may get a dry run before the files that it needs have been applied.
+    # A dry run of `service apply` or `job apply` may name needs that have not been applied yet.
     allows_missing = how.dry_run and not how.converges
     parts = await checks.in_order_of_needs(backend, by_name, allows_missing=allows_missing)
     shipper = Shipper(backend)
@@ -189,7 +189,8 @@ async def described(
 ) -> Applied:
     """Describe what was done to a part, according to the cluster's response."""
     notes, diff = [*_packing_warnings(part), *answer["notes"]], ""
-    if how.dry_run:  # Its dry run did not include the changes of the earlier parts.
+    # Drop the notes about its needs: its dry run did not include the changes to those.
+    if how.dry_run:
         notes = [note for note in notes if not _is_about_needs(note, part.workload.needs)]
     notes += [f"node {one} gets the change when it is back" for one in answer.get("partial", ())]
     if action == "unchanged" and (service := part.current_service) and service["phase"] == "held":

@@ -17,7 +17,8 @@ from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem
 from zlayer_native.model.services.route import Route
 from zlayer_native.system.supervision import start
 
-#: Dry runs that wait for a registry at the same time. A node looks up as many tags at once.
+#: Maximum number of concurrent dry runs that wait for an image registry. It equals the number of
+#: image tags that a node looks up at once.
 _LOOKUPS_MAX = 8
 
 if TYPE_CHECKING:
@@ -100,7 +101,7 @@ async def in_order_of_needs(
 
 
 async def plan_all(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
-    """Have the cluster check each part. Those with an image are checked concurrently.
+    """Have the cluster check each service or job; those with an image are checked concurrently.
 
     Raises:
         ConfigError: with a line for each problem, in the order of the parts.
@@ -186,7 +187,11 @@ def _takes_route(part: Part, earlier: Sequence[Part], postponed: Mapping[str, An
 
 
 async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str, Any]) -> None:
-    """Dry-run a part with these keys replaced, set its `planned`, and choose its artifact."""
+    """Dry-run a service or job with the values in `keys`; store the response in `part.planned`.
+
+    If the part would get a new version anyway, switch to the artifact in `part.if_changed`, and
+    repeat the dry run.
+    """
     while True:
         declared = part.workload.model_copy(update=keys)
         part.planned = await backend.apply(

@@ -1,4 +1,4 @@
-"""Decides what `only` means for the jobs of a pipeline that are applied together."""
+"""Decides which jobs the option `only` (run only some tasks) applies to, if there are several."""
 
 from __future__ import annotations
 

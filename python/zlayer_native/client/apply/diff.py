@@ -41,7 +41,10 @@ def _only_scales(lines: list[str]) -> bool:
 
 
 async def diff_lines(backend: ApplyBackend, part: Part, *, with_defaults: bool) -> list[str]:
-    """Return the diff of a prepared part. A new one shows its defaults only `with_defaults`."""
+    """Return the diff between the cluster's declaration and that of a packed part.
+
+    For a new service or job, default values are shown only if `with_defaults` is set.
+    """
     own: Any = part.workload
     current, label = part.current, f"{own.name} ({part.origin.name if part.places else 'given'})"
     if current is None and not with_defaults:
@@ -53,7 +56,8 @@ async def diff_lines(backend: ApplyBackend, part: Part, *, with_defaults: bool) 
     # Without `replicas`, a service keeps its replica count.
     old = {key: one for key, one in spec.items() if key != "replicas" or key in new}
     for key in (key for key in _COMPLETED if key in old and old[key] != new.get(key)):
-        with contextlib.suppress(ZLayerError):  # Then the difference is shown.
+        # If this dry run fails, the diff shows the key as changed.
+        with contextlib.suppress(ZLayerError):
             alone = await backend.apply(type(own)(**{**old, key: new.get(key)}), True, None)
             new |= {key: old[key]} if alone["version"] == version else {}
     return difference(old, new, (f"{own.name} (cluster, version {version})", label))

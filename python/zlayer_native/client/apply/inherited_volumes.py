@@ -83,7 +83,10 @@ def _names(release: ReleaseView) -> set[str]:
 
 
 def _is_made_by(releases: Sequence[ReleaseView], part: Part, volume: VolumeSummary) -> bool:
-    """Whether a slot's volume was made while its service was in one of these, newest first."""
+    """Whether an unshared volume was created while the application included this service or job.
+
+    `releases` are the application's releases, newest first.
+    """
     current = next(
         (release for release in releases if release["at_ms"] <= volume["created_ms"]), None
     )

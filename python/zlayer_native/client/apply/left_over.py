@@ -19,7 +19,10 @@ _NAMED_MAX = 20
 async def left_over(
     backend: ApplyBackend, paths: Sequence[str], parts: Sequence[Part]
 ) -> list[str]:
-    """Return a warning for each. `paths` are the files and folders that declare `parts`."""
+    """Return a warning for each service or job that was applied from `paths` but is gone from them.
+
+    `paths` are the files and folders that declare `parts`.
+    """
     folders, files = _sources(paths)
     declared, warnings = {part.name for part in parts}, []
     departed: list[str] = []
@@ -38,7 +41,7 @@ async def left_over(
 
 
 def _sources(paths: Sequence[str]) -> tuple[set[str], set[str]]:
-    """Return the ids of the folders, and the sources of the files."""
+    """Return the ids under which the cluster records these folders, and those of these files."""
     given = [Path(path) for path in paths if path != STDIN]
     folders = {folder_id(path) for path in given if os.path.isdir(path)}  # noqa: PTH112 - never raises
     files = {source_of(path) for path in given if not os.path.isdir(path)}  # noqa: PTH112

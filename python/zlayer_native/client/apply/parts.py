@@ -56,8 +56,9 @@ class Part:
     only: str | None = None
     #: The existing service or job with this name, or None.
     current: Shown | None = None
-    #: The artifact as this command packs it. Set only while `shipment` holds the variant that
-    #: another command uploaded; see the module `shipping`.
+    #: The artifact as this command packs it, which is used if the part gets a new version. It is
+    #: set only while `shipment` holds another command's packing of the same folder; see the module
+    #: `shipping`.
     if_changed: Shipment | None = None
     #: The response to its dry run.
     planned: Changed = field(init=False, repr=False, compare=False)
@@ -167,7 +168,7 @@ def of_application(sources: Sources, message: str) -> list[Part]:
 
 
 def _offering_jobs(problem: ConfigProblem) -> ConfigProblem:
-    """Add `job` to the kinds that are expected of a document which was read as a service."""
+    """Add `job` to the values that an error about a document's `kind` lists as expected."""
     if problem.path == ("kind",) and problem.expected.startswith("one of service"):
         return replace(problem, expected=f"{problem.expected}, job")
     return problem

@@ -32,7 +32,7 @@ class Released(NamedTuple):
     answer: ApplicationChanged
 
     def applied_with_warnings(self) -> list[Applied]:
-        """Return `applied`, where each part's notes also have the release's warnings about it."""
+        """Return `applied`, with the release's warnings about each part added to its notes."""
 
         def with_warnings(part: Applied) -> Applied:
             prefix = f"warning: {part.name}: "
@@ -81,7 +81,8 @@ async def release(
     for part, done in zip(parts, answer["parts"], strict=True):
         own = cast("Changed", {**done, "notes": [*part.planned["notes"], *part.warnings]})
         action = cast("Action", done["action"])  # Only the removal of an application has `removed`.
-        # The remarks are those of a dry run in any case; only a real dry run has a diff.
+        # The notes come from each part's dry run, so describe the part as a dry run. Include a diff
+        # only if the caller asked for a dry run.
         as_planned = replace(how, dry_run=True, converges=how.dry_run)
         applied.append(await applying.described(backend, part, as_planned, action, own))
     return Released(applied, answer)

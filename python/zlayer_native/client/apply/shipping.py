@@ -43,7 +43,9 @@ class Shipper:
         self._packed: dict[tuple[Path, frozenset[str]], Packed] = {}
 
     async def prepare(self, part: Part) -> None:
-        """Replace the local paths of a part, whose `current` is known.
+        """Pack the local files of a service or job, and replace their paths in its declaration.
+
+        `part.current` must already be set.
 
         Raises:
             ConfigError: a file can't be read or packed.
@@ -103,7 +105,10 @@ def _with_artifact(shipment: Shipment, packed: Packed) -> Shipment:
 
 
 def _left_out_by_others(part: Part, artifact: Path) -> Iterator[Iterable[str]]:
-    """Yield what `service apply`, `apply -f FILE` and `apply -f FOLDER` leave out for this part."""
+    """Yield each set of files that another command would have left out of this artifact.
+
+    The commands are `service apply`, `apply -f FILE` and `apply -f FOLDER`, in this order.
+    """
     yield ()
     yield part.files
     with contextlib.suppress(ConfigError):  # That folder could not have been applied.

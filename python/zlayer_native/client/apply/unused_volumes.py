@@ -1,4 +1,4 @@
-"""Warnings about volumes that take all parts of an apply without `--app` to notice.
+"""Warnings about volumes that need a view of all services and jobs of one `apply`.
 
 The cluster gets those parts one at a time, and warns of what a single part leaves unused.
 """
@@ -19,12 +19,12 @@ from zlayer_native.model.services.declaration import Service
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import ServiceShown
 
-#: Warnings with commands that are printed for one apply.
+#: Maximum number of warnings about renamed services that one `apply` prints.
 _WARNINGS_MAX = 20
 
 
 async def warn_of_dropped_shared(backend: ApplyBackend, parts: Sequence[Part]) -> None:
-    """In a dry run, warn of each shared volume that loses all of its several users."""
+    """In a dry run, warn of each volume that several parts share now, and that all of them drop."""
     droppers: dict[str, list[Part]] = {}
     for part in parts:
         before = part.current["spec"].get("volumes", {}) if part.current else {}
@@ -47,7 +47,10 @@ def _shares(part: Part, name: str) -> bool:
 async def renamed_services(
     backend: ApplyBackend, departed: Sequence[str], parts: Sequence[Part]
 ) -> list[str]:
-    """Warn of new services that start empty, and may replace one that has left the same files."""
+    """Warn of new services with empty volumes that may be renamed versions of `departed` ones.
+
+    `departed` names the services that are no longer in the files.
+    """
     old_services = [await find_service(backend, name) for name in departed]
     warnings: list[str] = []
     for part in parts if departed else ():
@@ -59,7 +62,10 @@ async def renamed_services(
 
 
 def _advice(old: ServiceShown, new: Service) -> Iterator[str]:
-    """Yield the commands for each named volume that both services have, by its name or its path."""
+    """Yield advice on copying the data of each volume that `old` and `new` have in common.
+
+    Two volumes match if they have the same name or the same mount path.
+    """
     for old_name, old_volume in old["spec"].get("volumes", {}).items():
         for name, volume in new.volumes.items():
             is_named = not (

@@ -15,7 +15,7 @@ from zlayer_native.model.workload.variables import address_warning, addresses_us
 
 
 async def add_warnings(backend: ApplyBackend, parts: Sequence[Part]) -> None:
-    """Add to the `warnings` of parts that are applied together, and whose `current` is known."""
+    """Add the client's warnings to each of the parts. Their `current` must already be set."""
     by_name = {part.name: part for part in parts}
     for part in parts:
         part.warnings += await _address_warnings(backend, by_name, part)

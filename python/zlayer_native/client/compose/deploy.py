@@ -1,4 +1,4 @@
-"""The keys that say how many replicas run, where, with what, and how they are updated."""
+"""Converts Compose's keys for replica count, placement, updates, resources and logs."""
 
 from __future__ import annotations
 
@@ -59,10 +59,11 @@ def set_update(draft: Draft) -> None:
 
 
 def prevent_overlap(draft: Draft) -> None:
-    """Keep a replica and its replacement from writing to one folder. Call it after the mounts.
+    """Keep a replica and its replacement from writing to one folder at the same time.
 
-    The cluster does that by itself only for a named volume that is not shared. A fixed port does it
-    by chance, until the user makes it `auto`.
+    The cluster prevents that by itself only for a named volume that is not shared. A fixed port
+    happens to prevent it too, until the user changes the port to `auto`. Call this function after
+    the mounts have been converted.
     """
     writable = [item for item in draft.block("volumes").values() if not item.get("read_only")]
     is_on_host = any(
@@ -81,7 +82,10 @@ def prevent_overlap(draft: Draft) -> None:
 
 
 def set_resources(draft: Draft) -> None:
-    """Carry over limits, reservations and GPUs. Here one amount is both reserved and the limit."""
+    """Convert Compose's limits, reservations and GPUs to `resources`.
+
+    Compose has separate limits and reservations, but `resources` has one amount for both.
+    """
 
     def amounts(block: str, cpu_key: str, memory_key: str) -> dict[str, float | str]:
         cpus = [draft.take(f"deploy.resources.{block}.cpus"), draft.take(cpu_key)]

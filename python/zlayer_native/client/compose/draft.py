@@ -31,7 +31,7 @@ class Draft:
     """One service of Compose.
 
     Attributes:
-        left: its keys that nothing has taken yet.
+        left: its Compose keys that have not been converted yet.
         document: the service or job that it becomes.
         settings: the texts of its mounted files, by their paths in the container.
     """
@@ -67,14 +67,14 @@ class Draft:
         return block.pop(key, None) if isinstance(block, dict) else None
 
     def take_links(self) -> list[tuple[str, str]]:
-        """Take `links`: each service with its alias, which may be empty."""
+        """Remove `links`, and return its (service, alias) pairs. An alias may be empty."""
         links = [link.partition(":")[::2] for link in self.take("links") or []]
-        for name, _ in links:  # Compose adds this to the dependency that a link implies.
+        for name, _ in links:  # Compose adds `restart` to the dependency that a link implies.
             (self.peek("depends_on") or {}).get(name, {}).pop("restart", None)
         return links
 
     def block(self, key: str) -> dict[str, Any]:
-        """Return a block of the document, which is left out in the end if it stays empty."""
+        """Return or create a mapping in `document`. If it stays empty, the output omits it."""
         block: dict[str, Any] = self.document.setdefault(key, {})
         return block
 
@@ -84,7 +84,10 @@ class Draft:
 
 
 def free_name(preferred: str, taken: Collection[str], *, signs: str = "_-") -> str:
-    """Return a valid name based on `preferred` that is not in `taken`; `signs` may occur in it."""
+    """Return a valid name based on `preferred` that is not in `taken`.
+
+    `signs` are the characters that it may contain besides letters and digits.
+    """
     name = re.sub(rf"[^A-Za-z0-9{signs}]+|\.\.+", "-", preferred)[-58:].strip("_.-") or "data"
     numbered = (f"{name}-{number}" for number in range(2, len(taken) + 3))
     return next(item for item in (name, *numbered) if item not in taken)

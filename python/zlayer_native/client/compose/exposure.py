@@ -15,7 +15,7 @@ _ADVICE = "close it in the nodes' firewall to all but the other nodes"
 
 
 def exposure(drafts: Sequence[Draft], ports: Ports) -> list[str]:
-    """Return a warning, and the services that it concerns; nothing if none was private."""
+    """Return warnings about ports that the host's network exposes; none if Compose used it too."""
     private = [draft for draft in drafts if draft.peek("network_mode") != "host"]
     services = [draft for draft in private if not draft.is_job]
     notes = Notes()

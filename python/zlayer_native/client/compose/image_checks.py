@@ -18,7 +18,7 @@ _DURATIONS = {"Interval": "interval", "Timeout": "timeout", "StartPeriod": "star
 
 
 def add_image_checks(drafts: Sequence[Draft], read_config: ReadConfig | None) -> None:
-    """Give its image's check to each service that neither has a test nor disables it."""
+    """Copy the image's health check to each service that has no test and does not disable it."""
 
     def look_up(image: str, arch: str) -> dict[str, Any]:
         if not image or STAND_IN.search(image):

@@ -40,7 +40,7 @@ _DATABASE_PORTS = (5432, 3306, 27017)
 _ONE_TIME_NAME = re.compile(
     r"(?i)(^|[-_.])(init|setup|bootstrap|seed|seeder|migrate|migrator|migrations?)([-_]?db)?$"
 )
-#: Keys of the project that take effect through its services.
+#: Top-level Compose keys that are converted together with the services that use them.
 _OF_SERVICES = frozenset({"name", "services", "networks", "volumes", "secrets", "configs"})
 
 
@@ -51,7 +51,7 @@ class Imported:
     Attributes:
         documents: the services and jobs, without passwords.
         notes: a line for each key that has no equivalent, or means something else here.
-        secrets: those that the documents name.
+        secrets: the secrets that the documents refer to.
         has_data: whether the project has volumes, whose data stays with Docker.
         exposed: lines that say what the host's network opens to other machines.
     """
@@ -154,7 +154,7 @@ def _check_names(project: Project) -> None:
 
 
 def _set_kind(draft: Draft, services: Mapping[str, Any], *, by_name: bool) -> None:
-    """Make a job of a service that others wait for to end, or that evidently runs once.
+    """Turn a service into a job if others wait for it to exit, or if it evidently runs once.
 
     With `by_name`, a name such as `db-init` is evidence.
     """
@@ -180,7 +180,7 @@ def _set_kind(draft: Draft, services: Mapping[str, Any], *, by_name: bool) -> No
 
 
 def _note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
-    """Name a service that Compose would not restart by default, unless it is evidently a server."""
+    """Note that a service without a restart policy will now restart, unless it is a server."""
     policy = service.get("deploy", {}).get("restart_policy", {}).get("condition")
     # A client such as `psql` runs in the image of its store, and so gets that store's port.
     may_be_client = store_port(draft) and (service.get("command") or service.get("entrypoint"))
@@ -192,7 +192,7 @@ def _note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
 def _note_project(project: Project, notes: Notes, *, is_private: bool) -> None:
     model = project.model
     for key in model.keys() - _OF_SERVICES:
-        if not key.startswith("x-"):  # Those hold anchors.
+        if not key.startswith("x-"):  # Extension keys (`x-…`) only hold YAML anchors.
             notes.add(key, "", f"left out; {keys.UNKNOWN}")
     default_network = model.get("networks", {}).get("default") or {}
     if not is_private and default_network.keys() - {"name", "ipam"}:

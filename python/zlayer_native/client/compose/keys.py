@@ -77,7 +77,8 @@ ADVICE = {key: text for keys, text in LEFT_OUT.items() for key in keys.split()}
 ADVICE_ON_HOST = ADVICE | {
     key: text for keys, text in LEFT_OUT_ON_HOST.items() for key in keys.split()
 }
-#: Blocks whose keys are named one by one. The keys of others may be a user's values.
+#: Blocks whose unconverted keys each get a note. Other blocks get one note as a whole, because
+#: their keys may be the user's data.
 _BLOCKS = ("deploy", "healthcheck", "logging")
 UNKNOWN = "there is no such setting here"
 

@@ -36,7 +36,7 @@ class Mounts:
         project: what Compose has read.
         secrets: takes the files that have passwords.
         beside: the folder of the output, if that is known. Paths of files are relative to it.
-        prefixes_all: also the names of volumes that are not shared begin with the project's.
+        prefixes_all: prefix all volume names with the project's name, not only the shared ones.
 
     Attributes:
         has_data: whether a volume stands for one that has data under Docker.
@@ -126,9 +126,11 @@ class Mounts:
         first = users[0][0]
         is_shared = any(draft is not first for draft, _ in users)
         if is_anonymous and first.is_job and not is_shared:
-            return  # Each task has a new container, as it would have had a new volume.
+            # Each task gets a new container, which starts as empty as an anonymous volume would.
+            return
         is_shared |= not is_anonymous and (first.is_job or first.document.get("replicas", 1) > 1)
-        # Other applications of the project must not share it by chance.
+        # Prefix the Compose project's name, so that no other application shares the volume by
+        # chance.
         full_name = free_name(f"{self._project.model['name']}_{preferred}", self._shared.values())
         if is_shared:
             self._shared[source] = full_name
@@ -194,7 +196,8 @@ class Mounts:
         for file, content in zip(files, contents, strict=True):
             target = posixpath.normpath(posixpath.join(at, file.relative_to(source).as_posix()))
             draft.settings[target] = text = content.decode(errors="replace")
-            # A database's entrypoint reads the scripts that it can't run.
+            # A database's entrypoint sources the scripts that are not executable, so those still
+            # work.
             if text.startswith("#!") and not target.startswith("/docker-entrypoint-initdb.d/"):
                 advice = "run it with its interpreter, or put it into the image"
                 draft.notes.add("volumes", target, f"a mounted file is not executable: {advice}")
@@ -251,7 +254,10 @@ def _add_file(draft: Draft, at: str, source: dict[str, str]) -> None:
 
 
 def _files_below(path: Path) -> list[Path]:
-    """Return a file itself, or the first files below a folder; one that can't be read counts."""
+    """Return `[path]` for a file, or the first few files below a folder.
+
+    A folder that can't be read is listed as if it were a file.
+    """
     if not os.path.isdir(path):  # noqa: PTH112 - it raises nothing.
         return [path] if os.path.lexists(path) else []
     closed: list[Path] = []

@@ -1,4 +1,4 @@
-"""`needs`, which sets the order, and on the host's network also the names that resolve.
+"""Derives `needs`, which sets the start order and, on the host's network, which names resolve.
 
 In Compose every service can resolve all others. So besides `depends_on`, a service needs those that
 its variables, commands and mounted files name as hosts: in a private network only the data stores.
@@ -34,7 +34,8 @@ def carry_over(drafts: Sequence[Draft], ports: Ports) -> None:
             advice = "put it into `health.exec`, or others start too early"
             awaited.note("healthcheck", f"the image's HEALTHCHECK is not run: {advice}")
     for draft in drafts:
-        # A file of variables that all services share does not make a database need the others.
+        # Skip data stores: their variables may name other hosts only because all services share one
+        # `env_file`.
         if store_port(draft) is None or draft.is_job:
             _Mentions(draft, hosts, ports).follow()
     needed = {name for draft in drafts for name in draft.document["needs"]}
@@ -75,12 +76,12 @@ def _take_aliases(draft: Draft) -> list[str]:
 
 
 def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> list[Draft]:
-    """Set `needs`; return those that have to be healthy, but have no check."""
+    """Set `needs` from `depends_on`; return the needs that must be healthy but have no check."""
     unchecked = []
     needs = draft.document["needs"] = []
     for name, dependency in (draft.take("depends_on") or {}).items():
         if (needed := by_name.get(name)) is None:
-            continue  # It is optional, and its profile is off.
+            continue  # The dependency is optional, and its profile is not enabled.
         needs.append(name)
         if dependency.get("restart"):
             draft.note("depends_on.restart", "it restarts only when the address of a need changes")
@@ -92,7 +93,7 @@ def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> list[Draft
 
 
 class _Mentions:
-    """The hosts that one service names."""
+    """Finds the host names of other services in one service's variables, commands and files."""
 
     def __init__(self, draft: Draft, hosts: Mapping[str, Draft], ports: Ports) -> None:
         self._draft = draft

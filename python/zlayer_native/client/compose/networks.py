@@ -1,4 +1,4 @@
-"""Compose's networks as private ones, and the names that services have in them."""
+"""Converts Compose's networks to private networks, and sets the aliases of services in them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Networks:
 
     def __init__(self, model: Mapping[str, Any]) -> None:
         self._model = model
-        #: Our names of networks, by Docker's.
+        #: Maps Docker's name of each network to its name in the cluster.
         self._names: dict[str, str] = {}
 
     def carry_over(self, drafts: Sequence[Draft]) -> None:
@@ -137,7 +137,7 @@ def _set_aliases(drafts: Sequence[Draft]) -> None:
 
 
 def _take_claims(drafts: Sequence[Draft]) -> Iterator[tuple[Draft, str, str]]:
-    """Yield each further name that Docker resolves, between its service and its key."""
+    """Yield (service, alias, Compose key) for each additional name that Docker resolves."""
     by_name = {draft.name: draft for draft in drafts}
     for draft in drafts:
         for attachment in (draft.peek("networks") or {}).values():

@@ -12,14 +12,14 @@ Span: TypeAlias = tuple[int, int]
 #: Joins the words of a command, so that an option and its value are searched together.
 SEPARATOR = "\0"
 
-#: Words of a name that mean a password, and those that usually do.
+#: Words in a variable's name that always indicate a password, and words that usually do.
 _CERTAIN = re.compile(
     r"\w*(passw(or)?ds?|passphrase|secrets?|token|(api|access|secret|private|master|auth)key)\d*"
     r"|(db|pg|root|admin|user|smtp|require)?(pass|pwd?)\d*|masterauth"
 )
 _LIKELY = re.compile(r"keys?|salt|pepper|credentials?|creds|psk")
 _LIKELY_LAST = re.compile(r"auth|cookie|pin|license")
-#: Last words of the names of other things, as in `PASSWORD_FILE` and `TOKEN_TTL`.
+#: Final words which show that a name is not a password's, as in `PASSWORD_FILE` and `TOKEN_TTL`.
 _PLAIN_LAST = re.compile(
     r"file|path|dir|url|uri|endpoint|ttl|timeout|lifetime|expir\w+|length|size|enabled?|required"
     r"|type|algorithm|method|mode|policy|header|prefix|stdin|\w*name|\w*user|email|db|database"
@@ -96,9 +96,9 @@ def is_password(name: str, value: str) -> bool:
 
 
 def may_be_password(name: str, value: str) -> bool:
-    """Whether a value of an environment file, where passwords are kept, is not evidently harmless.
+    """Whether a value from an environment file, where passwords are usually kept, may be one.
 
-    That is one word with both letters and digits, or with unusual signs.
+    It may be one if it is one word with both letters and digits, or with unusual signs.
     """
     if is_plain_name(name) or len(value) < 6 or re.search(r"\s|://", value):
         return False

@@ -21,7 +21,7 @@ _STORES = {
     "rabbitmq": 5672,
     "elasticsearch|opensearch": 9200,
 }
-#: Words of a command, or names of variables, that may move such a port.
+#: Command arguments or variable names which suggest that a data store uses a different port.
 _OTHER_PORT = re.compile(r"(?i)-+(p|port)\b.*|.*[ \n]-+port\b.*|.*\.co?nf|pgport|\w*port_number")
 
 
@@ -36,7 +36,8 @@ class Ports:
     """The ports of all services."""
 
     def __init__(self) -> None:
-        #: Pairs of a service and a port: those that its keys state, and those that are public.
+        #: (service, port) pairs: the ports that the Compose file states explicitly, and the ports
+        #: that it publishes on all addresses.
         self._stated: set[tuple[str, int]] = set()
         self._public: set[tuple[str, int]] = set()
 
@@ -92,7 +93,7 @@ class Ports:
         return [number for number in numbers if (draft.name, number) not in self._public]
 
     def check(self, drafts: Sequence[Draft]) -> None:
-        """Note what the host's network changes.
+        """Add notes on how the host's network affects the ports, such as conflicts between them.
 
         Raises:
             ConfigError: two services have one port, and a volume keeps them on one node.

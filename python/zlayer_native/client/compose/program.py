@@ -1,4 +1,4 @@
-"""The keys that say what a service runs: its image, command, variables, health check and end."""
+"""Converts Compose's keys for the image, command, variables, health check, restart and stop."""
 
 from __future__ import annotations
 

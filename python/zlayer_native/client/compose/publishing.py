@@ -1,4 +1,4 @@
-"""Compose's `ports` as `publish`. A port that can't be opened as Docker does stays closed."""
+"""Converts Compose's `ports` to `publish`. A port without an exact equivalent stays closed."""
 
 from __future__ import annotations
 

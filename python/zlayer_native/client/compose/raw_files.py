@@ -1,4 +1,4 @@
-"""Reads Compose files as plain YAML, if Compose won't show them with their variables.
+"""Reads Compose files as plain YAML, for when `docker compose config --no-interpolate` fails.
 
 The result only helps to find variables, passwords and profiles. Compose still says what they mean.
 """

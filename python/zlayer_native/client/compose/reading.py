@@ -42,10 +42,10 @@ class Project:
     """A Compose project, as Compose has resolved it.
 
     Attributes:
-        model: their meaning, in which `stand_ins` replace the passwords of `variables`.
+        model: the resolved files, with placeholders in place of the passwords in `variables`.
         written: the same before variables are replaced, with the services of all profiles.
-        variables: the values of those that the files use; None if one is not set.
-        stand_ins: the variable that each stands for.
+        variables: the value of each variable that the files use; None if it is not set.
+        stand_ins: for each placeholder, the name of the variable that it replaces.
         blank: variables that Compose has replaced by an empty text.
         folder: the project's folder.
     """
@@ -106,15 +106,16 @@ def _written(
     try:
         written, _ = _config(label, compose, "--no-interpolate")
     except ConfigError as refusal:
-        # Compose also validates what it has not replaced, such as `pull_policy: ${POLICY}`.
-        # If the files are really invalid, it says so again when it is asked for their meaning.
+        # Compose also validates values with unreplaced variables, such as `pull_policy: ${POLICY}`.
+        # If the files are really invalid, the later call that replaces the variables fails too.
         try:
             listed, _ = _config(label, compose, "--variables")
             written = read_raw(files)
         except (ConfigError, OSError, ValueError):
             raise refusal from None
     uses = [match for match in VARIABLE.finditer(json.dumps(written)) if match["name"]]
-    for name in listed.keys() - {use["name"] for use in uses}:  # Of `include` and `extends`.
+    # Add the variables of files that are reached through `include` and `extends`.
+    for name in listed.keys() - {use["name"] for use in uses}:
         has_default = listed[name].get("DefaultValue") or listed[name].get("PresenceValue")
         uses += VARIABLE.finditer(f"${{{name}{':-' * bool(has_default)}}}")
     return written, uses
@@ -210,6 +211,6 @@ def _without_values(errors: str) -> str:
 
 
 def _unescaped(model: dict[str, Any]) -> dict[str, Any]:
-    """Undo the `$$` that Compose writes for each `$`, so that its answer is a Compose file."""
+    """Replace `$$` with `$`. Compose escapes each `$` to keep its output a valid Compose file."""
     unescaped: dict[str, Any] = json.loads(json.dumps(model).replace("$$", "$"))
     return unescaped

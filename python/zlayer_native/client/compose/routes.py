@@ -1,4 +1,4 @@
-"""A route from the labels with which Traefik finds a container."""
+"""Converts a container's Traefik labels to a `route`."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def carry_over(draft: Draft, ports: Ports, taken: set[tuple[str, str]]) -> None:
 def _route(
     draft: Draft, labels: dict[str, str], router: str, ports: Ports, taken: set[tuple[str, str]]
 ) -> dict[str, Any] | None:
-    """Take the labels of one router, if a route can stand for it."""
+    """Convert one Traefik router to a route and remove its labels; None if that is not possible."""
     rule = _SIMPLE.fullmatch(labels[f"{router}.rule"].replace(" ", ""))
     stated = [key for key in labels if _PORT.fullmatch(key) and labels[key].isdigit()]
     if service := labels.get(f"{router}.service"):
@@ -56,7 +56,8 @@ def _route(
     route: dict[str, Any] = {"host": hosts if hosts[1:] else hosts[0]}
     route |= {"path": path} if path != "/" else {}
     route["port"] = port
-    # Without them the route answers 503, which is better than a site without its login.
+    # Keep the middlewares. Until they are defined the route answers 503, which is better than
+    # serving a site without its login.
     if listed := labels.pop(f"{router}.middlewares", ""):
         names = [item.strip().removesuffix("@docker") for item in listed.split(",") if item.strip()]
         route["middlewares"] = names

@@ -43,7 +43,7 @@ class Secrets:
         self._names: set[str] = set()
         self._by_text: dict[str, Secret] = {}
         self._public = "\n".join(_public_texts(project.model))
-        #: Finds a password that is repeated in a place that does not show what it is.
+        #: Patterns that find the known passwords where nothing else marks them as passwords.
         self._repeats: list[re.Pattern[str]] = [STAND_IN]
         self._learn_variables()
         services = project.model["services"]
@@ -104,7 +104,8 @@ class Secrets:
             else:
                 rest[key] = spans
         for key, spans in rest.items():
-            # In `env`, only secrets and the variable itself are replaced, of all that are declared.
+            # In an `env` value, the worker replaces `${NAME}` only for secrets and for the variable
+            # itself, and not for the other declared variables.
             known = {key, *draft.block("env_from_secret")}
             draft.block("env")[key] = self._replaced(draft, key, variables[key], spans, known)
 
@@ -149,7 +150,9 @@ class Secrets:
     def _remember(self, text: str, secret: Secret) -> None:
         self._by_text[text] = secret
         if text in self._public or len(text) < 4:
-            return  # Such as `postgres`: as a name, it must not change with the secret.
+            # Do not search for a text such as `postgres`: where it is a name, it must not change
+            # with the secret.
+            return
         pattern = re.escape(text)
         if len(text) < 8 or re.fullmatch(r"[a-z_-]+|\d+", text):
             pattern = rf"(?<![\w./-]){pattern}(?![\w./=-]|://)"
@@ -183,7 +186,7 @@ class Secrets:
         self, draft: Draft, key: str, text: str, spans: Sequence[Span], known: set[str]
     ) -> str:
         def escaped(part: str) -> str:
-            """Keep `${NAME}` for the program, where the worker would replace it."""
+            """Escape each `${NAME}` that the worker would replace, so that the program gets it."""
             return _REFERENCE.sub(lambda match: ("$" if match[1] in known else "") + match[0], part)
 
         parts = []
@@ -198,7 +201,7 @@ class Secrets:
         return "".join([*parts, escaped(text[done:])])
 
     def _variable(self, draft: Draft, secret: Secret) -> str:
-        """Return the variable that gives a service this secret, which is added if it has none."""
+        """Return the name of the variable that gives a service this secret; add one if needed."""
         variables = draft.block("env_from_secret")
         short_name = secret.name.removeprefix(f"{self._project.model['name']}-".replace("_", "-"))
         added = f"SECRET_{short_name.upper().replace('-', '_')}"
@@ -208,7 +211,7 @@ class Secrets:
 
 
 def _uses(draft: Draft) -> Iterator[tuple[dict[str, str], str]]:
-    """Yield each block of a document that names a secret, with the key."""
+    """Yield (mapping, key) for each place where a service's document names a secret."""
     variables = draft.block("env_from_secret")
     yield from ((variables, key) for key in variables)
     yield from ((file, "secret") for file in draft.block("files").values() if "secret" in file)

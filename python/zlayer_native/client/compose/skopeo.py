@@ -22,10 +22,10 @@ _REASONS = {
 
 
 def read_config(reference: str, arch: str) -> dict[str, Any]:
-    """Return the `config` of an image, for `arch` if it is built for several.
+    """Return the `config` of an image; of a multi-architecture image, the one for `arch`.
 
     Raises:
-        ConfigError: with the reason alone.
+        ConfigError: the image can't be read. The message is only the reason, for use in a note.
     """
     if (program := shutil.which("skopeo")) is None:
         raise ConfigError("skopeo is not installed")

@@ -47,7 +47,7 @@ class ApplicationOutput:
             self.readers.append((name, reader))
 
     def parts(self) -> AsyncGenerator[tuple[int, Any | ZLayerError]]:
-        """Yield a reader's index with the next part for that reader, or the error that ended it."""
+        """Yield (index in `readers`, next chunk of output), or the error that ended a stream."""
         return merged(self._flows)
 
     def end(self) -> Iterator[Piece]:

@@ -85,7 +85,8 @@ def ended_release(found: ApplicationView, number: int) -> ReleaseView | None:
     if not releases:
         raise LookupError(f"{found['name']}: release {number} is no longer kept")
     release = releases[0]
-    # A failed first release has no rollback, and later releases are not waited for.
+    # Wait no longer if the release failed with no earlier one to roll back to, or if a later
+    # release has started.
     stays = release["state"] == "failed" and release["returned_to"] is None
     is_over = found["is_settled"] or stays or found["release"]["number"] != number
     return release if release["state"] != "rolling" and is_over else None

@@ -45,7 +45,8 @@ _NOT_FOUND = ("service_not_found", "job_not_found")
 class Backend(Protocol):
     """Reads from a cluster. Parameters, responses and error codes are those of the HTTP API."""
 
-    #: Minimum seconds for the first response, even if the wait's timeout is shorter.
+    #: Minimum number of seconds to allow for the first response, even if a wait's timeout is
+    #: shorter.
     least_secs: float
 
     @overload
@@ -78,7 +79,7 @@ class Backend(Protocol):
         """Return a node, with all acknowledged changes."""
 
     def output(self, kind: Kind, name: str, query: Mapping[str, Any]) -> AsyncGenerator[Any]:
-        """Yield the parts of the output of a service or a run, until an error occurs."""
+        """Yield the output of a service or a job's run in chunks, until an error occurs."""
 
     def service_news(self, names: Sequence[str]) -> AsyncGenerator[ServicesNews]:
         """Yield the state of these services, or of all, and then their changes."""
@@ -117,14 +118,17 @@ async def find_job(backend: Backend, name: str, **query: int | None) -> JobShown
 
 
 async def find(backend: Backend, kind: Kind, name: str) -> Shown | None:
-    """Return a service, or a job without its lanes; None if it does not exist."""
+    """Return a service or a job; None if it does not exist.
+
+    A job is requested without the list of its lanes (the replicas that run its tasks).
+    """
     if kind == "jobs":
         return await find_job(backend, name, max_lanes=0)
     return await find_service(backend, name)
 
 
 def run_of(job: JobShown | JobSummary) -> RunSummary:
-    """Return the run that a job's response describes, where the caller knows that it has one."""
+    """Return the run in a job's response; raise `ApiError` if the job has not run yet."""
     if (run := job["run"]) is None:
         raise ApiError(f"{job['name']} has not run yet", code="no_run")
     return run

@@ -23,7 +23,7 @@ _T = TypeVar("_T")
 async def service_output(
     backend: Backend, name: str, reader: OutputReader, which: Mapping[str, Any], *, follow: bool
 ) -> AsyncGenerator[Output]:
-    """Yield parts for `reader`: up to the current end, or indefinitely with `follow`."""
+    """Yield chunks of a service's output for `reader`: up to now, or endlessly with `follow`."""
 
     def position() -> Mapping[str, Any]:
         return {**which, "cursors": reader.cursors, "tail": reader.tail}
@@ -36,7 +36,7 @@ async def service_output(
 async def run_output(
     backend: Backend, name: str, reader: RunOutputReader, *, follow: bool
 ) -> AsyncGenerator[RunOutput]:
-    """Yield parts for `reader` until it is done."""
+    """Yield chunks of a run's output for `reader`, until the reader is done."""
     while not reader.is_done:
         batch = reader.position.get("batch")
         parts = _parts(backend, "jobs", name, lambda: reader.position, follow)

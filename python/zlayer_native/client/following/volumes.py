@@ -29,7 +29,7 @@ class VolumeBackend(Protocol):
     """Parameters and documents are those of the HTTP API. A node is its id or its name."""
 
     async def listing(self, *, sizes: bool) -> VolumesAnswer:
-        """Return the recorded volumes as `items`, and the others as `found`."""
+        """Return the volumes that the cluster records as `items`, and other data as `found`."""
 
     async def show(self, name: str) -> VolumeSummary:
         """Return a recorded volume, with its path and size."""
@@ -38,7 +38,7 @@ class VolumeBackend(Protocol):
         """Return the volumes of one node, of all projects that the caller may see."""
 
     async def remove(self, name: str, *, force: bool, node: int | str | None) -> VolumeRemoved:
-        """Delete a volume, or with `node` what was found of it there."""
+        """Delete a volume, or with `node` only the unrecorded data of that name on this node."""
 
     async def adopt(self, name: str, node: int | str | None) -> VolumeAdopted:
         """Use data that was found on a node as the volume's data."""
@@ -68,7 +68,10 @@ class VolumeBackend(Protocol):
         """Move the volumes of a slot, and those that have to be on the same node."""
 
     async def announce(self, users: Sequence[Workload]) -> None:
-        """Reject declarations that can't share their volumes, and place new volumes to suit all."""
+        """Check that these services and jobs can share their volumes, before any is applied.
+
+        The cluster then places each new shared volume on a node that suits all of its users.
+        """
 
 
 def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell:
@@ -86,7 +89,10 @@ def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell
 async def move_off(
     volumes: VolumeBackend, node_id: int, tell_of: Callable[[str], Tell]
 ) -> AsyncGenerator[tuple[VolumeSummary, VolumeCopied | ZLayerError]]:
-    """Move volumes off a node, slot by slot. Yield one volume per slot with its result or error."""
+    """Move all volumes off a node. The volumes of one slot, such as `web.0`, move together.
+
+    For each move, yield one of its volumes with the result or the error.
+    """
     slots = {
         (item["project"], item["service"] or item["name"], item["slot"], item.get("shared")): item
         for item in await volumes.on_node(node_id)

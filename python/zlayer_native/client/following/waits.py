@@ -82,7 +82,8 @@ async def service_states(
     watching: list[asyncio.Task[None]] = []
 
     async def watch() -> None:
-        with contextlib.suppress(ZLayerError):  # The next read reports it, if it matters.
+        # If the error persists, the next read of the service reports it.
+        with contextlib.suppress(ZLayerError):
             async with contextlib.aclosing(backend.service_news([name])) as parts:
                 async for part in parts:
                     if part["changes"] or part["reset"]:
@@ -118,9 +119,9 @@ def job_states(
     seen: int | None = None,
     **query: Any,
 ) -> AsyncGenerator[JobShown]:
-    """Yield a job with one run, by default the one that is newest now, and after each change.
+    """Yield a job now and after each change, with the run `run` (by default the newest now).
 
-    With `seen`, a revision that is of no interest, the first read waits for a change too.
+    If `seen` is given, even the first read waits for a revision newer than `seen`.
     """
 
     async def look(last: JobShown | None) -> JobShown:

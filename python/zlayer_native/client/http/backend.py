@@ -38,7 +38,7 @@ _T = TypeVar("_T")
 
 
 class HttpBackend:
-    """A `Backend` over HTTP. `note` receives a message when the servers are lost or back."""
+    """A `Backend` over HTTP. `note` is told when the servers stop responding, and recover."""
 
     least_secs = 1.0
 
@@ -52,7 +52,7 @@ class HttpBackend:
         """Raise if the backend can no longer be used. Subclasses override this."""
 
     def errors(self) -> contextlib.AbstractContextManager[None]:
-        """Return the context of every request, in which a subclass may translate errors."""
+        """Return the context manager around each request; a subclass may translate errors in it."""
         return contextlib.nullcontext()
 
     async def call(self, request: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
@@ -116,7 +116,7 @@ class HttpBackend:
         return await self._open(path, query)
 
     async def output(self, kind: Kind, name: str, query: Mapping[str, Any]) -> AsyncGenerator[Any]:
-        """Yield the parts from a WebSocket, or else by polling."""
+        """Yield chunks of output from a WebSocket, or by polling if none can be opened."""
         with self.errors():
             path = job_logs_path(name) if kind == "jobs" else service_logs_path(name)
             parameters = dict(query)
@@ -160,7 +160,9 @@ class HttpBackend:
         return self.watch(SERVICES, {"name": [*names]})
 
     async def watch(self, path: str, position: Mapping[str, Any]) -> AsyncGenerator[Any]:
-        """Yield the messages of a watch, reconnecting as needed; each first one has `reopened`.
+        """Yield the messages of a watch, reconnecting as needed.
+
+        The first message of each connection has the key `reopened`.
 
         Args:
             path: of the WebSocket.

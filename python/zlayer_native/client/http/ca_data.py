@@ -1,4 +1,4 @@
-"""CA certificates as one word of a command line: base64 of each, separated by commas."""
+"""Encodes CA certificates as one command-line argument: each in base64, separated by commas."""
 
 from __future__ import annotations
 

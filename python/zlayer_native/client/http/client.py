@@ -36,7 +36,8 @@ if TYPE_CHECKING:
 
     from zlayer_native.model.applications.submission import Submission
 
-#: Maximum size of a response. It duplicates the core's limit, so that commands need no extension.
+#: Maximum size of a response. It repeats the core's limit, so that commands need not load the
+#: compiled extension.
 _ANSWER_BYTES_MAX = 256 << 20
 #: Read timeout of an event stream, in seconds. The server sends a keepalive every 15.
 SILENCE_MAX = 45.0
@@ -132,7 +133,7 @@ class Api(Operations):
         return retrying
 
     def applying(self, submission: Submission | None) -> Api:
-        """Return a client on the same connections whose requests are part of this apply."""
+        """Return a client on the same connections whose requests carry the id of one `apply`."""
         other = copy.copy(self)
         other._submission = submission
         return other
@@ -206,7 +207,7 @@ class Api(Operations):
         return self._call("PUT", path, query=query, body=body, timeout=timeout)
 
     def _timeout_for(self, body: Mapping[str, Any]) -> float:
-        """Allow for the look-up of image tags in a declaration, or in those of a release."""
+        """Return the timeout for a request, extended if the server must look up image tags."""
         has_image = any(declared.get("image") for declared in body.get("declarations", [body]))
         return self._timeout + IMAGE_LOOKUP_SECS * has_image
 
@@ -312,7 +313,7 @@ class Api(Operations):
 
     @contextmanager
     def _sent(self, method: str, path: str, **options: Any) -> Iterator[Response]:
-        """Send a request, and fail over to the next server while that can't execute it twice."""
+        """Send a request, failing over to the next server only if it can't be executed twice."""
         options.setdefault("timeout", self._timeout)
         refusal = None
         if self.project_query:
@@ -320,7 +321,8 @@ class Api(Operations):
         with ExitStack() as stack:
             for others in reversed(range(len(self._addresses))):
                 client = self._client(address := self._address)
-                if self._submission is not None:  # Its age grows with each server that is tried.
+                # Rebuild the headers for each server, because they include the submission's age.
+                if self._submission is not None:
                     options["headers"] = self._submission.headers()
                 try:
                     response = stack.enter_context(client.request(method, path, **options))
@@ -332,7 +334,8 @@ class Api(Operations):
                     if not others:
                         if refusal is None:
                             raise
-                        # More informative than the last server's connection error.
+                        # An earlier server's "no leader" response says more than this connection
+                        # error.
                         response = refusal
                 else:
                     if response.status_code != HTTPStatus.SERVICE_UNAVAILABLE:

@@ -47,7 +47,7 @@ def as_problem(document: dict[str, Any]) -> dict[str, Any]:
 
 def older_server(problem: dict[str, Any]) -> OlderServer | None:
     """Return an `OlderServer` error if the server's version caused the problem; otherwise None."""
-    # Commands ask only for paths that their own release serves.
+    # A command requests only paths of its own release, so a server that lacks one is older.
     if problem["detail"] == _NO_PATH:
         return OlderServer("this command")
     if str(problem["detail"]).startswith("all_projects: unknown parameter"):

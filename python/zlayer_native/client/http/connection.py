@@ -109,7 +109,7 @@ class Remote:
         return {flag: str(value) for flag, value in given.items() if value}
 
     def is_default_implied(self) -> bool:
-        """Whether neither a variable nor the context chooses another project than `default`."""
+        """Whether commands without `--project` act in the project `default`."""
         try:
             return replace(self, project=None)._project() in ("", DEFAULT)
         except ConfigError:
@@ -131,7 +131,7 @@ class Remote:
         return self.context
 
     def _project(self) -> str:
-        if self.project is not None:  # An empty one must not stand for `default`.
+        if self.project is not None:  # Reject an empty name, instead of treating it as `default`.
             return checked_project(self.project, "project")
         if project := os.environ.get(PROJECT_VARIABLE):
             return checked_project(project, PROJECT_VARIABLE)

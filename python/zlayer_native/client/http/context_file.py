@@ -96,7 +96,7 @@ def load() -> Contexts:
     """Read the file; without one there are no contexts.
 
     Raises:
-        ConfigError: it can't be read, is no such file, or lets others read it.
+        ConfigError: the file is unreadable or malformed, or other users may read it.
     """
     file = path()
     try:
@@ -123,7 +123,7 @@ def _context(document: dict[str, Any]) -> Context:
 
 
 def _document(context: Context) -> dict[str, Any]:
-    # Earlier releases can't read a file with a project.
+    # Omit an empty `project`, because earlier releases can't read a file that has this key.
     return {key: value for key, value in asdict(context).items() if value or key != "project"}
 
 

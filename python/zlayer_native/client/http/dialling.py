@@ -62,7 +62,8 @@ class Dialler:
         if self.proxy:
             plain: socket.socket = self._over_socks(urlsplit(self.proxy), timeout)
         else:
-            host: Any = self._choose(timeout).encode()  # As text, it would load the codec of IDNA.
+            # Pass the host as bytes: a string would make Python import the IDNA codec.
+            host: Any = self._choose(timeout).encode()
             plain = socket.create_connection((host, self.port), timeout)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return plain

@@ -30,7 +30,11 @@ _PAUSE_FIRST, _PAUSE_MAX = 0.1, 5.0
 
 @dataclass(frozen=True)
 class Frame:
-    """A server-sent event. The stream resumes after `revision`; `mark` identifies the history."""
+    """A server-sent event. After a reconnect, the stream resumes after `revision`.
+
+    `mark` is sent back with that revision, so that the server can tell whether the revision belongs
+    to its own history of changes, which a restore replaces.
+    """
 
     kind: str
     revision: int

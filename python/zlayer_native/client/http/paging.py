@@ -54,7 +54,8 @@ def read_list(
         page: Any = read_page(after, size)
         items += page["items"]
         published |= page.get("published", {})
-        is_truncated = page["items"] and page.get("more")  # The page has reached its size in bytes.
+        # The server ends a page early if the page reaches its size limit in bytes.
+        is_truncated = page["items"] and page.get("more")
         if (len(page["items"]) < size and not is_truncated) or len(items) == limit:
             merged = {**page, "items": items[:limit]}
             if published:

@@ -113,7 +113,7 @@ class Socket(Stream):
         return message
 
     async def _next_message(self) -> str | bytes:
-        # Twice, since the first time may have passed while this process was suspended.
+        # Wait in two halves, since the first timeout may expire while this process is suspended.
         for _ in range(2):
             try:
                 async with time_limit(SILENCE_SECS / 2):

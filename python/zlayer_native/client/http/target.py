@@ -72,7 +72,7 @@ def parse_addresses(text: str) -> tuple[Address, ...]:
     """Parse the addresses of several servers, separated by commas.
 
     Raises:
-        ConfigError: one of them is none.
+        ConfigError: one of them is not a valid address.
     """
     return tuple(parse_address(part.strip()) for part in text.split(","))
 
@@ -225,7 +225,7 @@ def checked_secret(value: str, source: str) -> Secret:
     """Validate the format of a secret.
 
     Raises:
-        ApiError: it can't be one.
+        ApiError: `value` does not have the format of a secret.
     """
     if not _SECRET.fullmatch(value):
         raise ApiError(

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     )
     from zlayer_native.model.workload.workload import Workload
 
-#: The keys that decide where a service or job can run, and as which account.
+#: The declaration's keys that decide on which nodes it can run, and as which account.
 _PLACING = {"name", "replicas", "volumes", "select", "os", "arch", "place", "resources", "ports"}
 _PLACING |= {"user", "image", "image_digests", "sandbox", "network"}
 
@@ -49,7 +49,9 @@ class HttpVolumes:
         return (await self._backend.read(Api.volumes_index, node=node_id))["items"]
 
     async def remove(self, name: str, *, force: bool, node: int | str | None) -> VolumeRemoved:
-        if node == "":  # Left out of the request, it would select the volume itself.
+        # An empty `node` would be omitted from the request, which would then delete the volume
+        # itself.
+        if node == "":
             raise InvalidRequest("node: expected the id or name of a node", code="invalid")
         node = None if node is None else str(node)
         return await self._backend.send(Api.volumes_remove, name, force=force, node=node)

@@ -12,7 +12,11 @@ from zlayer_native.system.supervision import start
 
 
 def exec_request(argv: list[str], user: str | None) -> Head:
-    """Return the first frame. With a user, it has no `argv`, so older workers run nothing."""
+    """Return the first frame of an `exec` stream.
+
+    With a `user`, `argv` is nested under `as`. An older worker then runs nothing, instead of
+    running the command as the wrong user.
+    """
     return {"argv": argv} if user is None else {"as": {"user": user, "argv": argv}}
 
 

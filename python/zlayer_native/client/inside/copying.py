@@ -47,10 +47,12 @@ async def copy(
     exclude: Sequence[str] = (),
     run: int | None = None,
 ) -> None:
-    """Copy as `cp -r` does. One of the two is `TARGET:PATH`; a source may be a task that has ended.
+    """Copy as `cp -r` does. Either `source` or `destination` has the form `TARGET:PATH`.
+
+    The source may be a task that has ended.
 
     Raises:
-        InvalidRequest: both or none of them are.
+        InvalidRequest: both paths, or neither, have the form `TARGET:PATH`.
         Refused: the copy failed at one end. With the code `INCOMPLETE`, all was copied but for what
             the lines of the message name.
     """
@@ -90,7 +92,7 @@ def _split(word: str) -> tuple[str, str] | None:
 
 
 def _name_in_folder(path: str) -> str:
-    """Return the name that a copy gets in a folder; none for `dir/.`, whose contents are meant."""
+    """Return the name that a copy of `path` gets inside a folder; empty for `dir/.`."""
     name = path.rstrip("/").rpartition("/")[2]
     return "" if name in (".", "..") else name
 
@@ -173,7 +175,11 @@ async def _send(
 
 
 def _last_entries(torn: Sequence[str]) -> bytes:
-    """Return the archive's final entries. A 0.2.0 worker rejects one that ends with `partial`."""
+    """Return the archive's last entries, which mark it as `complete` or `partial`.
+
+    `torn` names the files that shrank while they were read. A 0.2.0 worker rejects an archive that
+    ends with `partial`.
+    """
     files = {f"torn/{at}": os.fsencode(name) for at, name in enumerate(torn)}
     packed = b""
     for name, data in (files | {"partial" if torn else "complete": b""}).items():

@@ -178,7 +178,7 @@ def _advise(error: ZLayerError, advice: str) -> None:
 
 
 def _stale_folders(job: JobShown, to: Path) -> list[Path]:
-    """Return the folders that look like results of this run, although it has none for them."""
+    """Return the numbered folders in `to` of tasks for which this run has no outputs."""
     count = max(item["count"] for item in (run_of(job), *job["runs"]))
     numbered = (item for item in to.glob("[0-9]*/") if item.name.isdecimal())
     return sorted(

@@ -45,7 +45,7 @@ def warning(
 
 
 def _selected(folder: Path, files: Collection[Path]) -> list[Path]:
-    """Return those of the files that packing the folder would take."""
+    """Return those of `files` that would be included if `folder` were packed as an artifact."""
     if not files or not folder.is_dir():
         return []
     from zlayer_native.model.packing.selection import select
@@ -66,7 +66,7 @@ def _with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
 
 
 def _declared(to: Path) -> Iterator[Path]:
-    """Yield the artifacts that files declare in `to`, its parents, or near the working folder."""
+    """Yield the artifact paths that job files name in `to`, its parents, or near the cwd."""
     cwd = Path.cwd()
     folders = [
         to,

@@ -23,7 +23,7 @@ _RUNNING = ("healthy", "starting", "unhealthy")
 
 
 class Target(NamedTuple):
-    """A replica of a service, or the lane of a task."""
+    """A replica of a service, or the replica of a job (a lane) that runs a task."""
 
     #: The name shown to users, such as `web.3`.
     label: str
@@ -33,7 +33,7 @@ class Target(NamedTuple):
 
     @classmethod
     def of(cls, name: str, view: ReplicaView | LaneView) -> Target:
-        """Make a target of the view of a replica or a lane."""
+        """Create a target from the API's description of a service's or a job's replica."""
         label = f"{name}.{view.get('task', view['slot'])}"
         return cls(label, view["node_id"], f"{name}.{view['slot']}.{view['fence']}")
 
@@ -52,12 +52,13 @@ class EndedTask(NamedTuple):
     task: int
     #: Its job, with its run.
     job: JobShown
-    #: For each node, newest first: one of the lanes that may have run it, and the fences of all.
+    #: One entry for each node, newest first: a replica of the job that may have run the task there,
+    #: and the fencing tokens that identify all such replicas on that node.
     places: list[tuple[Target, list[int]]]
 
     @property
     def is_single(self) -> bool:
-        """Whether it is the only task of its run, so that each lane stands for an attempt."""
+        """Whether this is the run's only task, so that each replica was one attempt of it."""
         return bool(run_of(self.job)["count"] == 1)
 
     def lacks(self, error: ZLayerError) -> Refused:
@@ -76,7 +77,7 @@ class EndedTask(NamedTuple):
 
 
 async def find(backend: Backend, target: str, run: int | None = None) -> Target:
-    """Return the replica that is meant; without a number, the first one that runs.
+    """Return the replica that `target` names; without a number, the first running one.
 
     Raises:
         ServiceNotFound: no service or job has the name.
@@ -97,7 +98,9 @@ async def find(backend: Backend, target: str, run: int | None = None) -> Target:
 
 
 async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTask | None:
-    """Return a task of this run, or of the newest that has started it; None if there is none.
+    """Return the task that `target` names, in `run` or in the newest run that started it.
+
+    Return None if there is no such task.
 
     Raises:
         InvalidRequest: the job has several tasks, and none is named.
@@ -137,7 +140,10 @@ def _readings(target: str) -> list[tuple[str, int | None]]:
 async def _running_job(
     backend: Backend, name: str, task: int | None, chosen: int | None
 ) -> JobShown | None:
-    """Return a job with its newest run in which the task has a lane, or else with its newest."""
+    """Return a job with the run `chosen`, or else the newest run that is running the task.
+
+    If no run is running the task, the job comes with its newest run.
+    """
     if chosen is not None:
         return await find_job(backend, name, run=chosen, task=task, max_lanes=10_000)
     if not (job := await find_job(backend, name, max_lanes=0)):

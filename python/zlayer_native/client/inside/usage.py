@@ -77,7 +77,7 @@ async def measure(
 
 
 def _running(workload: Shown) -> Sequence[ReplicaView | LaneView]:
-    """Return the replicas of a service, or the lanes of a job that are running a task."""
+    """Return the replicas of a service, or those replicas of a job that are running a task."""
     if "lanes" not in workload:
         return workload["replicas"]
     lanes = cast("JobShown", workload)["lanes"]
@@ -145,7 +145,8 @@ def _row(workload: Shown, view: ReplicaView | LaneView) -> ReplicaUsage:
     cpu, memory = requested["cpu"], units.byte_count(requested["memory"])
     gpus = requested["devices"].get("gpu", 0)
     run = cast("JobShown", workload)["run"] if "run" in workload else None
-    if run and (of_run := run.get("resources")):  # The spec may be a later one.
+    # Prefer the run's own resources, because the job's spec may be of a later version.
+    if run and (of_run := run.get("resources")):
         cpu = of_run["cpu_millicores"] / 1000
         memory = of_run["memory_bytes"]
         gpus = of_run["devices"].get("gpu", 0) / 1000

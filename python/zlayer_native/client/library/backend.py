@@ -38,7 +38,7 @@ class ClusterBackend(ApplyBackend, Protocol):
         """Return a backend for one call that ignores a chosen project."""
 
     def locate(self, *names: str) -> tuple[ClusterBackend, Sequence[str]]:
-        """Return the backend for names such as `vision/web`, and the names without the project."""
+        """Return a backend for the project in names such as `vision/web`, and the bare names."""
 
     def advising(self) -> AbstractContextManager[None]:
         """Return a context that adds the project to the commands that an error suggests."""

@@ -1,4 +1,4 @@
-"""Endpoints of services: where requests may be sent. The core decides which replicas are."""
+"""Endpoints of services: where requests may be sent. The core decides which replicas qualify."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from zlayer_native.errors import FeatureLevelTooLow, InvalidRequest, NoLeader, S
 from zlayer_native.model.generated.services import ServicesNews
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds to wait for the services. A new leader waits 10 s for reports, a large fleet's longer.
+#: Seconds to wait for the list of services. A new leader first waits 10 s for the workers' reports,
+#: and longer in a large cluster.
 _READ_SECS = 15.0
 
 

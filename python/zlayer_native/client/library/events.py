@@ -133,7 +133,8 @@ NODE_EVENTS: dict[str, type[NodeEvent]] = {
 class EventsPart(TypedDict):
     """Events with the nodes that they are about."""
 
-    #: By revision; `node` is the node as it is now, None if it is gone or the event is about none.
+    #: The events, in order of revision. In each, `node` is the node's current state; None if the
+    #: node is gone, or if the event is not about a node.
     items: Sequence[Mapping[str, Any]]
     #: The revision up to which all events have been delivered.
     revision: int

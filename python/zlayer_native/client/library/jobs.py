@@ -113,7 +113,8 @@ class ClusterJobs(ProcessBound):
         With `tasks`, such as `[3, 5]` or `"3,5-7"`, only these tasks of the run are cancelled, by
         default of the newest run. That raises `InvalidRequest` for a gang.
         """
-        fields: dict[str, Any] = {"now": True} if now else {}  # A server before 0.4.0 refuses both.
+        # Send `now` and `tasks` only if they are set: a server before 0.4.0 rejects both.
+        fields: dict[str, Any] = {"now": True} if now else {}
         if tasks is not None:
             fields["tasks"] = task_ranges.checked(tasks)
         return await self._change(name, "cancel", run=run, force=force, **fields)
@@ -234,7 +235,8 @@ class ClusterJobs(ProcessBound):
             InvalidRequest: the job has had no run.
         """
         name, run = _run_of(job, None)
-        # The run of a new job has not ended yet. With a timeout, its state is needed for the error.
+        # A new job's run can't have ended yet, so the first read may wait for a change. With a
+        # timeout it must not wait, because the timeout's error reports the run's state.
         seen = job.revision if isinstance(job, JobChange) and job.is_new and run else None
         backend, (local_name,) = self._backend.locate(name)
         states = job_states(backend, local_name, run, timeout, seen if timeout is None else None)

@@ -94,7 +94,8 @@ class ClusterApiTokens(Group):
         wanted: documents.NewApiToken = {"name": name, "scope": scope, "grants": as_list(allow)}
         if ttl is not None:
             wanted["ttl_secs"] = whole_seconds(ttl, "ttl")
-        # An empty name is sent and rejected, so that it never grants access to the whole cluster.
+        # An empty project name is sent, so that the server rejects it. Omitting it would grant
+        # access to the whole cluster.
         if (
             limit := (self._backend.api.project or None) if project is None else project
         ) is not None:

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.packing.packing import Contents, Packed
     from zlayer_native.model.workload.workload import Workload
 
-#: The method for each verb of `change` but `remove`, and whether it takes a body.
+#: For each verb of `change` except `remove`: the API method, and whether it takes a body.
 _CHANGES: dict[tuple[Kind, str], tuple[Callable[..., Any], bool]] = {
     ("services", "scale"): (Api.services_scale, True),
     ("services", "restart"): (Api.services_restart, False),
@@ -285,7 +285,8 @@ class RemoteBackend(HttpBackend):
         return (await backend.read(Api.secrets_index, all_projects=all_projects))["items"]
 
     async def put_secret(self, name: str, value: bytes | None, *, for_job: bool = False) -> Any:
-        if not is_name(name):  # It may not fit into a path.
+        # Check the name here, because an invalid one may not be usable in a URL's path.
+        if not is_name(name):
             raise errors.InvalidRequest(f"name: expected {NAME_EXPECTED}", code="invalid")
         if value is None:
             return await self.send(Api.secrets_remove, name)

@@ -16,7 +16,7 @@ from zlayer_native.client.library.connection import Connection
 from zlayer_native.client.remote.connection import connect
 from zlayer_native.errors import JobNotFound, SecretInUse, SecretNotFound
 
-#: Seconds for the jobs to stop: the default stop timeout, twice.
+#: Seconds to wait for the jobs to stop: twice the default stop timeout.
 _STOP_SECS = 60.0
 if sys.platform == "win32":  # Windows has no sessions; Ctrl-C reaches a whole console.
     _OWN_CONSOLE = subprocess.CREATE_NO_WINDOW
@@ -72,7 +72,8 @@ class Reaper:
 
 async def _outlive(parent: int, name: str, where: Mapping[str, Any]) -> None:
     connection = connect(**where)  # Resolve it now, because the current context may change.
-    if sys.platform == "win32":  # There, a process keeps the id of a parent that has ended.
+    # On Windows, `getppid` keeps returning the id of a parent that has exited.
+    if sys.platform == "win32":
         from zlayer_native.system.windows.calls import wait_for_process
 
         await asyncio.to_thread(wait_for_process, parent)

@@ -1,1 +1,1 @@
-"""Slurm's batch scripts as jobs: what `zlayerd sbatch` reads, sends, and runs on the node."""
+"""Runs Slurm batch scripts as jobs: parsing, submission, and the launcher on the node."""

@@ -33,7 +33,7 @@ class Given(NamedTuple):
     place: str
 
     def about(self, text: str) -> str:
-        """Return a message that begins with the place and the option."""
+        """Return a message that begins with the option's origin and name, followed by `text`."""
         return _at(self.place, f"--{self.option.name}{text}")
 
     def error(self, reason: str) -> ConfigError:
@@ -141,7 +141,7 @@ def of_variables(environment: Mapping[str, str]) -> list[Given]:
 
 
 def merged(*sources: Iterable[Given]) -> dict[str, Given]:
-    """Return the options by name. A later one wins, and so does a later source."""
+    """Return the options by name. If an option is given twice, the later value wins."""
     by_name: dict[str, Given] = {}
     for source in sources:
         new: dict[str, Given] = {}

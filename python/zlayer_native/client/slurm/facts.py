@@ -1,4 +1,7 @@
-"""Job metadata for `squeue` and `sacct`. It is stored in `env`, because the plan is a secret."""
+"""Job metadata ("facts") for `squeue` and `sacct`.
+
+It is stored in the job's `env`, because the launcher's plan is a secret and can't be read back.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from collections.abc import Mapping
 PREFIX = "SBATCH_JOB_"
 #: Maximum length of an array's indices, and of any other value, so that all fit into `env`.
 ARRAY_CHARS_MAX, _CHARS_MAX = 16_000, 1_000
-#: What `env` would expand or refuse, and the backslash that escapes it.
+#: Characters that `env` would expand or reject, and the backslash that is used to escape them.
 _SPECIAL = re.compile(r"[\\$\x00-\x1f\ud800-\udfff]")
 
 
@@ -23,7 +26,7 @@ def login_name() -> str:
 
 
 def written_facts(facts: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables for facts such as `array` and `user`, but not for empty or long ones."""
+    """Return the variables that store metadata such as `user`; omit empty or overlong values."""
     env = {}
     for name, value in facts.items():
         escaped = _SPECIAL.sub(lambda match: f"\\u{ord(match[0]):04x}", value)

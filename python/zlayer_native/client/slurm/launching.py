@@ -62,7 +62,7 @@ def run_in_job(name: str, words: Sequence[str]) -> int | None:
     """Run one of Slurm's commands if it needs no server; otherwise return None."""
     own = os.environ.get(environment.FOLDER)
     is_step = own and name == "srun" and [*words] not in (["--version"], ["-V"])
-    # That `srun` matches the job's launcher.
+    # Use the job's own `srun`, which has the same version as the job's launcher.
     if is_step and os.access(path := f"{own}/bin/srun", os.X_OK):
         os.execve(path, [path, *words], environment.read_variables())  # noqa: S606
     return commands.run_locally(name, [*words], own)

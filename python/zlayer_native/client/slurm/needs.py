@@ -15,7 +15,8 @@ from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.only import only_text
 
-#: A singleton waits for this many of the newest jobs of its name; those wait for the older ones.
+#: With `--dependency=singleton`, a job waits for at most this many of the newest jobs with the same
+#: name. Those jobs wait for the older ones.
 _NAMESAKES_MAX = 32
 #: `SLURM_JOB_ID` of an array's task is its job's number times this, plus its index.
 _TASK_ID_FACTOR = 10**7
@@ -58,7 +59,7 @@ def needs(api: Api, request: Request, owner: str) -> dict[str, Any]:
 
 
 class _Jobs(dict[str, Mapping[str, str] | None]):
-    """The facts of each job, or None if there is no such job. Each is requested once."""
+    """Caches the `sbatch` metadata of each job by name; None if there is no such job."""
 
     def __init__(self, api: Api) -> None:
         self._api = api

@@ -48,7 +48,7 @@ def partitions_of(labels: Mapping[str, str]) -> list[str]:
 
 
 def default_partition(nodes: Nodes) -> str:
-    """Return the default partition that the first such node names; empty if none does."""
+    """Return the first value of the label `default-partition`; empty if no node has it."""
     return next(filter(None, (node["labels"].get(DEFAULT_PARTITION) for node in nodes)), "")
 
 
@@ -68,7 +68,7 @@ def placement(request: Request, nodes: Nodes) -> dict[str, Any]:
     """
     given = {name: value for name, value in request.given.items() if value.value}
     choices = _choices(request, given, nodes)
-    # A selector has no "or" between labels, so such a choice becomes a list of nodes.
+    # A selector can't express "or" between labels, so such a choice becomes a list of node ids.
     rules = [choice[0] for choice in choices if len(choice) == 1]
     selected = [node for node in nodes if all(rule.selects(node) for rule in rules)]
     place: dict[str, Any] = {}
@@ -173,7 +173,11 @@ def _gpu_type(given: Given, labels: Mapping[str, set[str]]) -> _Rule:
 
 
 def _is_of_type(model: str, wanted: str) -> bool:
-    """`a100_80gb` is `A100-SXM4-80GB`, and `rtx3090` is `GeForce-RTX-3090`; `a10` is neither."""
+    """Whether a GPU model matches the type that a script asks for.
+
+    `a100_80gb` matches `A100-SXM4-80GB`, and `rtx3090` matches `GeForce-RTX-3090`. `a10` matches
+    neither.
+    """
     words = re.findall("[a-z0-9]+", model.lower())
     runs = {"".join(words[at:end]) for end in range(len(words) + 1) for at in range(end)}
     return {*re.findall("[a-z0-9]+", wanted.lower())} - {"nvidia"} <= runs

@@ -78,7 +78,8 @@ class Caller:
     environment: Mapping[str, str]
     user: str = ""
     limits: Mapping[str, int] = field(default_factory=dict)
-    #: Whether the installed `sbatch` was called, which uses Slurm's values where 0.3.0 differed.
+    #: Whether the command was called as `sbatch`, and not as `zlayerd sbatch`. It then follows
+    #: Slurm in the details in which release 0.3.0 differed.
     as_slurm: bool = False
 
     @classmethod
@@ -105,7 +106,7 @@ class Request:
 
     Attributes:
         name: the job's name in Slurm's sense.
-        keys: those of the job file that need no knowledge of the cluster.
+        keys: the job file's keys that can be set without asking the cluster.
         notes: what the user should know, such as the options that are ignored.
         demand: its tasks, cores, GPUs and memory.
         facts: what `squeue` and `sacct` show of it.
@@ -188,7 +189,7 @@ class Request:
         self.set_layout(self.demand.layout(self.demand.node_counts[0]))
 
     def set_layout(self, layout: Layout) -> None:
-        """Set the nodes, and what is reserved on each. Their number can only rise."""
+        """Set the number of nodes and the resources on each. The number must not decrease."""
         self.keys |= layout.keys()
         self.plan["slurm"] |= layout.variables
         self.facts["ntasks"] = layout.variables.get("SLURM_NTASKS", "")

@@ -24,11 +24,12 @@ from zlayer_native.model.scalars.projects import DEFAULT
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import Job, JobChanged, NewSecret, Node
 
-#: How long a job and its variables are kept: over a weekend, unless its caller has seen it end.
+#: How long an ended job and its variables are kept: over a weekend, or one hour if the submitter
+#: waits for it.
 _KEEP_FOR, _KEEP_AWAITED_FOR = "3d", "1h"
 #: Maximum job numbers to try, if existing jobs already have them as names.
 _TRIES_MAX = 100
-#: The key whose revisions are the numbers of jobs.
+#: The key in the key-value store whose revisions serve as job numbers.
 _COUNTER = "sbatch.last-job"
 _KEYS_OF_0_4 = ("place.exclude", "place.nodes", "needs_tasks")
 
@@ -68,7 +69,7 @@ class Submission:
         return self._put(f"sbatch-{os.urandom(8).hex()}", dry_run=True)
 
     def submit(self) -> tuple[str, JobChanged]:
-        """Seal the plan, and create the job; return its number and the cluster's answer."""
+        """Store the plan in secrets, and create the job; return its number and the response."""
         try:
             self._seal_files()
             number = self._next_number()
@@ -78,7 +79,8 @@ class Submission:
                 except ApiError as error:
                     if error.code == "revision_mismatch":
                         number = max(number + 1, self._next_number())
-                    elif "there is no secret" in str(error):  # Its last job has just been removed.
+                    elif "there is no secret" in str(error):
+                        # A shared secret was deleted just now, with the last job that used it.
                         self._seal_files()
                     else:
                         raise
@@ -102,7 +104,7 @@ class Submission:
         return [*list_nodes(self._api)["items"]] if is_needed else []
 
     def _seal_files(self) -> None:
-        """Store the job's files as secrets. That includes the launcher, to deduplicate it."""
+        """Store the job's files as secrets, including the launcher, so that jobs share one copy."""
         files = {"sbatch": launching.launcher_archive(), **self._request.packed_parts()}
         try:
             sealed = {name: self._seal(value, deduplicate=True) for name, value in files.items()}
@@ -127,7 +129,7 @@ class Submission:
         return {"secret": stored["name"]}
 
     def _next_number(self) -> int:
-        """Return a number that no project has had: scripts name files and folders after it."""
+        """Return a job number that is unique across projects, since scripts name files after it."""
         project = self._caller.get("project")
         key = f"{project}/{_COUNTER}" if project else _COUNTER
         try:

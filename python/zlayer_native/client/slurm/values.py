@@ -25,7 +25,7 @@ _SIGNALS = {
 }  # fmt: skip
 _SIGNAL_MAX = 64
 _LIMITS = ("AS", "CORE", "CPU", "DATA", "FSIZE", "MEMLOCK", "NOFILE", "NPROC", "RSS", "STACK")
-#: The end of a needed job that each kind of dependency waits for.
+#: For each kind of dependency, the outcome that the needed job must have.
 _ENDS = {"afterok": "success", "afterany": "any", "afternotok": "failure"}
 
 
@@ -191,7 +191,8 @@ def dependencies(given: Given) -> Dependencies:
     kind = "afterany"
     for term in (item for item in terms if item != "singleton"):
         jobs = term.split(":")
-        if not term[:1].isdecimal():  # A bare number is of the kind before it.
+        # A bare job number has the same kind of dependency as the term before it.
+        if not term[:1].isdecimal():
             kind = jobs.pop(0)
         if kind not in _ENDS:
             kinds = "afterok, afterany, afternotok or singleton"

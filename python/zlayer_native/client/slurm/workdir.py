@@ -9,13 +9,15 @@ from pathlib import Path
 
 
 def absolute(current: str, path: str) -> str:
-    """Join two paths. Not `normpath`: `link/..` is not the folder that has the link."""
+    """Join two paths. `normpath` is not used, since it resolves `link/..` to the wrong folder."""
     parts = posixpath.join(current, path).split("/")
     return "/" + "/".join(part for part in parts if part not in ("", "."))
 
 
 def without_users_links(folder: str) -> str:
-    """Resolve a path with a link such as `~/scratch`, which no worker follows for a project.
+    """Resolve a path that contains a user's symbolic link, such as `~/scratch`.
+
+    Workers do not follow such links for a project's jobs.
 
     A path with only the system's links stays, since those may lead elsewhere on each node.
     """

@@ -37,7 +37,7 @@ def change_each(rows: Iterable[Row], change: Callable[[Job, list[Row]], None]) -
 
 
 def task_batches(rows: Sequence[Row]) -> list[RunToCancel]:
-    """Return request bodies that select the array tasks in `rows`; if none, the whole job."""
+    """Return request bodies that select the array tasks in `rows`, or else the whole job."""
     if not (listed := ranges(sorted(task for row in rows for task in row.tasks))):
         return [{}]
     starts = reversed(range(0, len(listed), _RANGES_MAX))

@@ -1,4 +1,4 @@
-"""A job of the API's list as Slurm's rows: one for a job, or one for each task of an array."""
+"""Converts a job from the API to Slurm's rows: one for the job, or one for each array task."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 
 #: Shown for a job or a node that is in no partition.
 NO_PARTITION = "none"
-#: The `SLURM_JOB_ID` of an array's task is the job's number and its index in this many digits.
+#: The `SLURM_JOB_ID` of an array task is the job's number, followed by the task's index padded to
+#: this many digits.
 INDEX_DIGITS = 7
 #: Precedence of states, for a row that represents tasks in different states.
 _PRECEDENCE = ("running", "pending", "failed", "cancelled", "succeeded")
@@ -220,7 +221,7 @@ class Row:
 
     @property
     def exit(self) -> str:
-        """`CODE:SIGNAL`. As under Slurm, only the state tells of a time limit or a cancellation."""
+        """The exit status as `CODE:SIGNAL`. As in Slurm, a timeout or cancellation is `0:0`."""
         if self.state != "FAILED":
             return "0:125" if self.state == "OUT_OF_MEMORY" else "0:0"
         end = self.span.get("end", "failed") if self.span else "failed"
@@ -241,7 +242,7 @@ class Row:
         return "AssociationResourceLimit" if "quota" in (run["message"] or "") else "Resources"
 
     def file(self, stream: str) -> str:
-        """Return the path of its `output` or `error`. What is not known yet stays a pattern."""
+        """Return the path of the `output` or `error` file; unknown `%` fields stay as they are."""
         job = self.job
         if not (pattern := job.facts.get(stream) or job.facts.get("output")):
             return ""

@@ -55,7 +55,10 @@ class _Column(NamedTuple):
 
 
 def _raw_id(row: Row) -> str:
-    """The last task has the array's own number, as under Slurm. Snakemake waits for that row."""
+    """Return `JobIDRaw`. As under Slurm, an array's last task has the array's own number.
+
+    Snakemake waits for the row with that number.
+    """
     is_last = row.tasks and row.tasks[-1] == len(row.job.indices) - 1
     return (row.job.number if is_last else row.raw_id) + (".batch" if row.is_step else "")
 
@@ -66,7 +69,7 @@ def _state(row: Row) -> str:
 
 
 def _usage(row: Row) -> Usage | None:
-    """Usage is recorded for a whole run, so the tasks of an array have none."""
+    """Return the run's usage; None for an array, because usage is not recorded by task."""
     return None if row.job.indices[1:2] else row.job.run.get("usage")
 
 

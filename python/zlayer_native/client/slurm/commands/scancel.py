@@ -48,7 +48,7 @@ def run(line: CommandLine, context: Context) -> list[str]:
     if not ids and not selection.users:
         selection.users = {context.user}
     rows = selection.rows(states, 0 if ids else None)
-    if "name" in line:  # Not a list, as it is for squeue.
+    if "name" in line:  # `scancel` takes one name, whereas `squeue` takes a comma-separated list.
         rows = [row for row in rows if row.job.name == line.text("name")]
     if not ids:
         rows = _without_namesakes(rows, selection, context)
@@ -84,7 +84,7 @@ def _read_signal(line: CommandLine) -> int | None:
 
 
 def _without_namesakes(rows: list[Row], selection: Selection, context: Context) -> list[Row]:
-    """Leave out the jobs of people who have the caller's login name on their own machines."""
+    """Drop jobs that have the caller's login name, but were submitted with another token."""
     jobs = {row.job for row in rows if row.job.user == context.user}
     if others := {job for job in jobs if job.owner != selection.token}:
         tokens = ", ".join(sorted({job.owner for job in others}))
@@ -105,7 +105,8 @@ def _send_signal(
             try:
                 if context.execute(f"{job.number}.{row.tasks[0] if row.tasks else 0}", command):
                     problems.append(f"{row.id} did not get the signal")
-            except Refused as error:  # It has just ended, and the others still need theirs.
+            except Refused as error:
+                # The task has just ended. Go on, so that the other tasks get the signal.
                 problems.append(f"{row.id} did not get the signal: {error}")
         if problems:
             raise Refused("; ".join(problems), code="failed")

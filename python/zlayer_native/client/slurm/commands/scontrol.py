@@ -102,7 +102,7 @@ def _rows(ids: list[str], line: CommandLine, context: Context) -> list[Row]:
 
 
 def _requeue(ids: list[str], line: CommandLine, context: Context) -> None:
-    """Start running tasks again, or an ended job. Refuse what would run other tasks than named."""
+    """Restart running tasks or an ended job. Refuse if that would also run unnamed tasks."""
     if not ids:
         raise ConfigError("requeue: expected the id of a job")
 

@@ -94,7 +94,7 @@ class Selection:
 
     @property
     def recently_ms(self) -> int:
-        """The earliest end of a job that `squeue` still knows."""
+        """The earliest end time, in Unix milliseconds, of a job that `squeue` still lists."""
         return self.now_ms - MIN_JOB_AGE_SECS * 1000
 
     def rows(self, states: Collection[str], ended_since_ms: int | None) -> list[Row]:
@@ -102,7 +102,7 @@ class Selection:
 
         Args:
             states: long names.
-            ended_since_ms: jobs that ended earlier are unknown; with None, all that have ended.
+            ended_since_ms: leave out jobs that ended before this; None leaves out all ended jobs.
         """
         jobs = {job.number: job for job in self._read_jobs(ended_since_ms)}
         self._resolve_ids(jobs)

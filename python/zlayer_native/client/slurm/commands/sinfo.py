@@ -25,7 +25,7 @@ _FORMATS = {
 
 
 def _node_counts(group: Partition) -> str:
-    """Allocated, idle, other and total."""
+    """Return the numbers of nodes as `allocated/idle/other/total`."""
     busy = sum(node.load != "idle" and not node.is_down for node in group.nodes)
     idle, total = sum(node.state == "idle" for node in group.nodes), len(group.nodes)
     return f"{busy}/{idle}/{total - busy - idle}/{total}"

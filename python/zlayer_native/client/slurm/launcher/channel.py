@@ -67,7 +67,9 @@ class Channel:
 
     def _read(self) -> None:
         try:
-            chunk = self._socket.recv(CHUNK_BYTES)  # More than a record, so TLS holds nothing back.
+            # The size exceeds a TLS record, so no decrypted data stays buffered where `poll` misses
+            # it.
+            chunk = self._socket.recv(CHUNK_BYTES)
         except self.not_ready:
             return
         except OSError:
@@ -105,7 +107,7 @@ def accept_all(
     def accept() -> None:
         try:
             on_connection(listener.accept()[0])
-        except OSError:  # The caller has gone, or there is no descriptor until a step ends.
+        except OSError:  # The peer has gone, or file descriptors have run out until a step ends.
             loop.forget(listener.fileno())
             loop.after(0.1, watch)
 

@@ -16,7 +16,10 @@ _CLIENT = "zlayer_native.cli.slurm"
 
 
 def main(name: str, words: list[str], folder: str, python: str) -> int:
-    """Run a command of the job with this folder; `python` is the submitter's interpreter."""
+    """Run a Slurm command inside the job whose launcher owns `folder`.
+
+    `python` is the interpreter with which the job was submitted.
+    """
     if (code := run_locally(name, words, folder)) is not None:
         return code
     for client in ([python, "-P", "-m", _CLIENT], ["zlayerd", "slurm"]):
@@ -28,7 +31,7 @@ def main(name: str, words: list[str], folder: str, python: str) -> int:
 
 
 def run_locally(name: str, words: list[str], folder: str | None) -> int | None:
-    """Run a command and return its exit code; return None if it is for the cluster."""
+    """Run a command and return its exit code; None if it must be sent to a server instead."""
     try:
         if name == "scontrol" and words[:2] in (["show", "hostnames"], ["show", "hostname"]):
             return _show_hostnames(words[2:])

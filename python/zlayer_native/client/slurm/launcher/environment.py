@@ -29,7 +29,7 @@ def read_variables(path: str = "/proc/self/environ") -> dict[str, str]:
 
 
 def node_variables(plan: Plan, task: dict[str, str], folder: str) -> dict[str, str]:
-    """Return those of the task's variables that the job's programs get."""
+    """Return the variables from the worker (`task`) that are passed on to the job's programs."""
     result = {name: value for name, value in task.items() if not name.startswith(_NOT_OF_SLURM)}
     if plan.get("as_slurm") and GPU_NUMBERS in task:
         result[VISIBLE_GPUS] = task[GPU_NUMBERS]
@@ -51,7 +51,8 @@ def slurm_variables(plan: Plan, task: dict[str, str]) -> dict[str, str]:
             position -= len(indices)
         index = indices[position]
         result.update(SLURM_ARRAY_JOB_ID=job, SLURM_ARRAY_TASK_ID=str(index))
-        job += f"{index:07d}"  # Each task has a number of its own, far above those of other jobs.
+        # Give each array task its own job id, far above the numbers of ordinary jobs.
+        job += f"{index:07d}"
     try:
         user = pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
@@ -88,9 +89,10 @@ def script_variables(plan: Plan, node: dict[str, str]) -> dict[str, str]:
 
 
 def step_variables(exported: dict[str, str], node: dict[str, str]) -> dict[str, str]:
-    """Return the variables of `srun` as they must be on this node."""
+    """Return the variables that `srun` exported, adjusted for this node."""
     result = _on_node(exported, node)
-    if VISIBLE_GPUS in exported:  # The script's choice, unless the job has GPUs to hand out.
+    # Keep the script's own choice. If the job has GPUs, `Tasks.start` overrides it.
+    if VISIBLE_GPUS in exported:
         result[VISIBLE_GPUS] = exported[VISIBLE_GPUS]
     if "PATH" in exported and FOLDER in exported:
         result["PATH"] = exported["PATH"].replace(exported[FOLDER], node[FOLDER])

@@ -12,7 +12,7 @@ _NO_INDEX = "4294967294"
 
 
 def file_name(pattern: str, env: dict[str, str]) -> str:
-    """Replace `%j` and the like from the variables of a script or task; a backslash prevents it."""
+    """Replace `%j` and the like with values from `env`, unless the pattern has a backslash."""
     if "\\" in pattern:
         return pattern.replace("\\", "")
     job = env["SLURM_JOB_ID"]

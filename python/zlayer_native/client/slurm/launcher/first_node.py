@@ -32,7 +32,7 @@ class FirstNode:
         #: The script's process while it runs, and then its exit code.
         self._script: list[int] = []
         self._code = -int(signal.SIGTERM)
-        #: Why the job ends before its script, if it does.
+        #: Why the job is being stopped while its script still runs; None if it is not.
         self._reason: str | None = None
         self._is_terminated = self._wants_requeue = self._has_killed = False
         self._log = os.dup(2)
@@ -167,7 +167,9 @@ class FirstNode:
         self._stop(self._node.stop_reason())
 
     def _pass_on(self, number: int) -> None:
-        if self._streams or number not in _OF_KEYBOARD:  # A terminal has signalled the command.
+        # Do not forward a keyboard signal to an interactive command: the terminal has already sent
+        # it.
+        if self._streams or number not in _OF_KEYBOARD:
             self._signal(number, "batch")
 
     def _signal(self, number: int, whom: str) -> None:
@@ -198,7 +200,10 @@ class FirstNode:
             self._order(rank, {"kind": "stop", "only_steps": only_steps})
 
     def _kill_later(self) -> None:
-        """Schedule SIGKILL before the time limit, at which an ended or requeued job would fail."""
+        """Schedule SIGKILL, early enough that the job ends before its time limit.
+
+        Reaching the limit would make a finished or requeued job count as failed.
+        """
         remaining = self._node.seconds_left()
         usual = processes.KILL_AFTER_SECS
         self._node.loop.after(remaining if 0 < remaining < usual else usual, self._kill)

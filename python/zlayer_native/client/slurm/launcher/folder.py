@@ -15,7 +15,8 @@ NAME = ".sbatch"
 _COMMANDS = ("sbatch", "srun", "squeue", "sacct", "scancel", "scontrol", "sinfo")
 #: Where the commands go if `TMPDIR` is mounted with `noexec`.
 _OTHER_PLACES = ("/tmp", "/var/tmp", "/dev/shm")  # noqa: S108
-#: Not a shell script: dash would drop exported functions, such as `module`.
+#: Template of each Slurm command. It is Python and not a shell script, because dash would drop
+#: exported shell functions, such as `module`.
 _COMMAND = """\
 #!{interpreter} -ISXutf8
 import sys

@@ -132,7 +132,7 @@ def _listen(address: str, port: int) -> socket.socket:
 
 
 def named(hosts: list[Host]) -> list[Host]:
-    """Name the nodes by their addresses, unless programs can connect to their host names."""
+    """Return the hosts, named by address if their host names are not unique or do not resolve."""
     are_distinct = len({host.hostname for host in hosts}) == len(hosts)
     if are_distinct and all(_resolves(host.hostname) for host in hosts[1:]):
         return hosts

@@ -22,7 +22,7 @@ class Host(NamedTuple):
 
 
 class Demand(NamedTuple):
-    """What a step asks for. A zero leaves the number open."""
+    """The resources that a step (one call of `srun`) asks for. Zero means unspecified."""
 
     tasks: int = 0
     nodes: int = 0
@@ -46,7 +46,7 @@ class Demand(NamedTuple):
 
 
 class Share(NamedTuple):
-    """A step's part of one node. Nodes and GPUs are positions among the job's."""
+    """What a step gets on one node. `node` and `gpus` are indexes into the job's nodes and GPUs."""
 
     node: int
     ranks: list[int]
@@ -89,7 +89,10 @@ def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
 
 
 def place(demand: Demand, hosts: Sequence[Host], taken: Iterable[Share]) -> list[Share]:
-    """Place a settled demand next to the shares in use; return no shares if it must wait."""
+    """Place a step beside the shares in `taken`; return an empty list if it must wait.
+
+    `demand` must have been completed by `settled`.
+    """
     cpus = [host.cpus for host in hosts]
     gpus = [[*range(host.gpus)] for host in hosts]
     for share in () if demand.overlaps else taken:

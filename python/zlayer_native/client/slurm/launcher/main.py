@@ -19,7 +19,8 @@ def main(archive: str) -> int:
     plan = read_plan(os.path.dirname(archive))
     task = read_variables()
     limits = {**caller_limits(), **plan.get("limits", {})}
-    set_limits({"NOFILE": -1, "CORE": 0})  # Each task takes three pipes.
+    # Raise the limit on open files, because each task needs three pipes.
+    set_limits({"NOFILE": -1, "CORE": 0})
     try:
         with own_folder(plan, task["TMPDIR"], archive) as folder:
             node = Node(plan, task, folder)

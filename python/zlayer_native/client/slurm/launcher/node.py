@@ -12,7 +12,7 @@ from zlayer_native.client.slurm.launcher.loop import Loop
 from zlayer_native.client.slurm.launcher.plan import Plan
 from zlayer_native.client.slurm.launcher.tasks import Tasks
 
-#: Seconds by which the worker's count towards the time limit may be ahead of the launcher's.
+#: Seconds by which the worker's timer for the time limit may be ahead of the launcher's.
 _LIMIT_MARGIN_SECS = 2.0
 #: Seconds between checks of the processes that were asked to end.
 CHECK_SECS = 0.1
@@ -28,7 +28,7 @@ _REASONS = {
 
 
 class Node:
-    """The job's part of this node.
+    """The launcher's state on this node, and the step tasks that it runs here.
 
     Attributes:
         task: the variables that the worker has set.
@@ -94,7 +94,7 @@ class Node:
             tasks.abandon()
 
     def stop(self, *, only_steps: bool = False) -> None:
-        """Send SIGTERM to the job's processes, only once: a second one kills many of them."""
+        """Send SIGTERM to the job's processes, only once: many programs abort on a second one."""
         if self.is_stopping:
             return
         self.is_stopping = True

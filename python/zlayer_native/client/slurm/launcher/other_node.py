@@ -36,7 +36,8 @@ class OtherNode:
 
     def _stop(self, number: int) -> None:
         self._code = -number
-        # Send this first, or the script would treat the end of its tasks as their failure.
+        # Report the stop before stopping the tasks. Otherwise the script would see its tasks exit,
+        # and treat that as their failure.
         self._link.send({"kind": "stopping", "reason": self._node.stop_reason()})
         self._node.stop()
 

@@ -1,4 +1,7 @@
-"""The plan: what `sbatch` passes to the launcher. Both are sent together, so it has no version."""
+"""The plan: the script and settings that `sbatch` passes to the launcher.
+
+The plan and the launcher are always sent together, so the format needs no version number.
+"""
 
 from __future__ import annotations
 
@@ -33,18 +36,21 @@ class Plan(TypedDict, total=False):
     output: str
     error: str
     appends: bool
-    #: More of the caller's variables are in the file `variables`.
+    #: Whether the variables inherited from the submitter are in the separate file `variables`, and
+    #: must be added to those in this plan.
     inherits: bool
-    #: The signal is for the steps, and not for the script.
+    #: Whether `signal` is sent to the steps that `srun` started, instead of the script.
     signal_steps: bool
     #: In seconds. The worker enforces it.
     time_limit: int | None
     #: False for `--no-requeue`.
     requeue: bool
-    #: Begin with the variables of a login; with `keeps_path`, except for `PATH`.
+    #: With `login`, the script starts with a login shell's variables. With `keeps_path` too, it
+    #: keeps the worker's `PATH`.
     login: bool
     keeps_path: bool
-    #: GPUs are numbers, and Slurm's commands come first on `PATH`.
+    #: Whether to behave as Slurm does: `CUDA_VISIBLE_DEVICES` lists GPUs by index, and the job's
+    #: Slurm commands come first on `PATH`.
     as_slurm: bool
     #: Soft resource limits, by names such as `NOFILE`; -1 is unlimited.
     limits: dict[str, int]

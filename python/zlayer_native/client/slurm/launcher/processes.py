@@ -20,7 +20,7 @@ _STATE, _PARENT, _SESSION, _STARTED = 0, 1, 3, 19
 
 
 class Program(NamedTuple):
-    """What a new process runs. Without `streams`, it shares the launcher's, and its terminal."""
+    """What a new process runs. Without `streams`, it shares the launcher's streams and terminal."""
 
     command: list[str]
     env: dict[str, str]
@@ -31,7 +31,7 @@ class Program(NamedTuple):
 
 
 class Children:
-    """The launcher's children, among which are the orphans of the job's other processes."""
+    """The launcher's child processes, including the orphans that it adopts as a subreaper."""
 
     def __init__(self, loop: Loop) -> None:
         self._waiting: dict[int, Callable[[int], object]] = {}
@@ -41,7 +41,8 @@ class Children:
 
             prctl = ctypes.CDLL(None).prctl
             prctl(_PR_SET_CHILD_SUBREAPER, ctypes.c_ulong(1), 0, 0, 0)
-            prctl(_PR_SET_NAME, b"sbatch-launcher", 0, 0, 0)  # Scripts end with `pkill python`.
+            # Rename the process, so that a script's `pkill python` does not kill it.
+            prctl(_PR_SET_NAME, b"sbatch-launcher", 0, 0, 0)
 
     def start(
         self, program: Program, ended: Callable[[int], object], failed: Callable[[OSError], int]

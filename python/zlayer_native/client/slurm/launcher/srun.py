@@ -27,7 +27,8 @@ _MPI_LIBRARY, _LINKS_BYTES = re.compile(rb"\0libmpi\w*\.so"), 4 << 20
 
 def srun(words: list[str], folder: str) -> int:
     """Run a step in the job of this folder; return the highest exit code of its tasks."""
-    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:  # The caller has closed a stream.
+    # If the caller closed stdin, stdout or stderr, fill that descriptor with /dev/null.
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
         pass
     os.close(descriptor)
     env = read_variables()
@@ -58,10 +59,10 @@ class _Step:
         self._loop = Loop()
         self._channel = Channel(self._loop, open_socket(folder), self._receive)
         self._number: int | None = None
-        #: The start orders of the nodes that are not done, and the exit codes by rank.
+        #: The start order of each node whose tasks have not finished, and the exit codes by rank.
         self._nodes: dict[int, Message] = {}
         self._codes: dict[int, int] = {}
-        #: The nodes that read the input, and those that have yet to take its last part.
+        #: The nodes whose tasks read stdin, and those that have not yet consumed its latest chunk.
         self._readers: set[int] = set()
         self._behind: set[int] = set()
         self._input = 0
@@ -191,7 +192,7 @@ class _Step:
 
 
 def _is_mpi_program(name: str) -> bool:
-    """Whether a program is linked to an MPI library, whose name is then near its start."""
+    """Whether a program is linked to MPI. The library's name would be near the file's start."""
     for folder in [""] if "/" in name else os.get_exec_path():
         path = os.path.join(folder, name)
         if os.path.isfile(path):

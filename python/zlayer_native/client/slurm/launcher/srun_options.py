@@ -27,7 +27,7 @@ OF_JOB = (
     "partition,p= account,A= qos,q= constraint,C= reservation= comment= nice? mem="
     " mem-per-cpu= mem-per-gpu= cpus-per-gpu= dependency,d= mail-type= mail-user="
 )
-#: Binding and the like: the tasks do the same work without it.
+#: Options that are ignored, such as CPU binding: the tasks do the same work without them.
 IGNORED = (
     "cpu-bind= mem-bind= accel-bind= hint= threads-per-core= ntasks-per-core= ntasks-per-socket="
     " gres-flags= cpu-freq= oversubscribe,s whole verbose,v"

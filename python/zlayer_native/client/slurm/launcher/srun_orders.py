@@ -66,7 +66,8 @@ def _located(program: str, folder: str, env: dict[str, str]) -> str:
     for place in () if "/" in program else (*os.get_exec_path(env), "."):
         path = os.path.join(folder, place, program)
         if os.path.isfile(path) and os.access(path, os.X_OK):
-            return program if place == f"{env.get(FOLDER)}/bin" else path  # Each node has its own.
+            # Leave a Slurm command unresolved, because its path differs on each node.
+            return program if place == f"{env.get(FOLDER)}/bin" else path
     return program
 
 

@@ -20,7 +20,7 @@ class Output:
     def __init__(self, given: dict[str, str], tasks: dict[int, dict[str, str]]) -> None:
         self._label_width = len(str(len(tasks) - 1)) if "label" in given else 0
         self._keeps_lines = "label" in given or (len(tasks) > 1 and "unbuffered" not in given)
-        #: By rank and stream: where it goes, and its unfinished line.
+        #: For each (rank, stream): the descriptor to write to, and the unfinished last line.
         self._targets: dict[tuple[int, int], int] = {}
         self._held: dict[tuple[int, int], bytes] = {}
         opened: dict[str, int] = {}
@@ -36,7 +36,7 @@ class Output:
                     self._targets[rank, stream] = opened[path]
 
     def write(self, rank: int, stream: int, data: bytes) -> None:
-        """Write what is complete. A progress bar's line ends with a carriage return."""
+        """Write a task's complete lines, and buffer the rest. A carriage return ends a line too."""
         data = self._held.pop((rank, stream), b"") + data
         end = max(data.rfind(b"\n"), data.rfind(b"\r", 0, -1)) + 1
         if self._keeps_lines and len(data) - end < CHUNK_BYTES:

@@ -1,4 +1,4 @@
-"""The job's steps, as its first node sees them: their queue, and the routes of their messages."""
+"""Queues the job's steps (calls of `srun`) on its first node, and routes their messages."""
 
 from __future__ import annotations
 

@@ -39,7 +39,8 @@ class Tasks:
         self.is_stopping = self._is_done = False
         self._loop, self._report = loop, report
         self._running: dict[int, int] = {}
-        #: By pipe: the rank and stream that write to it, or the input that it has yet to take.
+        #: For each output pipe, the rank and stream that write to it. For each input pipe, the
+        #: bytes that have not been written to it yet.
         self._outputs: dict[int, tuple[int, int]] = {}
         self._inputs: dict[int, bytes] = {}
         self._unacknowledged = 0
