@@ -178,7 +178,7 @@ async def test_a_node_that_can_not_install_the_packages_is_reported(api, tmp_pat
             await jobs.cluster.jobs.apply(job := jobs.declare("scheduler", {}))
             async with asyncio.timeout(WAIT):
                 while not any("node fault" in one for one in seen):
-                    assert await jobs.check(job.name)
+                    assert await jobs.is_active(job.name)
                     await asyncio.sleep(0.2)
         finally:
             logger.removeHandler(handler)

@@ -108,7 +108,7 @@ class DaskJobs:
         finally:
             await self.cluster.close()
 
-    async def check(self, name: str) -> bool:
+    async def is_active(self, name: str) -> bool:
         """Return whether a job is still active, and log why it waits.
 
         Raises:
@@ -154,7 +154,7 @@ class SchedulerJob(ProcessInterface):
         self.name = job.name
         self._tls = jobs.security.get_connection_args("client")
         self.ports: dict[str, PortForward] = {}
-        self._holding: asyncio.Task[None] | None = None
+        self._keep_alive_task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Submit the job, and wait until the scheduler answers."""
@@ -163,23 +163,23 @@ class SchedulerJob(ProcessInterface):
         await cluster.jobs.apply(self._job)
         # Workers that start later get the same files, whatever has been edited since.
         jobs.keys["artifact"] = (await cluster.jobs.get(self.name)).job.artifact
-        while not await self._listens():  # noqa: ASYNC110
+        while not await self._is_listening():  # noqa: ASYNC110
             await asyncio.sleep(0.2)
         for port in self._job.ports:
             self.ports[port] = await cluster.port_forward(self.name, port)
         self.external_address = f"tls://127.0.0.1:{self.ports['dask'].port}"
-        self._holding = spawn(self._hold(), "zlayer-dask-hold")
+        self._keep_alive_task = spawn(self._keep_scheduler_alive(), "zlayer-dask-hold")
         async with rpc(self.external_address, connection_args=self._tls) as scheduler:
             self.address = (await scheduler.identity())["address"]
         await super().start()
 
-    async def _listens(self) -> bool:
-        if not await self._jobs.check(self.name):
+    async def _is_listening(self) -> bool:
+        if not await self._jobs.is_active(self.name):
             raise JobFailed(f"{self.name} ended before it was reached", run=1, state="succeeded")
         output = [line.text async for line in self._jobs.cluster.jobs.logs(self.name, tail=50)]
         return program.LISTENING in output
 
-    async def _hold(self) -> None:
+    async def _keep_scheduler_alive(self) -> None:
         """Keep a request open to the scheduler, so that it knows that this process is alive.
 
         Unlike heartbeats, this also works while another thread holds the GIL.
@@ -196,9 +196,9 @@ class SchedulerJob(ProcessInterface):
 
     async def close(self) -> None:
         """Close the local ports. `DaskJobs.close` removes the job."""
-        if self._holding:
-            self._holding.cancel()
-            await asyncio.wait([self._holding])
+        if self._keep_alive_task:
+            self._keep_alive_task.cancel()
+            await asyncio.wait([self._keep_alive_task])
         for port in self.ports.values():
             port.close()
         await super().close()

@@ -23,11 +23,13 @@ _CALLER_SETTINGS = {
 
 def changed_settings() -> str:
     """Return the settings that differ from Dask's defaults, encoded by `dask.config.serialize`."""
-    changed = _changed(dask.config.config, dask.config.merge(*dask.config.defaults), ())
+    changed = _differences_from_defaults(
+        dask.config.config, dask.config.merge(*dask.config.defaults), ()
+    )
     return str(dask.config.serialize(changed))
 
 
-def _changed(
+def _differences_from_defaults(
     settings: Mapping[str, Any], defaults: Mapping[str, Any], parent: tuple[str, ...]
 ) -> dict[str, Any]:
     changed = {}
@@ -37,7 +39,9 @@ def _changed(
             continue
         if isinstance(value, Mapping):
             default = defaults.get(key)
-            if nested := _changed(value, default if isinstance(default, Mapping) else {}, path):
+            if nested := _differences_from_defaults(
+                value, default if isinstance(default, Mapping) else {}, path
+            ):
                 changed[key] = nested
             continue
         try:

@@ -280,7 +280,7 @@ class TemporaryCluster:
         """Return a service; waits and raises as `apply`, or raises `ServiceNotFound`."""
         from zlayer_native.pytest_plugin import services
 
-        return services.show(self._daemons, name, wait=wait)
+        return services.get_service(self._daemons, name, wait=wait)
 
     def zlayerd(self, *args: str, input: str = "") -> str:
         """Run a command such as `zlayerd("service", "scale", "web=3")`; return what it prints.

@@ -19,13 +19,13 @@ from zlayer_native.model.views.services import ServiceChange, ServiceView
 from zlayer_native.pytest_plugin.daemons import Daemons
 
 
-def connected(api: Api) -> RemoteConnection:
+def connection_over(api: Api) -> RemoteConnection:
     """Return a blocking connection that uses `api`. Closing the connection closes `api`."""
     return RemoteConnection(connection.RemoteConnection(api))
 
 
 @contextlib.contextmanager
-def _api_errors() -> Iterator[None]:
+def _unwrap_api_errors() -> Iterator[None]:
     """Re-raise the original `ApiError` that the connection translated; tests expect that."""
     try:
         yield
@@ -41,9 +41,9 @@ def apply(
     """Apply services one after another, once all have been checked; return the last one."""
     is_single = isinstance(given, Service | Mapping)
     for service in [given] if is_single else read_services(str(given)):
-        with connected(daemons.api()) as cluster, _api_errors():
+        with connection_over(daemons.api()) as cluster, _unwrap_api_errors():
             change = cluster.services.apply(service)
-        view = show(daemons, change, wait=wait)
+        view = get_service(daemons, change, wait=wait)
     return view
 
 
@@ -66,12 +66,12 @@ def deploy(
     daemons: Daemons, path: str | os.PathLike[str], *, wait: bool, **how: Any
 ) -> ServiceView | JobView:
     """Apply an application; return its last service, or its last job if it has no service."""
-    with connected(daemons.api()) as cluster:
-        with _api_errors():
+    with connection_over(daemons.api()) as cluster:
+        with _unwrap_api_errors():
             results = cluster.apply(path, **how)
         for applied in results if wait else ():
             if applied.kind == "service":
-                show(daemons, applied, wait=True)
+                get_service(daemons, applied, wait=True)
             elif applied.run is not None:
                 _check_workers(cluster, applied.name)
                 cluster.jobs.wait(applied, daemons.timeout)
@@ -87,10 +87,12 @@ def _check_workers(cluster: RemoteConnection, name: str) -> None:
         )
 
 
-def show(daemons: Daemons, service: str | ServiceChange | Applied, *, wait: bool) -> ServiceView:
+def get_service(
+    daemons: Daemons, service: str | ServiceChange | Applied, *, wait: bool
+) -> ServiceView:
     """Return a service. With `wait`, first wait until its rollout is done."""
     name = service if isinstance(service, str) else service.name
-    with connected(daemons.api()) as cluster:
+    with connection_over(daemons.api()) as cluster:
         view = cluster.services.get(name)
         if wait and view.pending:
             _check_workers(cluster, name)
@@ -99,7 +101,7 @@ def show(daemons: Daemons, service: str | ServiceChange | Applied, *, wait: bool
 
 def last_output(api: Api, name: str, lines_max: int) -> str:
     """Return the last lines of a service's output."""
-    with connected(api) as cluster:
+    with connection_over(api) as cluster:
         lines = [  # Include previous replicas: one that was rolled back shows the cause.
             f"{line.replica} | {line.text}"
             for previous in (True, False)

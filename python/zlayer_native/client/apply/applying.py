@@ -57,8 +57,8 @@ async def apply_all(
         follows, left = not started.isdisjoint(part.workload.needs), parts[at + 1 :]
         try:
             if at and not how.converges:  # An unused upload may expire while the caller waits.
-                await _store(backend, [part], how)
-            action, answer = await _carry_out(backend, part, how, follows=follows)
+                await _store_files(backend, [part], how)
+            action, answer = await _apply_part(backend, part, how, follows=follows)
             applied = await described(backend, part, how, action, answer)
         except ZLayerError as error:
             if parts[1:]:
@@ -120,10 +120,10 @@ async def upload(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None
     for part in parts:
         if part.shipment.artifact is not None:
             how.on_packed(part.name, part.shipment.artifact)
-    await _store(backend, parts, how)
+    await _store_files(backend, parts, how)
 
 
-async def _store(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+async def _store_files(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
     """Upload the files, even for unchanged parts: a restored cluster may lack them."""
     stored: set[str] = set()
     for part in () if how.dry_run else parts:
@@ -145,7 +145,7 @@ async def _send(backend: ApplyBackend, part: Part, how: How) -> Changed:
     )
 
 
-async def _carry_out(
+async def _apply_part(
     backend: ApplyBackend, part: Part, how: How, *, follows: bool
 ) -> tuple[Action, Changed]:
     """Apply a part. `follows` is true if a job that it needs got a new run, or would get one."""
@@ -192,7 +192,9 @@ async def described(
     # Drop the notes about its needs: its dry run did not include the changes to those.
     if how.dry_run:
         notes = [note for note in notes if not _is_about_needs(note, part.workload.needs)]
-    notes += [f"node {one} gets the change when it is back" for one in answer.get("partial", ())]
+    notes += [
+        f"node {node_id} gets the change when it is back" for node_id in answer.get("partial", ())
+    ]
     if action == "unchanged" and (service := part.current_service) and service["phase"] == "held":
         notes += [verdict["reason"]] if (verdict := service.get("verdict")) else ()
     if how.dry_run and how.converges and action in ("created", "updated"):

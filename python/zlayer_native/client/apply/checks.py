@@ -43,7 +43,7 @@ async def check_shared_volumes(backend: ApplyBackend, parts: Sequence[Part]) -> 
     users = {
         part.name: part
         for part in parts
-        if any(one.shared for one in part.workload.volumes.values())
+        if any(volume.shared for volume in part.workload.volumes.values())
     }
     if len(users) < 2:
         return
@@ -59,10 +59,10 @@ async def check_shared_volumes(backend: ApplyBackend, parts: Sequence[Part]) -> 
     try:
         await backend.volumes.announce(declared)
     except ZLayerError as error:
-        found = re.fullmatch(r"(\S+): (volumes\.\S+): (.+)", str(error), re.DOTALL)
-        if not found or found[1] not in users:
+        match = re.fullmatch(r"(\S+): (volumes\.\S+): (.+)", str(error), re.DOTALL)
+        if not match or match[1] not in users:
             raise
-        raise error_of([users[found[1]].problem(found[2], found[3])]) from None
+        raise error_of([users[match[1]].problem(match[2], match[3])]) from None
 
 
 async def in_order_of_needs(
@@ -78,14 +78,14 @@ async def in_order_of_needs(
     wanted, missing = named.copy(), set[str]()
     while wanted and len(missing) <= PROBLEMS_MAX:  # The report would not show further problems.
         name = wanted.pop()
-        found = await find(backend, "services", name) or await find(backend, "jobs", name)
-        is_gone = found is None or is_being_removed(found)
+        existing = await find(backend, "services", name) or await find(backend, "jobs", name)
+        is_gone = existing is None or is_being_removed(existing)
         if is_gone and not allows_missing:
             missing |= {name} & named
-        needs[name] = tuple(found["spec"].get("needs", ())) if found else ()
+        needs[name] = tuple(existing["spec"].get("needs", ())) if existing else ()
         wanted.update(other for other in needs[name] if other not in needs)
     text = "there is no service or job {} in these files or in the cluster{}"
-    in_files = (name for one in parts.values() for name in one.workload.needs)
+    in_files = (name for part in parts.values() for name in part.workload.needs)
     suggested = suggestions((name for name in in_files if name in missing), parts)
     if problems := [
         part.problem("needs", text.format(name, suggested[name]))
@@ -179,11 +179,15 @@ def _takes_route(part: Part, earlier: Sequence[Part], postponed: Mapping[str, An
     own = getattr(part.workload, "route", None)
     if own is None or "route" in postponed:
         return False
-    routes = (one.current_service["spec"].get("route") for one in earlier if one.current_service)
-    held = (
-        Route.model_validate({"host": one["host"], "path": one["path"]}) for one in routes if one
+    routes = (
+        other.current_service["spec"].get("route") for other in earlier if other.current_service
     )
-    return any(one.path == own.path and not {*one.host}.isdisjoint(own.host) for one in held)
+    held = (
+        Route.model_validate({"host": route["host"], "path": route["path"]})
+        for route in routes
+        if route
+    )
+    return any(route.path == own.path and not {*route.host}.isdisjoint(own.host) for route in held)
 
 
 async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str, Any]) -> None:

@@ -21,13 +21,13 @@ def limited(parts: Sequence[Part], only: str) -> list[Part]:
     Raises:
         InvalidRequest: `only` matches none of the jobs, or its indexes fit more than one.
     """
-    meant = [part.name for part in parts if len(parts) == 1 or _is_meant(part, only)]
+    meant = [part.name for part in parts if len(parts) == 1 or _is_selected_by(part, only)]
     if only == FAILED and not meant:
         raise InvalidRequest("only: none of these jobs has failed tasks", code="invalid")
     if only != FAILED and len(meant) != 1:
         arrays = f"{', '.join(meant[:10])} all have" if meant else "none of these jobs has"
-        why = f"only: {arrays} run several tasks: apply a file with just the job that you mean"
-        raise InvalidRequest(why, code="invalid")
+        message = f"only: {arrays} run several tasks: apply a file with just the job that you mean"
+        raise InvalidRequest(message, code="invalid")
     chosen: dict[str, Part] = {}
     for part in parts:
         if chosen.keys() & part.workload.needs:
@@ -40,7 +40,7 @@ def limited(parts: Sequence[Part], only: str) -> list[Part]:
     return [*chosen.values()]
 
 
-def _is_meant(part: Part, only: str) -> bool:
+def _is_selected_by(part: Part, only: str) -> bool:
     if not (run := part.current_job and part.current_job["run"]):
         return False
     if only != FAILED:

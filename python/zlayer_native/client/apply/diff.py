@@ -54,7 +54,7 @@ async def diff_lines(backend: ApplyBackend, part: Part, *, with_defaults: bool) 
     new = job_declaration_of(own.name, job_to_spec(own)) if is_job else normalized(own)
     spec, version = (current["spec"], current["version"]) if current else ({}, "none")
     # Without `replicas`, a service keeps its replica count.
-    old = {key: one for key, one in spec.items() if key != "replicas" or key in new}
+    old = {key: value for key, value in spec.items() if key != "replicas" or key in new}
     for key in (key for key in _COMPLETED if key in old and old[key] != new.get(key)):
         # If this dry run fails, the diff shows the key as changed.
         with contextlib.suppress(ZLayerError):

@@ -32,11 +32,11 @@ async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> Non
         listed = (await backend.volumes.listing(sizes=False))["items"]
         if app and listed:
             releases = (await backend.applications.show(app))["releases"]
-    members = {part.name for part in parts}.union(*map(_names, releases))
+    members = {part.name for part in parts}.union(*map(_member_names, releases))
     for part, key in added:
-        same = [found for found in listed if (found["service"], found["volume"]) == key]
+        same = [item for item in listed if (item["service"], item["volume"]) == key]
         volume = await _in_own_project(backend, same)
-        if volume is None or _is_made_by(releases, part, volume):
+        if volume is None or _was_created_by_application(releases, part, volume):
             continue
         if not (users := volume.get("users")):
             whose = f"was made {text.since(volume['created_ms'])}, and nothing declares it now"
@@ -53,11 +53,15 @@ async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> Non
 def _added_volumes(part: Part) -> list[tuple[str, str]]:
     """Return (service, name) for each newly declared volume. A shared volume has no service."""
     before = part.current["spec"].get("volumes", {}) if part.current else {}
-    had = {(name, bool(one.get("shared"))) for name, one in before.items() if not one.get("host")}
+    had = {
+        (name, bool(volume.get("shared")))
+        for name, volume in before.items()
+        if not volume.get("host")
+    }
     return [
-        ("" if one.shared else part.name, name)
-        for name, one in part.workload.volumes.items()
-        if not one.host and (name, one.shared) not in had
+        ("" if volume.shared else part.name, name)
+        for name, volume in part.workload.volumes.items()
+        if not volume.host and (name, volume.shared) not in had
     ]
 
 
@@ -78,11 +82,13 @@ async def _in_own_project(
     return volumes[0]
 
 
-def _names(release: ReleaseView) -> set[str]:
+def _member_names(release: ReleaseView) -> set[str]:
     return {part["name"] for part in release["parts"]}
 
 
-def _is_made_by(releases: Sequence[ReleaseView], part: Part, volume: VolumeSummary) -> bool:
+def _was_created_by_application(
+    releases: Sequence[ReleaseView], part: Part, volume: VolumeSummary
+) -> bool:
     """Whether an unshared volume was created while the application included this service or job.
 
     `releases` are the application's releases, newest first.
@@ -90,4 +96,4 @@ def _is_made_by(releases: Sequence[ReleaseView], part: Part, volume: VolumeSumma
     current = next(
         (release for release in releases if release["at_ms"] <= volume["created_ms"]), None
     )
-    return current is not None and not volume.get("shared") and part.name in _names(current)
+    return current is not None and not volume.get("shared") and part.name in _member_names(current)

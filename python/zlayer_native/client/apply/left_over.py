@@ -27,9 +27,12 @@ async def left_over(
     declared, warnings = {part.name for part in parts}, []
     departed: list[str] = []
     for folder in sorted(folders | {source.partition("/")[0] for source in files}):
-        for one in (await backend.applications.sources(folder))["items"]:
-            if one["name"] not in declared and (folder in folders or one["source"] in files):
-                name, kind, file = one["name"], one["kind"], one["source"].partition("/")[2]
+        for workload in (await backend.applications.sources(folder))["items"]:
+            if workload["name"] not in declared and (
+                folder in folders or workload["source"] in files
+            ):
+                name, kind = workload["name"], workload["kind"]
+                file = workload["source"].partition("/")[2]
                 departed += [name] * (kind == "service")
                 warnings.append(
                     f"{name} came from {file}, and is no longer declared there. It stays in the"

@@ -134,7 +134,7 @@ class How:
 
 def error_of(problems: Sequence[ConfigProblem]) -> ConfigError:
     """Return one `ConfigError` for problems that already have their file and line."""
-    files = dict.fromkeys(one.origin.name for one in problems if one.origin)
+    files = dict.fromkeys(problem.origin.name for problem in problems if problem.origin)
     return report(problems, Layer(), what=", ".join(files) or "apply")
 
 
@@ -151,13 +151,13 @@ def of_application(sources: Sources, message: str) -> list[Part]:
         if len(problems) > PROBLEMS_MAX:
             break
         model: Any = Job if means_job(document.data.get("kind")) else Service
-        for one in checked(document, model):
-            if isinstance(one, ConfigProblem):
-                problems.append(_offering_jobs(one))
-            elif first := parts.get(one.service.name):
-                problems.append(declared_twice(one, first.origin))
+        for result in checked(document, model):
+            if isinstance(result, ConfigProblem):
+                problems.append(_with_job_as_expected_kind(result))
+            elif first := parts.get(result.service.name):
+                problems.append(declared_twice(result, first.origin))
             else:
-                parts[one.service.name] = part = _part(one)
+                parts[result.service.name] = part = _part_of(result)
                 part.left_out = sources.files
                 part.note = {"message": message, "commit": commit(Path(document.path).parent)}
                 if document.path != STDIN:
@@ -167,7 +167,7 @@ def of_application(sources: Sources, message: str) -> list[Part]:
     return [*parts.values()]
 
 
-def _offering_jobs(problem: ConfigProblem) -> ConfigProblem:
+def _with_job_as_expected_kind(problem: ConfigProblem) -> ConfigProblem:
     """Add `job` to the values that an error about a document's `kind` lists as expected."""
     if problem.path == ("kind",) and problem.expected.startswith("one of service"):
         return replace(problem, expected=f"{problem.expected}, job")
@@ -176,7 +176,7 @@ def _offering_jobs(problem: ConfigProblem) -> ConfigProblem:
 
 def of_files(paths: Sequence[str], model: type[Workload]) -> list[Part]:
     """Return the services, or the jobs, of files and folders; raises as `of_application`."""
-    return [*map(_part, read_declared(paths, model))]
+    return [*map(_part_of, read_declared(paths, model))]
 
 
 def of_one(
@@ -191,7 +191,7 @@ def of_one(
         return Part(Shipment(model(**given)))
     first, *others = of_files([path := os.fspath(given)], model)
     if others:
-        names = ", ".join(one.name for one in (first, *others))
+        names = ", ".join(part.name for part in (first, *others))
         raise ConfigError(
             f"{path} has several {model.noun}s ({names}): use `cluster.apply`, or load them with"
             f" `read_{model.noun}s` and apply each one"
@@ -199,7 +199,7 @@ def of_one(
     return first
 
 
-def _part(declared: Declared[Any]) -> Part:
+def _part_of(declared: Declared[Any]) -> Part:
     return Part(
         Shipment(declared.service), declared.places, declared.files, warnings=[*declared.warnings]
     )

@@ -53,8 +53,8 @@ async def release(
     if not is_name(app):
         raise ConfigError(f"app: expected {NAME_EXPECTED}")
     if len(given) > PARTS_MAX:
-        why = f"a release has at most {PARTS_MAX} services and jobs, and these are {len(given)}"
-        raise ConfigError(f"app: {why}: make several applications of them")
+        reason = f"a release has at most {PARTS_MAX} services and jobs, and these are {len(given)}"
+        raise ConfigError(f"app: {reason}: make several applications of them")
     # Fail early on a server without applications, with a clear message instead of an unknown key.
     try:
         await backend.applications.show(app)

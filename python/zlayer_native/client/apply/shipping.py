@@ -64,8 +64,10 @@ class Shipper:
             if contents.size != stored.get("size"):
                 raise _OtherSize
 
-        tried = {_inside(folder, part.left_out)}
-        for left_out in (_inside(folder, files) for files in _left_out_by_others(part, folder)):
+        tried = {_files_inside(folder, part.left_out)}
+        for left_out in (
+            _files_inside(folder, files) for files in _left_out_by_others(part, folder)
+        ):
             if left_out not in tried:
                 tried.add(left_out)
                 with contextlib.suppress(_OtherSize):
@@ -115,6 +117,6 @@ def _left_out_by_others(part: Part, artifact: Path) -> Iterator[Iterable[str]]:
         yield Sources([str(Path(part.files[0]).parent if part.files else artifact)], {}, []).files
 
 
-def _inside(folder: Path, files: Iterable[str]) -> frozenset[str]:
+def _files_inside(folder: Path, files: Iterable[str]) -> frozenset[str]:
     real = map(os.path.realpath, files)
     return frozenset(file for file in real if Path(file).is_relative_to(folder))

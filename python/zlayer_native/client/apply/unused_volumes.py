@@ -55,13 +55,13 @@ async def renamed_services(
     warnings: list[str] = []
     for part in parts if departed else ():
         if isinstance(new := part.workload, Service):
-            advice = [text for old in old_services if old for text in _advice(old, new)]
+            advice = [text for old in old_services if old for text in _data_copy_advice(old, new)]
             if advice and await find_service(backend, new.name) is None:
                 warnings += advice
     return warnings[:_WARNINGS_MAX]
 
 
-def _advice(old: ServiceShown, new: Service) -> Iterator[str]:
+def _data_copy_advice(old: ServiceShown, new: Service) -> Iterator[str]:
     """Yield advice on copying the data of each volume that `old` and `new` have in common.
 
     Two volumes match if they have the same name or the same mount path.

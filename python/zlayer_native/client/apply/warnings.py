@@ -34,8 +34,8 @@ async def _address_warnings(
         other = parts.get(need)
         if not (other or own.network or addresses_used(own, need)):
             continue  # Checking would take a request, and a job may have a thousand needs.
-        found = other.current if other else await find(backend, "services", need)
-        needed = {"kind": "job", "ports": {}, **(found["spec"] if found else {})}
+        existing = other.current if other else await find(backend, "services", need)
+        needed = {"kind": "job", "ports": {}, **(existing["spec"] if existing else {})}
         if other:  # Without `replicas`, a service keeps its replica count.
             needed |= other.workload.model_dump(
                 include={"kind", "ports", "network", "publish", "route"}
@@ -56,8 +56,12 @@ def _image_warnings(part: Part) -> list[str]:
     if not (own.image and current and current["spec"].get("image") == own.image):
         return []
     replicas = part.current_service["replicas"] if part.current_service else []
-    details = {one["detail"] for one in replicas if one["version"] == current["version"]}
-    is_unchecked = not getattr(own, "health", None) and any(CHECK_NOT_RUN in one for one in details)
+    details = {
+        replica["detail"] for replica in replicas if replica["version"] == current["version"]
+    }
+    is_unchecked = not getattr(own, "health", None) and any(
+        CHECK_NOT_RUN in detail for detail in details
+    )
     paths = {path for detail in details for path in warned_paths(detail)}
-    uncovered = uncovered_warning(paths, (one.at for one in own.volumes.values()))
+    uncovered = uncovered_warning(paths, (volume.at for volume in own.volumes.values()))
     return [*filter(None, [CHECK_NOT_RUN * is_unchecked, uncovered])]

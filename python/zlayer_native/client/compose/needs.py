@@ -109,7 +109,7 @@ class _Mentions:
         document = self._draft.document
         for key, value in self._draft.block("env").items():
             is_host = bool(_HOST_VARIABLE.fullmatch(key))
-            document["env"][key] = self._followed(value, key, is_host=is_host)
+            document["env"][key] = self._follow_hosts_in(value, key, is_host=is_host)
         commands = [
             document.get("args"),
             document.get("exec"),
@@ -118,14 +118,14 @@ class _Mentions:
         for words in filter(None, commands):
             for at, word in enumerate(words):
                 is_host = at > 0 and words[at - 1] in ("-h", "--host")
-                words[at] = self._followed(word, "its command", is_host=is_host)
+                words[at] = self._follow_hosts_in(word, "its command", is_host=is_host)
         for path, text in self._draft.settings.items():
             without_comments = re.sub(r"(?m)^\s*#.*", "", text)
-            if self._followed(without_comments, path) != without_comments:
+            if self._follow_hosts_in(without_comments, path) != without_comments:
                 advice = "write the service's own name there"
                 self._draft.note("volumes", f"{path} names a service by an alias: {advice}")
 
-    def _followed(self, text: str, place: str, *, is_host: bool = False) -> str:
+    def _follow_hosts_in(self, text: str, place: str, *, is_host: bool = False) -> str:
         def replaced(match: re.Match[str]) -> str:
             before = text[: match.start()][-20:]
             port = _PORT.match(text, match.end())
@@ -138,28 +138,28 @@ class _Mentions:
             if port and int(port[1]) < 1 << 16:
                 self._ports.add(target, int(port[1]))
             if not self._draft.networks:
-                self._need(target, place)
+                self._add_need(target, place)
                 return target.name
             is_other_store = store_port(target) and target is not self._draft
-            if is_other_store and not self._needs(target, self._draft):
-                self._need(target, place)
+            if is_other_store and not self._depends_on(target, self._draft):
+                self._add_need(target, place)
             return match[0]
 
         return self._name.sub(replaced, text)
 
-    def _need(self, target: Draft, place: str) -> None:
+    def _add_need(self, target: Draft, place: str) -> None:
         draft = self._draft
         if target is draft:
             advice = "write ${REPLICA_ADDRESS} or localhost"
             draft.note("hostname", f"{place} has its own name, which it can't resolve: {advice}")
-        elif self._needs(target, draft):
+        elif self._depends_on(target, draft):
             reason = f"which it can't resolve, because {target.name} needs it"
             advice = "write a node's address, or a route's host"
             draft.note("depends_on", f"{place} names {target.name}, {reason}: {advice}")
         elif target.name not in draft.document["needs"]:
             draft.document["needs"].append(target.name)
 
-    def _needs(self, source: Draft, other: Draft) -> bool:
+    def _depends_on(self, source: Draft, other: Draft) -> bool:
         """Whether `source` needs `other`, directly or not."""
         seen: set[str] = set()
         todo = [source.name]

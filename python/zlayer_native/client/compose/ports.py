@@ -104,7 +104,7 @@ class Ports:
                 users[number].append(draft)
             _check_replicas(draft)
             _note_downtime(draft)
-        groups = _tied_together(drafts)
+        groups = _same_node_groups(drafts)
         for number, same in users.items():
             for first, other in itertools.combinations(same, 2):
                 if groups[first.name] is groups[other.name]:
@@ -158,7 +158,7 @@ def _note_downtime(draft: Draft) -> None:
     draft.note("ports", f"with one replica and a fixed port, {effect}: {advice}")
 
 
-def _tied_together(drafts: Sequence[Draft]) -> dict[str, set[str]]:
+def _same_node_groups(drafts: Sequence[Draft]) -> dict[str, set[str]]:
     """Map each service to the set of services that shared volumes keep on the same node."""
     groups = {draft.name: {draft.name} for draft in drafts}
     for first, other in itertools.combinations(drafts, 2):

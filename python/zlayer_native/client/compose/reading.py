@@ -76,7 +76,7 @@ def read_project(
     with_files = [*compose, *(f"--file={item.absolute()}" for item in files)]
     with_files += (f"--profile={profile}" for profile in profiles)
 
-    written, uses = _written(label, with_files, files)
+    written, uses = _read_uninterpolated(label, with_files, files)
     sources = [*written.get("secrets", {}).values(), *written.get("configs", {}).values()]
     names = {use["name"] for use in uses}
     names |= {name for source in sources if (name := (source or {}).get("environment"))}
@@ -98,7 +98,7 @@ def read_project(
     return Project(_unescaped(model), written, folder, variables, stand_ins, blank)
 
 
-def _written(
+def _read_uninterpolated(
     label: str, compose: list[str], files: Sequence[Path]
 ) -> tuple[dict[str, Any], list[re.Match[str]]]:
     """Return the project before its variables are replaced, and each use of a variable."""

@@ -49,12 +49,12 @@ class Secrets:
         services = project.model["services"]
         for name, service in services.items():
             for key, value in _environment(service).items():
-                if self._is_whole(name, key, value):
+                if self._is_whole_password(name, key, value):
                     self._learn(value, key, f"{key} of {name}", service=name)
         for name, service in services.items():
             texts = {**_environment(service), **_commands(service)}
             for key, text in texts.items():
-                for span in _merged([*passwords.password_spans(text)]):
+                for span in _merge_spans([*passwords.password_spans(text)]):
                     origin = f"the password in {key} of {name}"
                     self._learn(text[slice(*span)], f"{name}-{key}", origin)
 
@@ -96,7 +96,7 @@ class Secrets:
         """Set `env` and `env_from_secret`."""
         rest = {}
         for key, value in variables.items():
-            is_whole = self._is_whole(draft.name, key, value)
+            is_whole = self._is_whole_password(draft.name, key, value)
             spans = [(0, len(value))] if is_whole else self._spans(value)
             if spans == [(0, len(value))] and _VARIABLE.fullmatch(key):
                 secret = self._learn(value, key, f"{key} of {draft.name}")
@@ -107,13 +107,17 @@ class Secrets:
             # In an `env` value, the worker replaces `${NAME}` only for secrets and for the variable
             # itself, and not for the other declared variables.
             known = {key, *draft.block("env_from_secret")}
-            draft.block("env")[key] = self._replaced(draft, key, variables[key], spans, known)
+            draft.block("env")[key] = self._replace_passwords(
+                draft, key, variables[key], spans, known
+            )
 
     def command(self, draft: Draft, key: str, words: Sequence[str]) -> list[str]:
         """Return a command with variables in place of passwords. Call `set_environment` first."""
         text = "".join(SEPARATOR + word for word in words)
         known = {*draft.block("env"), *draft.block("env_from_secret")}
-        return self._replaced(draft, key, text, self._spans(text), known).split(SEPARATOR)[1:]
+        return self._replace_passwords(draft, key, text, self._spans(text), known).split(SEPARATOR)[
+            1:
+        ]
 
     def _learn_variables(self) -> None:
         variables = self._project.variables
@@ -125,7 +129,7 @@ class Secrets:
             if value and value not in self._public and _looks_secret(name, value):
                 self._learn(value, name, f"the variable {name}")
 
-    def _is_whole(self, service: str, key: str, value: str) -> bool:
+    def _is_whole_password(self, service: str, key: str, value: str) -> bool:
         """Whether all of a variable's value is a password."""
         if not value:
             return False
@@ -180,9 +184,9 @@ class Secrets:
             for start, end in passwords.random_spans(text)
             if text[start:end] not in self._public and not STAND_IN.search(text, start, end)
         )
-        return _merged([*passwords.password_spans(text), *repeats, *random])
+        return _merge_spans([*passwords.password_spans(text), *repeats, *random])
 
-    def _replaced(
+    def _replace_passwords(
         self, draft: Draft, key: str, text: str, spans: Sequence[Span], known: set[str]
     ) -> str:
         def escaped(part: str) -> str:
@@ -250,7 +254,7 @@ def _public_texts(model: Mapping[str, Any]) -> Iterator[str]:
                 yield value
 
 
-def _merged(spans: list[Span]) -> list[Span]:
+def _merge_spans(spans: list[Span]) -> list[Span]:
     merged: list[Span] = []
     for start, end in sorted(spans):
         if merged and start < merged[-1][1]:

@@ -224,7 +224,7 @@ class Lock(ProcessBound):
             is_cancelled = body is not None and self._has_cancelled
             is_delivered = kind is asyncio.CancelledError
             # Before Python 3.13, `uncancel` does not clear a cancellation that is still pending.
-            is_met = is_cancelled and not is_delivered and await _meet_cancellation()
+            is_met = is_cancelled and not is_delivered and await _consume_cancellation()
             others = body.uncancel() if body is not None and is_cancelled else 0
             if others and is_met:
                 raise asyncio.CancelledError from error  # Other code has also cancelled the task.
@@ -235,7 +235,7 @@ class Lock(ProcessBound):
             raise lost from error
 
 
-async def _meet_cancellation() -> bool:
+async def _consume_cancellation() -> bool:
     """Consume a pending cancellation of the current task; return whether there was one."""
     try:
         await asyncio.sleep(0)

@@ -75,20 +75,20 @@ def application_states(
     )
 
 
-def ended_release(found: ApplicationView, number: int) -> ReleaseView | None:
+def ended_release(application: ApplicationView, number: int) -> ReleaseView | None:
     """Return a release once it has ended and its pruning or rollback is done; otherwise None.
 
     Raises:
         LookupError: the application does not have it any more.
     """
-    releases = [one for one in found["releases"] if one["number"] == number]
+    releases = [item for item in application["releases"] if item["number"] == number]
     if not releases:
-        raise LookupError(f"{found['name']}: release {number} is no longer kept")
+        raise LookupError(f"{application['name']}: release {number} is no longer kept")
     release = releases[0]
     # Wait no longer if the release failed with no earlier one to roll back to, or if a later
     # release has started.
     stays = release["state"] == "failed" and release["returned_to"] is None
-    is_over = found["is_settled"] or stays or found["release"]["number"] != number
+    is_over = application["is_settled"] or stays or application["release"]["number"] != number
     return release if release["state"] != "rolling" and is_over else None
 
 

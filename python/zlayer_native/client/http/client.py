@@ -243,7 +243,7 @@ class Api(Operations):
 
     def copy(self, path: str, write: Callable[[bytes], object]) -> None:
         """Pass a response to `write` in chunks; raises as `get`."""
-        with self._mapped_errors(is_write=False), self._sent("GET", path) as response:
+        with self._mapped_errors(is_write=False), self._send_with_failover("GET", path) as response:
             if not response.is_success:
                 raise self.problem(response.status_code, _content(response))
             for piece in response.iter_bytes():
@@ -251,7 +251,10 @@ class Api(Operations):
 
     def is_ready(self) -> bool:
         """Return whether the server is ready for workers; raises as `get`."""
-        with self._mapped_errors(is_write=False), self._sent("GET", paths.READYZ) as response:
+        with (
+            self._mapped_errors(is_write=False),
+            self._send_with_failover("GET", paths.READYZ) as response,
+        ):
             content = _content(response)
             if response.is_success:
                 return True
@@ -276,7 +279,9 @@ class Api(Operations):
         headers = {"Accept": "text/event-stream", "zlayer-mark": mark or "0"}
         with (
             self._mapped_errors(is_write=False),
-            self._sent("GET", path, params=dict(query), headers=headers, **limits) as response,
+            self._send_with_failover(
+                "GET", path, params=dict(query), headers=headers, **limits
+            ) as response,
         ):
             if response.status_code != HTTPStatus.OK:
                 raise self.problem(response.status_code, _content(response))
@@ -297,7 +302,7 @@ class Api(Operations):
         asked = time.time()
         with (
             self._mapped_errors(is_write=method != "GET", timeout=timeout),
-            self._sent(method, path, **options) as response,
+            self._send_with_failover(method, path, **options) as response,
         ):
             cluster_clock.correct(response.header(cluster_clock.TIME_HEADER), asked)
             content = _content(response)
@@ -312,7 +317,7 @@ class Api(Operations):
             return document
 
     @contextmanager
-    def _sent(self, method: str, path: str, **options: Any) -> Iterator[Response]:
+    def _send_with_failover(self, method: str, path: str, **options: Any) -> Iterator[Response]:
         """Send a request, failing over to the next server only if it can't be executed twice."""
         options.setdefault("timeout", self._timeout)
         refusal = None

@@ -148,7 +148,7 @@ class Remote:
             addresses = parse_addresses(LOCAL_ADDR if self.addr is None else self.addr)
             return (
                 addresses,
-                self._own(addresses) or find_secret(self.token_file, addresses),
+                self._explicit_secret(addresses) or find_secret(self.token_file, addresses),
                 self.ca,
             )
         context = context_file.load().get(name)
@@ -156,7 +156,7 @@ class Remote:
         addresses = parse_addresses(",".join(context.addresses) if addr is None else addr)
         ca = self._if_typed("ca", self.ca) or (Path(context.ca_file) if context.ca_file else None)
         typed_file = self._if_typed("token_file", self.token_file)
-        if own := self._own(addresses):
+        if own := self._explicit_secret(addresses):
             secret = own
         elif typed_file is None and context.token:
             check_secrecy(addresses)
@@ -169,7 +169,7 @@ class Remote:
             secret = find_secret(self.token_file, addresses)
         return addresses, secret, ca
 
-    def _own(self, addresses: tuple[Address, ...]) -> Secret | None:
+    def _explicit_secret(self, addresses: tuple[Address, ...]) -> Secret | None:
         if not self.token:
             return None
         check_secrecy(addresses)

@@ -98,16 +98,16 @@ class Directory:
         """Find the node with this id, or the only one with this name. Digits are an id."""
         if wanted.isascii() and wanted.isdigit():
             return self._api.nodes_show(wanted)
-        return _only(self._nodes, wanted, "node")
+        return _only_match(self._nodes, wanted, "node")
 
     def client(self, wanted: str) -> ClientView:
         """Find the client with this id, or the only one with this name."""
-        return _only(self._clients, wanted, "client")
+        return _only_match(self._clients, wanted, "client")
 
     def identity(self, wanted: str) -> Node | ClientView:
         """Find the node or client with this id, or the only one with this name."""
         identities: list[Node | ClientView] = [*self._nodes, *self._clients]
-        return _only(identities, wanted, "node or client")
+        return _only_match(identities, wanted, "node or client")
 
     @functools.cached_property
     def _nodes(self) -> list[Node]:
@@ -118,7 +118,7 @@ class Directory:
         return list_clients(self._api)["items"]
 
 
-def _only(items: Sequence[_Identity], wanted: str, kind: str) -> _Identity:
+def _only_match(items: Sequence[_Identity], wanted: str, kind: str) -> _Identity:
     """Return the only item with this id or name."""
     matches = [item for item in items if wanted in (str(item["id"]), item["name"])]
     if not matches:

@@ -127,7 +127,9 @@ def find_secret(
     Raises:
         ApiError: there is none, it can't be read, or it would cross the network in the clear.
     """
-    secret = _look(token_file, addresses, os.environ.get(SECRET_VARIABLE) if takes_variable else "")
+    secret = _look_up_secret(
+        token_file, addresses, os.environ.get(SECRET_VARIABLE) if takes_variable else ""
+    )
     check_secrecy(addresses)
     return secret
 
@@ -156,7 +158,9 @@ def check_secrecy(addresses: Sequence[Address]) -> None:
             )
 
 
-def _look(token_file: Path | None, addresses: Sequence[Address], value: str | None) -> Secret:
+def _look_up_secret(
+    token_file: Path | None, addresses: Sequence[Address], value: str | None
+) -> Secret:
     if token_file is not None:
         if (token_file.parent / _TOKENS_FILE).exists():
             _check_listeners(addresses, token_file)

@@ -115,12 +115,12 @@ class Transport:
         connection.auto_open = False
         if sys.platform == "win32":
             connection.response_class = _InterruptibleResponse
-        with _mapped(is_connected=False):
-            sock = connection.sock = self._unused() or self.dialler.dial(
+        with _as_transport_errors(is_connected=False):
+            sock = connection.sock = self._take_idle_socket() or self.dialler.dial(
                 min(timeout, _CONNECT_SECS_MAX)
             )
         with contextlib.closing(connection):
-            with _mapped(is_connected=True):
+            with _as_transport_errors(is_connected=True):
                 sock.settimeout(timeout)
                 try:
                     connection.request(method, target, content, headers)
@@ -138,13 +138,13 @@ class Transport:
     def close(self) -> None:
         """Close the unused connections, and the others when their requests end."""
         self._is_closed = True
-        while sock := self._unused():
+        while sock := self._take_idle_socket():
             sock.close()
 
     def _pieces(
         self, connection: http.client.HTTPConnection, response: http.client.HTTPResponse
     ) -> Iterator[bytes]:
-        with _mapped(is_connected=True):
+        with _as_transport_errors(is_connected=True):
             while piece := response.read1(_PIECE_BYTES):
                 yield piece
             if response.length:
@@ -154,7 +154,7 @@ class Transport:
             sock, connection.sock = connection.sock, None
             self._idle.append((sock, time.monotonic()))
 
-    def _unused(self) -> socket.socket | None:
+    def _take_idle_socket(self) -> socket.socket | None:
         """Take an idle connection that the server has not closed."""
         with contextlib.suppress(IndexError):
             while True:
@@ -166,7 +166,7 @@ class Transport:
 
 
 @contextlib.contextmanager
-def _mapped(*, is_connected: bool) -> Iterator[None]:
+def _as_transport_errors(*, is_connected: bool) -> Iterator[None]:
     try:
         yield
     except (OSError, http.client.HTTPException) as error:

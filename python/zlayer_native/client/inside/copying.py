@@ -97,7 +97,7 @@ def _name_in_folder(path: str) -> str:
     return "" if name in (".", "..") else name
 
 
-async def _data(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
+async def _stdout_chunks(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
     """Yield a command's standard output, and collect its standard error."""
     async with contextlib.aclosing(command.output()) as output:
         async for fd, data in output:
@@ -107,10 +107,10 @@ async def _data(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
                 errors += data
 
 
-async def _left_data(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
-    """Like `_data`, for a task that has ended. A worker of 0.2.0 rejects that request."""
+async def _stdout_of_ended_task(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
+    """Like `_stdout_chunks`, for a task that has ended. A worker of 0.2.0 rejects that request."""
     try:
-        async with contextlib.aclosing(_data(command, errors)) as chunks:
+        async with contextlib.aclosing(_stdout_chunks(command, errors)) as chunks:
             async for chunk in chunks:
                 yield chunk
     except Refused as error:
@@ -167,7 +167,7 @@ async def _send(
             )
             name = _name_in_folder(os.path.splitdrive(source)[1].replace(os.sep, "/"))
             command = Command(stream, {"to": path, "name": name}, inputs())
-            async for _ in _data(command, errors):
+            async for _ in _stdout_chunks(command, errors):
                 pass
     if command.code:
         raise _failure(target.label, command.code, errors, str(Path(source)))
@@ -203,7 +203,7 @@ class _Fetch:
         """Copy from the running replica with this name, or else from its ended task's files."""
         try:
             target = await targets.find(self._backend, name, run)
-            return await self._from(target, {"from": self._path})
+            return await self._copy_from(target, {"from": self._path})
         except Refused as error:
             is_over = error.code == "not_running"
             if not (ended := is_over and await targets.find_ended(self._backend, name, run)):
@@ -212,7 +212,7 @@ class _Fetch:
         for target, fences in ended.places:
             request = {"left": self._path, "task": ended.task, "fences": fences}
             try:
-                left_out = await self._from(target, request)
+                left_out = await self._copy_from(target, request)
             except ZLayerError as error:
                 # The task of an array may have run on another node than this one.
                 is_elsewhere = not ended.is_single and code_of(error) not in ("failed", "invalid")
@@ -225,14 +225,16 @@ class _Fetch:
             return left_out
         raise next((item for item in errors if code_of(item) != "no_files"), ended.lacks(errors[0]))
 
-    async def _from(self, target: targets.Target, request: Head) -> LeftOut:
-        final = _final(self._path, self._destination)
+    async def _copy_from(self, target: targets.Target, request: Head) -> LeftOut:
+        final = _final_path(self._path, self._destination)
         errors = bytearray()
         request |= {"exclude": self._excludes.patterns} if self._excludes.patterns else {}
         with await target.open(self._backend, "cp") as stream:
             command = Command(stream, request, inputs_of(()))
-            chunks = (_left_data if "left" in request else _data)(command, errors)
-            file = cast("IO[bytes]", _Pulled(chunks, self._on_progress))
+            chunks = (_stdout_of_ended_task if "left" in request else _stdout_chunks)(
+                command, errors
+            )
+            file = cast("IO[bytes]", _BlockingReader(chunks, self._on_progress))
             work = asyncio.to_thread(self._store, file, final, (target.label, command, errors))
             storing = start(work)
             try:
@@ -272,7 +274,7 @@ class _Fetch:
         }
 
 
-def _final(path: str, destination: str) -> Path:
+def _final_path(path: str, destination: str) -> Path:
     if (final := Path(destination)).is_dir():
         if reason := why_not_here(name := _name_in_folder(path)):
             raise Refused(f"{name}: {reason}; give the copy another name", code="invalid")
@@ -295,7 +297,7 @@ def _only_entry(folder: Path, source: str, left_out: LeftOut) -> Path:
     return children[0]
 
 
-class _Pulled(io.RawIOBase):
+class _BlockingReader(io.RawIOBase):
     """A blocking file for another thread, fed by an async generator on the event loop."""
 
     def __init__(self, chunks: AsyncGenerator[bytes], on_progress: OnProgress) -> None:

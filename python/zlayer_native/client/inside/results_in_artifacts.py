@@ -30,9 +30,13 @@ def warning(
         spec: the job's declaration.
         artifact: what was uploaded for this run, if that is known.
     """
-    known = [artifact] if artifact else [*_declared(to.resolve()), *_with_script(spec)]
+    known = (
+        [artifact] if artifact else [*_declared_artifacts(to.resolve()), *_folder_with_script(spec)]
+    )
     for folder in dict.fromkeys(item.resolve() for item in known):
-        if sent := _selected(folder, {item for item in written if item.is_relative_to(folder)}):
+        if sent := _files_to_pack(
+            folder, {item for item in written if item.is_relative_to(folder)}
+        ):
             first = os.path.relpath(min(sent))
             count = len(sent)
             files = f"{first} is" if count == 1 else f"{first} and {count - 1} more are"
@@ -44,7 +48,7 @@ def warning(
     return None
 
 
-def _selected(folder: Path, files: Collection[Path]) -> list[Path]:
+def _files_to_pack(folder: Path, files: Collection[Path]) -> list[Path]:
     """Return those of `files` that would be included if `folder` were packed as an artifact."""
     if not files or not folder.is_dir():
         return []
@@ -55,7 +59,7 @@ def _selected(folder: Path, files: Collection[Path]) -> list[Path]:
     return []
 
 
-def _with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
+def _folder_with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
     """Yield the current folder if the job has an artifact, and its command names a file here."""
     command = spec.get("exec") or ()
     with contextlib.suppress(ValueError, OSError):
@@ -65,7 +69,7 @@ def _with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
             yield Path()
 
 
-def _declared(to: Path) -> Iterator[Path]:
+def _declared_artifacts(to: Path) -> Iterator[Path]:
     """Yield the artifact paths that job files name in `to`, its parents, or near the cwd."""
     cwd = Path.cwd()
     folders = [

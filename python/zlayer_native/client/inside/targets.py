@@ -83,7 +83,7 @@ async def find(backend: Backend, target: str, run: int | None = None) -> Target:
         ServiceNotFound: no service or job has the name.
         Refused: that replica does not run.
     """
-    for name, index in _readings(target):
+    for name, index in _interpretations(target):
         if service := await find_service(backend, name):
             if run is not None:
                 raise InvalidRequest(f"{name} is a service, which has no runs", code="invalid")
@@ -105,7 +105,7 @@ async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTas
     Raises:
         InvalidRequest: the job has several tasks, and none is named.
     """
-    for name, index in _readings(target):
+    for name, index in _interpretations(target):
         if await find_service(backend, name):
             return None
         if not (job := await find_job(backend, name, max_lanes=0)):
@@ -128,7 +128,7 @@ async def find_ended(backend: Backend, target: str, run: int | None) -> EndedTas
     return None
 
 
-def _readings(target: str) -> list[tuple[str, int | None]]:
+def _interpretations(target: str) -> list[tuple[str, int | None]]:
     """Return the possible (name, index) interpretations of a target, the exact name first."""
     choices: list[tuple[str, int | None]] = [(target, None)]
     name, _, number = target.rpartition(".")

@@ -70,7 +70,7 @@ class Reaper:
         self._child.wait()
 
 
-async def _outlive(parent: int, name: str, where: Mapping[str, Any]) -> None:
+async def _clean_up_after_parent(parent: int, name: str, where: Mapping[str, Any]) -> None:
     connection = connect(**where)  # Resolve it now, because the current context may change.
     # On Windows, `getppid` keeps returning the id of a parent that has exited.
     if sys.platform == "win32":
@@ -86,4 +86,4 @@ async def _outlive(parent: int, name: str, where: Mapping[str, Any]) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(_outlive(*json.load(sys.stdin)))
+    asyncio.run(_clean_up_after_parent(*json.load(sys.stdin)))

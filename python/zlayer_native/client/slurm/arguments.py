@@ -34,7 +34,7 @@ class Given(NamedTuple):
 
     def about(self, text: str) -> str:
         """Return a message that begins with the option's origin and name, followed by `text`."""
-        return _at(self.place, f"--{self.option.name}{text}")
+        return _prefix_place(self.place, f"--{self.option.name}{text}")
 
     def error(self, reason: str) -> ConfigError:
         """Return the error for a value that can't be used."""
@@ -60,7 +60,7 @@ def quoted(word: str) -> str:
     return repr(word if len(word) <= _QUOTED_MAX else f"{word[:_QUOTED_MAX]}…")
 
 
-def _at(place: str, text: str) -> str:
+def _prefix_place(place: str, text: str) -> str:
     return f"{place}: {text}" if place else text
 
 
@@ -88,10 +88,10 @@ def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ())
             command_line.own.extend([word] if mark or not rest else [word, rest.pop(0)])
             continue
         if word.startswith("--"):
-            option = _long(flag, place)
+            option = _long_option(flag, place)
             attached = value if mark else None
         else:
-            option = _short(word, place)
+            option = _short_option(word, place)
             attached = word[2:] or None
             if attached and option.value == "none":  # Such as -WQ.
                 rest.insert(0, f"-{attached}")
@@ -107,7 +107,7 @@ def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ())
     return command_line
 
 
-def _long(flag: str, place: str) -> Option:
+def _long_option(flag: str, place: str) -> Option:
     name = flag.removeprefix("--")
     if name in BY_NAME:
         return BY_NAME[name]
@@ -116,12 +116,12 @@ def _long(flag: str, place: str) -> Option:
         return BY_NAME[begun[0]]
     near = begun[:3] or difflib.get_close_matches(name, BY_NAME, 1)
     advice = f"; did you mean --{' or --'.join(near)}?" if near else ""
-    raise ConfigError(_at(place, f"{quoted(flag)} is not an option of sbatch{advice}"))
+    raise ConfigError(_prefix_place(place, f"{quoted(flag)} is not an option of sbatch{advice}"))
 
 
-def _short(word: str, place: str) -> Option:
+def _short_option(word: str, place: str) -> Option:
     if word[1] not in BY_LETTER:
-        raise ConfigError(_at(place, f"{quoted(word)} is not an option of sbatch"))
+        raise ConfigError(_prefix_place(place, f"{quoted(word)} is not an option of sbatch"))
     return BY_LETTER[word[1]]
 
 

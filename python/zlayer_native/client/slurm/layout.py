@@ -79,13 +79,13 @@ class Demand:
         # Scripts often ask for the same GPUs in several ways.
         gpus = max(
             gpus,
-            _divided(self._gpus.get("gpus", 0), nodes),
+            _divide_rounding_up(self._gpus.get("gpus", 0), nodes),
             self._gpus.get("gpus-per-task", 0) * tasks[0],
-            _divided(tasks[0], self._per_gpu) if self._per_gpu else 0,
+            _divide_rounding_up(tasks[0], self._per_gpu) if self._per_gpu else 0,
         )
         cores = tasks[0]
         if per := only_one(self._given, "cpus-per-task", "cpus-per-gpu"):
-            cores = values.count(per) * _times(per, tasks[0], gpus)
+            cores = values.count(per) * _multiplier(per, tasks[0], gpus)
         cores = max(cores, self._count("mincpus"))
         if node and "exclusive" in self._given:
             cores, gpus = node.cores, node.gpus
@@ -149,7 +149,7 @@ class Demand:
             least, most = min(least, self._tasks), min(most, self._tasks)
         else:
             most = min(most, max(least, self._gpus.get("gpus", 0)))
-        if self._per_node and (needed := _divided(self._tasks, self._per_node)) > least:
+        if self._per_node and (needed := _divide_rounding_up(self._tasks, self._per_node)) > least:
             cause, least = self._given["ntasks"], needed
             if needed > most:
                 reason = f"with {self._per_node} on each, they need {needed:,} nodes"
@@ -169,7 +169,7 @@ class Demand:
     ) -> tuple[int, dict[str, object]]:
         if self._memory and self._mebibytes:
             unit = self._memory.option.name.partition("-per-")[2].upper()
-            total = self._mebibytes * _times(self._memory, cores if unit else 1, gpus)
+            total = self._mebibytes * _multiplier(self._memory, cores if unit else 1, gpus)
             if node:  # Memory per core, times all cores, may exceed the node's memory.
                 total = min(total, node.mebibytes)
             return total, {f"SLURM_MEM_PER_{unit or 'NODE'}": self._mebibytes}
@@ -178,12 +178,12 @@ class Demand:
         return 0, {}
 
 
-def _divided(amount: int, parts: int) -> int:
+def _divide_rounding_up(amount: int, parts: int) -> int:
     """Divide, and round up."""
     return -(-amount // parts)
 
 
-def _times(given: Given, usual: int, gpus: int) -> int:
+def _multiplier(given: Given, usual: int, gpus: int) -> int:
     """Return the multiplier of an option: `gpus` for `--*-per-gpu`, otherwise `usual`."""
     if not given.option.name.endswith("-per-gpu"):
         return usual

@@ -86,7 +86,7 @@ def placement(request: Request, nodes: Nodes) -> dict[str, Any]:
     layout = _smallest_layout(request.demand, Counter(sizes.values()))
     is_narrowed = bool(listed) or len(rules) < len(choices)
     if whole := request.demand.whole:
-        suitable = _alike(whole, layout, suitable, sizes)
+        suitable = _equal_sized_nodes(whole, layout, suitable, sizes)
         least = min((sizes[node["id"]] for node in suitable), key=lambda size: size.mebibytes)
         layout = request.demand.layout(layout.nodes, least)
         is_narrowed |= len(suitable) < len(sizes)
@@ -124,7 +124,7 @@ def _choices(request: Request, given: Mapping[str, Given], nodes: Nodes) -> list
     return choices
 
 
-def _listed(words: Iterable[str]) -> str:
+def _format_list(words: Iterable[str]) -> str:
     names = sorted(words)
     return ", ".join(names[:_LISTED_MAX]) + (", …" if names[_LISTED_MAX:] else "") or "none"
 
@@ -136,7 +136,7 @@ def _partition(given: Given, label_values: set[str]) -> _Rule:
         value for value in label_values if any(f".{name}." in f".{value}." for name in wanted)
     ]
     if not matching:
-        known = _listed(
+        known = _format_list(
             {name for value in label_values for name in partitions_of({_PARTITION: value})}
         )
         raise given.error(f"there is no partition {quoted(given.value)}, only {known}")
@@ -168,7 +168,7 @@ def _gpu_type(given: Given, labels: Mapping[str, set[str]]) -> _Rule:
     for key in _GPU_LABELS:
         if matching := [model for model in labels.get(key, ()) if _is_of_type(model, given.value)]:
             return _Rule(key, matching)
-    known = _listed(model for key in _GPU_LABELS for model in labels.get(key, ()))
+    known = _format_list(model for key in _GPU_LABELS for model in labels.get(key, ()))
     raise given.error(f"no node has GPUs of the type {given.value}; the nodes' types are: {known}")
 
 
@@ -183,7 +183,7 @@ def _is_of_type(model: str, wanted: str) -> bool:
     return {*re.findall("[a-z0-9]+", wanted.lower())} - {"nvidia"} <= runs
 
 
-def _named(given: Given, nodes: Nodes) -> dict[str, list[Node]]:
+def _nodes_by_name(given: Given, nodes: Nodes) -> dict[str, list[Node]]:
     """Return the nodes of each name in an option's list. Slurm's names have no domain."""
     full: dict[str, list[Node]] = {}
     short: dict[str, list[Node]] = {}
@@ -194,15 +194,15 @@ def _named(given: Given, nodes: Nodes) -> dict[str, list[Node]]:
 
 
 def _excluded(request: Request, nodes: Nodes) -> set[int]:
-    named = _named(given := request.given["exclude"], nodes)
+    named = _nodes_by_name(given := request.given["exclude"], nodes)
     if unknown := [quoted(name) for name, matching in named.items() if not matching]:
-        request.notes.append(given.about(f": no node has the name {_listed(unknown)}"))
+        request.notes.append(given.about(f": no node has the name {_format_list(unknown)}"))
     return {node["id"] for matching in named.values() for node in matching}
 
 
 def _listed_nodes(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> list[Node]:
     ids = set()
-    for name, matching in _named(given, nodes).items():
+    for name, matching in _nodes_by_name(given, nodes).items():
         if len(matching) != 1:
             raise given.error(f"{len(matching) or 'no'} nodes have the name {quoted(name)}")
         ids.add(matching[0]["id"])
@@ -210,7 +210,7 @@ def _listed_nodes(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> li
         raise given.error(f"the job has {least} nodes, so name at least as many")
     if len(listed := [node for node in suitable if node["id"] in ids]) < least:
         ids -= {node["id"] for node in listed}
-        names = _listed(node["name"] for node in nodes if node["id"] in ids)
+        names = _format_list(node["name"] for node in nodes if node["id"] in ids)
         raise given.error(f"the job's partition, features, GPUs or --exclude rule out {names}")
     return listed
 
@@ -237,7 +237,9 @@ def _smallest_layout(demand: Demand, sizes: Counter[Size]) -> Layout:
     return demand.layout(demand.node_counts[0])
 
 
-def _alike(whole: Given, layout: Layout, nodes: Nodes, sizes: Mapping[int, Size]) -> list[Node]:
+def _equal_sized_nodes(
+    whole: Given, layout: Layout, nodes: Nodes, sizes: Mapping[int, Size]
+) -> list[Node]:
     """Return nodes with equal cores and GPUs, because a job reserves the same on every node."""
     groups: dict[tuple[int, int], list[Node]] = {}
     for node in nodes:

@@ -71,7 +71,7 @@ class Submission:
     def submit(self) -> tuple[str, JobChanged]:
         """Store the plan in secrets, and create the job; return its number and the response."""
         try:
-            self._seal_files()
+            self._store_files_as_secrets()
             number = self._next_number()
             for _ in range(_TRIES_MAX):
                 try:
@@ -81,7 +81,7 @@ class Submission:
                         number = max(number + 1, self._next_number())
                     elif "there is no secret" in str(error):
                         # A shared secret was deleted just now, with the last job that used it.
-                        self._seal_files()
+                        self._store_files_as_secrets()
                     else:
                         raise
             raise ApiError(f"the last {_TRIES_MAX} job numbers were all taken; try again")
@@ -103,18 +103,23 @@ class Submission:
         )
         return [*list_nodes(self._api)["items"]] if is_needed else []
 
-    def _seal_files(self) -> None:
+    def _store_files_as_secrets(self) -> None:
         """Store the job's files as secrets, including the launcher, so that jobs share one copy."""
         files = {"sbatch": launching.launcher_archive(), **self._request.packed_parts()}
         try:
-            sealed = {name: self._seal(value, deduplicate=True) for name, value in files.items()}
+            sealed = {
+                name: self._store_secret(value, deduplicate=True) for name, value in files.items()
+            }
         except ApiError as error:
             if error.status != 400:  # From a server before 0.4.0, or in mode `static`.
                 raise
-            sealed = {"sbatch": self._seal(files["sbatch"]), "plan": self._seal(self._plan)}
+            sealed = {
+                "sbatch": self._store_secret(files["sbatch"]),
+                "plan": self._store_secret(self._plan),
+            }
         self._job["files"] = sealed
 
-    def _seal(self, value: bytes, *, deduplicate: bool = False) -> dict[str, str]:
+    def _store_secret(self, value: bytes, *, deduplicate: bool = False) -> dict[str, str]:
         body: NewSecret = {"value": base64.b64encode(value).decode(), "for_job": True}
         if deduplicate:
             body["deduplicate"] = True

@@ -45,7 +45,7 @@ class FirstNode:
             self._start()
         except Refusal as refusal:
             if self._streams:
-                self._tell(f"sbatch: error: {refusal}")
+                self._write_error_line(f"sbatch: error: {refusal}")
             raise
         node.loop.run_until(lambda: not self._script)
         if not node.is_stopping:  # The worker stops any other processes that the script has left.
@@ -65,7 +65,9 @@ class FirstNode:
                 print(f"the exit code {REQUEUE_CODE} asks for a requeue", flush=True)
                 return REQUEUE_CODE
             if self._code == REQUEUE_CODE:
-                self._tell(f"sbatch: the exit code {REQUEUE_CODE} is reserved, and counts as 1")
+                self._write_error_line(
+                    f"sbatch: the exit code {REQUEUE_CODE} is reserved, and counts as 1"
+                )
                 return 1
         return self._code or int(self._reason is not None)
 
@@ -86,14 +88,14 @@ class FirstNode:
         if node.is_stopping:
             return
         node.slurm.update(environment.host_variables(self._hosts))
-        requests.serve(node, self._act)
+        requests.serve(node, self._handle_request)
         # Parse the shebang as the kernel does, so that the script also runs from a `noexec` file
         # system.
         interpreter = plan["script"].partition("\n")[0][2:].strip().split(None, 1)
         script = [*interpreter, f"{node.folder}/slurm_script", *plan["arguments"]]
         command, env = plan.get("command", script), {**env, **node.slurm}
         program = processes.Program(command, env, ".", plan["umask"], self._limits, self._streams)
-        self._script = [node.children.start(program, self._ended, self._failed)]
+        self._script = [node.children.start(program, self._on_script_exit, self._on_start_failure)]
         if plan["signal"]:
             number, delay = plan["signal"]
             whom = "steps" if plan.get("signal_steps") else "batch"
@@ -110,19 +112,19 @@ class FirstNode:
         index = f"array index {env['SLURM_ARRAY_TASK_ID']}: " if plan["array"] else ""
         print(f"{index}the output is in {' and '.join(dict.fromkeys(targets))}", flush=True)
 
-    def _failed(self, error: OSError) -> int:
+    def _on_start_failure(self, error: OSError) -> int:
         subject = "sbatch: error: the script's interpreter" if self._streams else "srun: error:"
         line = f"{subject} {error.filename} can't be started: {error.strerror}"
-        self._tell(line)
+        self._write_error_line(line)
         if self._streams:
             os.write(self._log, os.fsencode(f"{line}\n"))
         return 127
 
-    def _ended(self, code: int) -> None:
+    def _on_script_exit(self, code: int) -> None:
         self._script = []
         self._code = code
 
-    def _tell(self, line: str) -> None:
+    def _write_error_line(self, line: str) -> None:
         with contextlib.suppress(OSError):  # A full disk must not keep the job from stopping.
             os.write(self._streams[2] if self._streams else self._log, os.fsencode(f"{line}\n"))
 
@@ -143,9 +145,9 @@ class FirstNode:
             rank = next(rank for rank, known in self._links.items() if known is link)
             self._steps.announce_loss(rank, has_failed=self._reason == NODE_FAILURE)
         else:
-            self._act(link, message)
+            self._handle_request(link, message)
 
-    def _act(self, caller: Channel, request: Message) -> None:
+    def _handle_request(self, caller: Channel, request: Message) -> None:
         kind = request["kind"]
         if kind == "step":
             if self._node.is_stopping:
@@ -191,7 +193,7 @@ class FirstNode:
         self._reason, self._wants_requeue = reason, requeues
         job = f"JOB {self._node.slurm['SLURM_JOB_ID']} ON {self._hosts[0].name}"
         when = time.strftime("%Y-%m-%dT%H:%M:%S") + (reason and f" DUE TO {reason}")
-        self._tell(f"slurmstepd: error: *** {job} CANCELLED AT {when} ***")
+        self._write_error_line(f"slurmstepd: error: *** {job} CANCELLED AT {when} ***")
         self._stop_nodes(only_steps=False)
 
     def _stop_nodes(self, *, only_steps: bool) -> None:

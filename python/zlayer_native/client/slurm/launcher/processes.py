@@ -57,7 +57,7 @@ class Children:
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
             if not (pid := os.fork()):
-                _become(program, failed)
+                _exec_in_child(program, failed)
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         self._waiting[pid] = ended
@@ -70,7 +70,7 @@ class Children:
                     call(os.waitstatus_to_exitcode(ended[1]))
 
 
-def _become(program: Program, failed: Callable[[OSError], int]) -> NoReturn:
+def _exec_in_child(program: Program, failed: Callable[[OSError], int]) -> NoReturn:
     code = 1
     try:
         if program.streams:

@@ -85,11 +85,11 @@ class _Step:
             self._output.write(message["rank"], message["stream"], message["data"])
             self._send(node, {"kind": "written", "size": len(message["data"])})
         elif kind == "taken":
-            self._taken(node, wants_more=message["wants_more"])
+            self._on_input_taken(node, wants_more=message["wants_more"])
         elif kind == "exit":
-            self._exited(node, message["rank"], message["code"])
+            self._on_task_exit(node, message["rank"], message["code"])
         elif kind in ("done", "lost") and node in self._nodes:
-            self._done(node, message)
+            self._on_node_done(node, message)
         elif kind == "waiting" and "quiet" not in self._options.given:
             _say("the step waits for cores or GPUs that other steps hold; --overlap shares them")
         elif kind == "aborted":
@@ -146,7 +146,7 @@ class _Step:
             self._signal(number)
             self._loop.after(KILL_AFTER_SECS, lambda: self._signal(signal.SIGKILL))
 
-    def _exited(self, node: int, rank: int, code: int) -> None:
+    def _on_task_exit(self, node: int, rank: int, code: int) -> None:
         self._output.flush(rank)
         if not self._codes and (seconds := self._options.number("wait")):
             reason = f"its first task ended {seconds} s ago"
@@ -158,16 +158,16 @@ class _Step:
             if self._options.number("kill-on-bad-exit"):
                 self._end(f"task {rank} has failed")
 
-    def _done(self, node: int, message: Message) -> None:
+    def _on_node_done(self, node: int, message: Message) -> None:
         order = self._nodes.pop(node)
         for task in order["tasks"]:
             self._output.flush(task["rank"])
-        self._taken(node, wants_more=False)
+        self._on_input_taken(node, wants_more=False)
         self._is_cut_short |= message["kind"] == "lost"
         if message.get("has_failed"):
             _say(f"error: Node failure on {order['env']['SLURMD_NODENAME']}")
 
-    def _taken(self, node: int, *, wants_more: bool) -> None:
+    def _on_input_taken(self, node: int, *, wants_more: bool) -> None:
         self._behind.discard(node)
         if not wants_more:
             self._readers.discard(node)

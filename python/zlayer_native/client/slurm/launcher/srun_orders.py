@@ -23,14 +23,14 @@ def start_orders(
         raise Refusal(f"--jobid: a step can only be started in the current job, which is {job}")
     os.umask(umask := os.umask(0o077))
     folder = os.path.join(os.getcwd(), given.get("chdir", ""))
-    command = [_located(options.command[0], folder, env), *options.command[1:]]
+    command = [_find_program(options.command[0], folder, env), *options.command[1:]]
     program = {"command": command, "folder": folder, "umask": umask, "limits": limits}
     exported, is_bare = _exported(given.get("export", "ALL"), env)
     for name, value in placed["slurm"].items():
         if name.startswith("SLURM_JOB_"):  # Snakemake removes them before it calls srun.
             exported.setdefault(name, value)
     exported.update(
-        _of_step(options, str(placed["step"]), shares, hosts), SLURM_UMASK=f"{umask:04o}"
+        _step_variables(options, str(placed["step"]), shares, hosts), SLURM_UMASK=f"{umask:04o}"
     )
     source = given.get("input", "all").lower()
     if source.isdecimal() and int(source) >= sum(len(share.ranks) for share in shares):
@@ -51,7 +51,7 @@ def start_orders(
             {
                 "rank": rank,
                 "env": {"SLURM_PROCID": str(rank), "SLURM_LOCALID": str(local)},
-                "gpus": _bound(options, gpus, local),
+                "gpus": _gpus_of_task(options, gpus, local),
                 "has_input": int(source) == rank if source.isdecimal() else source != "none",
             }
             for local, rank in enumerate(share.ranks)
@@ -61,7 +61,7 @@ def start_orders(
     return orders
 
 
-def _located(program: str, folder: str, env: dict[str, str]) -> str:
+def _find_program(program: str, folder: str, env: dict[str, str]) -> str:
     """Find a program on the `PATH` of `srun`, which may not be exported, or else in the folder."""
     for place in () if "/" in program else (*os.get_exec_path(env), "."):
         path = os.path.join(folder, place, program)
@@ -83,7 +83,9 @@ def _exported(text: str, env: dict[str, str]) -> tuple[dict[str, str], bool]:
     return result, is_bare
 
 
-def _of_step(options: Options, step: str, shares: list[Share], hosts: list[Host]) -> dict[str, str]:
+def _step_variables(
+    options: Options, step: str, shares: list[Share], hosts: list[Host]
+) -> dict[str, str]:
     counts = [len(share.ranks) for share in shares]
     tasks = str(sum(counts))
     nodes = str(len(shares))
@@ -112,7 +114,7 @@ def _of_step(options: Options, step: str, shares: list[Share], hosts: list[Host]
     return result
 
 
-def _bound(options: Options, gpus: list[int], local: int) -> list[int]:
+def _gpus_of_task(options: Options, gpus: list[int], local: int) -> list[int]:
     """Return those of the step's GPUs on a node that the task with this local rank sees."""
     item = options.number("gpus-per-task")
     sharers = options.number("ntasks-per-gpu")

@@ -53,15 +53,17 @@ class Tasks:
         for task in order["tasks"]:
             env, rank = {**shared, **task["env"]}, task["rank"]
             if GPU_NUMBERS in node:
-                env[VISIBLE_GPUS] = _chosen(node[VISIBLE_GPUS], task["gpus"])
-                env["SLURM_STEP_GPUS"] = _chosen(node[GPU_NUMBERS], task["gpus"])
+                env[VISIBLE_GPUS] = _select_gpus(node[VISIBLE_GPUS], task["gpus"])
+                env["SLURM_STEP_GPUS"] = _select_gpus(node[GPU_NUMBERS], task["gpus"])
             streams: list[int] = []
             try:
                 streams.append(self._input_pipe(is_used=task["has_input"]))
                 streams.append(self._output_pipe(rank, 1))
                 streams.append(self._output_pipe(rank, 2))
                 program = processes.Program(env=env, streams=streams, **order["program"])
-                self._running[rank] = children.start(program, partial(self._ended, rank), _failed)
+                self._running[rank] = children.start(
+                    program, partial(self._on_task_exit, rank), _on_start_failure
+                )
                 self.leaders.add(self._running[rank])
             finally:
                 for descriptor in streams:
@@ -148,7 +150,7 @@ class Tasks:
             else:
                 self._close(pipe)
 
-    def _ended(self, rank: int, code: int) -> None:
+    def _on_task_exit(self, rank: int, code: int) -> None:
         pid = self._running.pop(rank)
         if not processes.send_signal([-pid], 0):
             self.leaders.discard(pid)
@@ -179,10 +181,10 @@ class Tasks:
         os.close(pipe)
 
 
-def _chosen(gpus: str, positions: list[int]) -> str:
+def _select_gpus(gpus: str, positions: list[int]) -> str:
     return ",".join(gpus.split(",")[at] for at in positions)
 
 
-def _failed(error: OSError) -> int:
+def _on_start_failure(error: OSError) -> int:
     os.write(2, os.fsencode(f"srun: error: {error.filename}: {error.strerror}\n"))
     return error.errno or 1  # As under Slurm.
