@@ -25,9 +25,10 @@ class Root(NamedTuple):
 
     #: The user as the container sees it.
     user: Ids
-    #: Paths of the host that are hidden in it.
+    #: Paths of the host that the container must not see.
     private: Sequence[str]
-    #: For an image: the folders of its layers, top one first; then its settings, such as `Cmd`.
+    #: The folders of the image's layers, topmost first, and in `image` its settings, such as `Cmd`.
+    #: Both are empty for a sandbox.
     layers: Sequence[str]
     image: Mapping[str, Any]
 
@@ -70,7 +71,7 @@ def account_of(name: str | None) -> Account:
 
 
 def is_kept_apart(spec: Mapping[str, Any], ids: Ids | None) -> bool:
-    """Return whether a service's author is limited to an account other than the worker's."""
+    """Return whether a service belongs to a project and runs as another user than the worker."""
     return bool(spec.get("project")) and ids is not None and ids.uid != os.geteuid()
 
 

@@ -10,8 +10,8 @@ from typing import NamedTuple, Protocol
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
 
-#: Key among the providers' variables for the addresses of a container's needs by name, as JSON. No
-#: real variable can have this name.
+#: Providers pass the addresses of the services that a container needs under this key, as a JSON
+#: object by host name. The key can't be the name of a real environment variable.
 HOSTS = "=hosts"
 
 
@@ -65,7 +65,7 @@ class Provider(Protocol):
         """
 
     def keep_only(self, fences: AbstractSet[int]) -> None:
-        """Remove the files of all replicas except these. Called after each step."""
+        """Remove the files of all replicas except these. The runner calls this after each step."""
 
     async def close(self) -> None:
-        """Wait a while for those removals."""
+        """Wait a limited time for the removals that `keep_only` has started."""

@@ -29,12 +29,15 @@ def slot_of(replica: NewReplica) -> str:
 
 
 def own_account_of(replica: NewReplica) -> str:
-    """Return the replica's account if it is its owner's personal one; otherwise ""."""
+    """Return the replica's user if that is the personal account of its owner; otherwise ""."""
     return (replica["spec"]["user"] or "") if replica["spec"].get("owner") else ""
 
 
 def folder_of(replica: NewReplica) -> str:
-    """Return the name of a replica's own folder. A service has one for each owner's account."""
+    """Return the name of a replica's folder: its slot, plus `@ACCOUNT` for a personal account.
+
+    The replicas of jobs always use the plain name of the slot.
+    """
     account = own_account_of(replica) if replica.get("lane") is None else ""
     return f"{slot_of(replica)}@{account}" if account else slot_of(replica)
 
@@ -87,8 +90,8 @@ def variables_of(
         }
     given = {**_cluster_variables(replica, node_id, gpus), **(prepared or {})}
     variables = {**inherited, **given, **_cuda_variables(visible, gpus)}
-    # In a declared `CUDA_VISIBLE_DEVICES`, the indices match the default, in a form that every
-    # program reads.
+    # If the service sets `CUDA_VISIBLE_DEVICES` from the variable with the GPU indices, fill in the
+    # GPUs that are visible by default, as indices, which every program understands.
     special = {_VISIBLE: {GPU_INDICES: _indices(visible, gpus)}} if visible else {}
     declared: dict[str, str] = replica["spec"]["env"]
     return variables | {
@@ -124,7 +127,7 @@ def _cluster_variables(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[st
 
 
 def _indices(ids: Iterable[str], gpus: Gpus) -> str:
-    """List GPUs by number. An instance of a divided GPU has only its id."""
+    """List GPUs by index. An instance of a partitioned GPU has no index, so its id is used."""
     return ",".join(gpu if gpus.get(gpu) is None else str(gpus[gpu]) for gpu in ids)
 
 

@@ -16,7 +16,7 @@ class Unsupported(ZLayerError):
 
 
 def cause_of(end: Mapping[str, Any]) -> ReplicaCause:
-    """Return the cause of a run's end, given the guard's description of it."""
+    """Return why a replica's process ended, given the guard's description of the end."""
     match end["reason"]:
         case "machine" | "fence" | "stopped":
             return "node"

@@ -1,4 +1,4 @@
-"""Finds the logs and folders left by lanes of release a44bb0f0, which did not record them."""
+"""Finds the logs and folders of job replicas from release a44bb0f0, which kept no list of them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from zlayer_native.replicas.workdir import work_folder
 
-#: The slot of a job whose name `zlayerd run` has generated.
+#: Matches the slot name (`JOB.SLOT`) of a job whose name `zlayerd run` has generated.
 _GENERATED_SLOT = re.compile(r"run-[0-9a-f]{10}\.[0-9]+")
 #: The head of a log's record: length, stream and task, and Unix milliseconds.
 _HEAD = struct.Struct("<IIQ")
@@ -45,7 +45,7 @@ def find_leftovers(folder: Path) -> tuple[list[str], list[str]]:
 
 
 def _start_of_lane(log: Path) -> float | None:
-    """Return the Unix time of a lane's first record; None unless the log is certainly a lane's."""
+    """Return the Unix time of a log's first record; None unless a job's replica surely wrote it."""
     try:
         with min(log.glob("*/*.log")).open("rb") as file:
             file.seek(_MAGIC_BYTES)

@@ -29,7 +29,7 @@ def boot_ms() -> int:
 
 
 class CannotStart(ZLayerError):
-    """A replica can't be started here: not yet if `is_early`, and otherwise never."""
+    """A replica can't be started on this node. With `is_early`, a later attempt may succeed."""
 
     def __init__(
         self, message: str, *, is_early: bool = False, cause: ReplicaCause = "version"
@@ -102,10 +102,10 @@ class Driver(Protocol):
         """
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:
-        """Give the replicas of jobs their tasks. Called in each step with all of them."""
+        """Give the replicas of jobs (lanes) their tasks. Each step passes all assigned lanes."""
 
     def outcomes(self) -> list[TaskOutcome]:
-        """Return the outcomes of the tasks that were last handed to their lanes."""
+        """Return the outcomes of the tasks from the last call of `hand_tasks`."""
 
     def left_files(self) -> list[LeftFiles]:
         """Return the reports on the files that tasks have left."""

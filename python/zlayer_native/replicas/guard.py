@@ -21,7 +21,7 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Version of the protocol.
 VERSION = 1
-#: Version of the specification from which a guard has `hold`, `exec` and `attach`.
+#: The first version of the guard's specification that supports `hold`, `exec` and `attach`.
 STREAMS_FROM = 3
 #: Timeout of a request in seconds. The guard never waits for a replica before it responds.
 ANSWER_SECS = 30.0
@@ -60,7 +60,7 @@ class LogRecord:
     #: `stdout`, `stderr`, or `guard` for its own lines.
     stream: str
     data: bytes
-    #: Index of the task that it belongs to, in the log of a lane.
+    #: Index of the task that wrote the output, if the log is that of a job's replica.
     task: int | None = None
 
 
@@ -131,7 +131,7 @@ class GuardClient:
 
     @property
     def until_released_ms(self) -> int | None:
-        """The time to keep a log that means "until `release`"; None if the guard is too old."""
+        """The retention time that means "keep the log until `release`"; None for an old guard."""
         return self.hello.get("until_released_ms")
 
     async def start(self, spec: Mapping[str, Any]) -> dict[str, Any]:
@@ -146,7 +146,7 @@ class GuardClient:
         return self._as_state(response)
 
     async def hand_tasks(self, replica: str, fence: int, handed: Mapping[str, Any]) -> None:
-        """Replace the tasks of a lane."""
+        """Replace the list of tasks that a job's replica is to run."""
         await self._ask("tasks", replica=replica, fence=fence, handed=handed)
 
     async def forget(self, replica: str, fence: int) -> None:
@@ -201,7 +201,7 @@ class GuardClient:
         task: int | None = None,
         hold: bool = False,
     ) -> LogChunk:
-        """Return a part of a log; wait for it up to `wait_ms` if there is none yet.
+        """Return a chunk of a log; wait for it up to `wait_ms` if there is none yet.
 
         With `hold`, tasks that wait for a reader learn that it has read everything before `cursor`.
         """
@@ -326,7 +326,7 @@ def _joined(
     offset = 0
     for (unix_ms, stream), neighbours in itertools.groupby(places, itemgetter(0, 1)):
         lengths = map(itemgetter(2), neighbours)
-        # The guard's own notes stay apart: a reader recognises them by their start.
+        # The guard's own messages are not joined: a reader recognises each by its first words.
         for length in lengths if stream == "guard" else [sum(lengths)]:
             yield LogRecord(unix_ms, stream, data[offset : offset + length], task)
             offset += length
@@ -334,7 +334,7 @@ def _joined(
 
 @contextlib.contextmanager
 def socket_path(folder: Path) -> Iterator[str]:
-    """Yield a path of the guard's socket; one that is too long leads through a descriptor."""
+    """Yield the path of the guard's socket, via /proc/self/fd if the real path is too long."""
     path = folder / _SOCKET
     if len(bytes(path)) <= _SOCKET_PATH_MAX:
         yield str(path)

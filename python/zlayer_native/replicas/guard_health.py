@@ -22,9 +22,11 @@ if TYPE_CHECKING:
 
 #: Seconds between probes, and the timeout of each.
 _PROBE_SECS = 5.0
-#: Consecutive missed probes after which a guard is silent. A pause of this process costs one.
+#: Consecutive missed probes after which the guard counts as silent. A pause of this process causes
+#: at most one miss.
 _MISSES_MAX = 3
-#: Seconds for which reports repeat a death, to outlast most outages of the servers.
+#: Seconds for which the node's reports keep mentioning that a guard died. This is longer than most
+#: outages of the servers.
 _DEATH_SECS = 3600.0
 
 _log = get_logger(__name__)
@@ -35,13 +37,14 @@ class GuardHealth:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        #: How often replicas vanished without a recorded end: with their guard, or after outliving
-        #: it.
+        #: How often replicas vanished without a recorded end, either together with their guard or
+        #: after they had outlived it.
         self.losses = 0
         self._misses = 0
         self._death: GuardDeath | None = None
         self._died_at = 0.0
-        #: Starts under guards that have died, by fence. A new guard counts from 0.
+        #: How often each replica was started by guards that have since died, by fence. A new guard
+        #: counts restarts from 0.
         self._earlier_starts: Counter[int] = Counter()
         self._file = folder / "restarts.json"
         with contextlib.suppress(OSError):
@@ -100,7 +103,10 @@ class GuardHealth:
                 on_change(False)
 
     async def _misses_probe(self) -> bool:
-        """Greet the guard on a new connection, so that no request of a replica is in the way."""
+        """Return whether the guard fails to answer a greeting.
+
+        The probe uses a new connection, so that it does not queue behind requests for replicas.
+        """
         try:
             async with time_limit(_PROBE_SECS):
                 guard = await GuardClient.connect(self._folder)
@@ -109,7 +115,8 @@ class GuardHealth:
         except TimeoutError:
             return True
         except (ZLayerError, OSError):
-            # Such as a full backlog. It continues a silence, but is no evidence of one.
+            # An error such as a full listen backlog counts as a miss only if the previous probe was
+            # missed too.
             return self._misses > 0
         await guard.close()
         return False

@@ -56,7 +56,7 @@ def only_utf8(variables: dict[str, str]) -> dict[str, str]:
 
 
 def module_folders() -> list[str]:
-    """Return the folders outside the interpreter's own in which those variables find modules."""
+    """Return the folders of `PYTHONPATH`, and the user's site-packages if those are in use."""
     paths = only_utf8(interpreter_variables()).get("PYTHONPATH", "").split(os.pathsep)
     return [path for path in (*paths, *{site.USER_SITE} & {*sys.path}) if path and path != "/"]
 

@@ -25,7 +25,8 @@ _INPUT_MARK = "\0input\0"
 _RESTARTS_MARK = "\0restarts\0"
 #: The version of the guard's specification that added the restart count.
 _RESTARTS_FROM = 5
-#: The provider variable that carries the guard's file of inputs. Tasks don't see it.
+#: The variable in which the preparation passes the path of the file with the tasks' inputs. It is
+#: moved into the guard's specification, so tasks don't see it.
 INPUTS_FILE = "ZLAYER_INPUTS_FILE"
 
 
@@ -58,7 +59,7 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
 
 
 def restart_variables(replica: NewReplica, version: int) -> dict[str, str]:
-    """Return `TASK_RESTARTS` for a lane, if a guard that reads `version` fills it in."""
+    """Return `TASK_RESTARTS` for a job's replica, if the guard's spec `version` supports it."""
     is_known = replica.get("lane") is not None and version >= _RESTARTS_FROM
     return {"TASK_RESTARTS": _RESTARTS_MARK} if is_known else {}
 
@@ -74,7 +75,10 @@ def keeps_changes(replica: NewReplica) -> bool:
 
 
 def filled_command(words: Sequence[str], env: Mapping[str, str]) -> list[str]:
-    """Substitute variables in a command, except inputs in scripts, where they'd become code."""
+    """Substitute variables in a command.
+
+    A task's input is not substituted into the text of a script, where it would run as code.
+    """
     safe = {name: value for name, value in env.items() if _INPUT_MARK not in value}
     scripts = script_positions(words)
     return [fill(word, safe if index in scripts else env) for index, word in enumerate(words)]
@@ -99,7 +103,7 @@ class Lanes:
     ) -> None:
         self._faults = faults or Faults()
         self._operations = Operations(self._faults, wake)
-        #: What the current guard was last handed, by fence.
+        #: The tasks that were last sent to the current guard for each lane, by fence.
         self._handed: dict[int, AssignedLane] = {}
         #: The last outcomes of lanes whose guard has ended, by fence.
         self._left: dict[int, list[Any]] = {}
@@ -163,7 +167,7 @@ class Lanes:
 def _corrected(state: Mapping[str, Any]) -> list[Any]:
     """Return a lane's outcomes, corrected for older guards.
 
-    Those count a stopped task that exits with code 0 as a success.
+    An older guard counts a task that was stopped, but exited with code 0, as a success.
     """
     outcomes: list[Any] = state["outcomes"]
     end = state["exit"] or {}

@@ -51,13 +51,13 @@ class PrivateFolders:
         self._has_scanned = False
         #: Fences whose folders must be kept.
         self._wanted: set[int] = set()
-        #: The wanted fences that have a folder.
+        #: The fences in `_wanted` that have a folder.
         self._fences: set[int] = set()
         #: Folders that were set aside, and that a thread is deleting.
         self._deleting: set[Path] = set()
         self._removals: set[asyncio.Task[None]] = set()
-        #: Held while the root or an entry of it changes, but not for changes inside a replica's
-        #: folder.
+        #: Held while replica folders or their parent are created, renamed or removed, but not for
+        #: changes inside a replica's folder.
         self._lock = threading.Lock()
 
     def write(self, fence: int, files: Mapping[str, bytes], ids: Ids | None) -> Path:
@@ -190,7 +190,10 @@ class PrivateFolders:
             return unwanted
 
     def _root(self) -> Path | None:
-        """Return the link's target if it is ours. After a reboot it is gone, or someone else's."""
+        """Return the parent of the replicas' folders, if it exists and belongs to this user.
+
+        After a reboot, the link's target may be gone, or another user may have created that path.
+        """
         try:
             root = self._link.readlink()
             status = root.lstat()

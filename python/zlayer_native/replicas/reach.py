@@ -41,7 +41,7 @@ class Reach:
         has_hanging: bool = False,
     ) -> None:
         self._ids = None if ids is None or ids.uid == os.geteuid() else ids
-        #: The owner whose links are refused wherever they are.
+        #: Links that belong to this uid are refused, whatever folder they are in.
         self._untrusted_uid = (
             self._ids.uid if self._ids else (None if is_complete else os.geteuid())
         )

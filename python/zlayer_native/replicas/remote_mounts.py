@@ -18,7 +18,7 @@ class RemoteMounts:
         self._mounts = {mount.point: mount for mount in read_mounts(Path("/proc/self/mountinfo"))}
 
     def is_apart(self, path: str, folder: Path) -> bool:
-        """Whether `path` leads to a remote file system that no part of `folder`'s path is on."""
+        """Whether `path` is on a remote file system that holds neither `folder` nor its parents."""
         shared = {mount.device for mount in self._enclosing_mounts(folder)}
         current = Path(path)
         for _ in range(LINKS_MAX):

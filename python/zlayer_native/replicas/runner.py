@@ -56,7 +56,8 @@ from zlayer_native.system.supervision import first_of, spawn, start
 _RETRY_SECS = 1.0
 #: Seconds between checks while a stop waits for replicas to move.
 _POLL_SECS = 0.2
-#: Seconds that announcing a restart may take, and between checks for the acknowledgement.
+#: `_ANNOUNCE_SECS` is the timeout for telling the servers about a restart, and `_ACK_POLL_SECS` the
+#: time between checks for their acknowledgement.
 _ANNOUNCE_SECS, _ACK_POLL_SECS = 1.0, 0.02
 #: Seconds that a stop waits for the last task outcomes to be recorded: enough for an election.
 _RECORD_SECS = 3.0
@@ -113,7 +114,8 @@ class ServiceRunner:
         self._session = session
         self._driver = driver
         self._preparer = preparer
-        #: Replicas that could not be started, by fence: permanently (`ended`) or not yet.
+        #: The status of each replica that could not be started, by fence. The state is `ended` if
+        #: the failure is permanent.
         self._unstarted: dict[int, ReplicaStatus] = {}
         #: Names of the replicas that are being started, by fence.
         self._starting: dict[int, str] = {}
@@ -164,7 +166,7 @@ class ServiceRunner:
         if request["type"] == "logs":
             start(self.send_logs(request), "zlayer-logs")
         elif request["type"] == "stream":
-            # Out of descriptors or threads: the caller gets no answer.
+            # If descriptors or threads have run out, the caller gets no answer.
             with contextlib.suppress(OSError):
                 self._streams.serve(self._session.open_stream(request))
 
@@ -207,7 +209,8 @@ class ServiceRunner:
         await self._wait_until_stored()
         if self._preparer is not None:
             self._preparer.keep_only(set(), self._driver.live_names().keys())
-        # Report that nothing is left, so that the cluster needn't wait after our goodbye.
+        # Report that no replica is left, so that the cluster needn't wait for them after this node
+        # has left.
         self._unstarted = {fence: _stopping_status(fence) for fence in self._starts_under_way()}
         if (plan := self._session.plan(sorted(self._driver.statuses()))) is not None:
             self._report(plan)
@@ -281,7 +284,8 @@ class ServiceRunner:
             await self._driver.adopt()
         finally:
             self._streams.has_adopted.set()
-        # Read before planning: an operation in progress may finish at any time after that.
+        # Note the operations in progress before planning. One may finish after the plan is made,
+        # and its replica must not be started again.
         busy = {*self._operations.fences}
         ended = (fence for fence, status in self._unstarted.items() if status["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.fences(), *ended}))
@@ -326,7 +330,10 @@ class ServiceRunner:
         return 0 if self._guard_health is None else self._guard_health.losses
 
     async def _read_disk(self, plan: Plan) -> bool:
-        """Return whether the volumes are known. A report without them would say there are none."""
+        """Scan the volumes if needed, and return whether they are known.
+
+        A report that is sent before the first scan would claim that this node has no volumes.
+        """
         if self._disk is None:
             return True
         starting = {slot for replica in plan["start"] for slot in volume_slots(replica)}
@@ -347,7 +354,10 @@ class ServiceRunner:
             await self._operations.settle()
 
     def _follow_preparations(self, plan: Plan) -> bool:
-        """Keep the preparations that the plan needs; return whether a successor is pending."""
+        """Cancel the preparations that the plan no longer needs, and start those for new versions.
+
+        Returns whether a version that will replace a running replica is still being prepared.
+        """
         if self._preparer is None:
             return False
         waiting = {fence for fence, status in self._unstarted.items() if status["state"] != "ended"}
@@ -435,7 +445,8 @@ class ServiceRunner:
                 "cause": error.cause,
             }
             if replica.get("lane") and error.cause == "node" and not error.is_early:
-                # Otherwise its task counts as lost, and the message is dropped.
+                # For a job's replica, the cause `node` would make the cluster count the task as
+                # lost and drop this error message.
                 status["cause"] = "version"
             is_new_volume = not all(
                 volume["made"] for volume in replica.get("volumes", {}).values()
@@ -494,7 +505,7 @@ class ServiceRunner:
 
 
 def _stopping_status(fence: int) -> ReplicaStatus:
-    """Return the status of a replica whose start is cancelled but may have reached the guard."""
+    """Return the status `stopping`, for a cancelled start that may have reached the guard."""
     return {"fence": fence, "state": "stopping", "restarts": 0, "detail": ""}
 
 

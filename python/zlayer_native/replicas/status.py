@@ -59,7 +59,10 @@ def _survivors_detail(state: Mapping[str, Any]) -> str:
 
 
 def _as_replica(lane: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a lane's state without its tasks' activity, which their outcomes report."""
+    """Return the state of a job's replica as if it were a service's, ignoring its single tasks.
+
+    How the tasks run and end is reported in their outcomes instead.
+    """
     if lane["phase"] == "backoff":
         return lane
     if lane["phase"] != "ended":

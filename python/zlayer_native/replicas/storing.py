@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 PACK_SECS, STORE_SECS = 3600, 86_400
 #: Seconds allowed for storing once the lane has been stopped.
 STOPPED_SECS = 120
-#: The same for a checkpoint, which may represent days of work.
+#: Seconds allowed for storing a checkpoint after a stop. It may represent days of work.
 CHECKPOINT_STOPPED_SECS = 600
-#: The same after `job cancel --now`: enough for a few small files.
+#: Seconds allowed for storing after `job cancel --now`: enough for a few small files.
 KILLED_SECS = 5
 #: Seconds between checks of a folder that is being packed after a stop.
 _POLL_SECS = 1.0
@@ -136,9 +136,9 @@ class Storing:
             raise Failure(f"packing took more than {PACK_SECS // 60} minutes", "version") from None
 
     async def _watch_after_stop(self, folder: str) -> None:
-        """Raise `Overdue` if the folder hangs.
+        """Once the replica is stopped, keep probing the folder, and raise `Overdue` if it hangs.
 
-        The grace time after a stop is only for large files.
+        The extra time after a stop is meant for large files, not for a hung file system.
         """
         await self._stopped.wait()
         while True:
@@ -166,9 +166,9 @@ class Storing:
         return await self._give_up()
 
     async def _give_up(self) -> dict[str, Any]:
-        """Give up, since a stopped lane can't wait.
+        """Stop trying to store the files, since the job's replica has been stopped.
 
-        Without its outputs, a task hasn't succeeded.
+        A task that succeeded then counts as interrupted, because its outputs are missing.
         """
         await self._log_line(f"not stored, and left on this node: {self._last_error}")
         return {"end": "interrupted"} if self._has_succeeded else {}
@@ -233,14 +233,16 @@ async def store_files(
         extra = {"patterns": facts["checkpoint"], "replaces": facts.get("has_resumed", False)}
         return await StoringCheckpoint(outcome, *arguments).run(session, place | extra)
 
-    # The checkpoint goes first, since time may be short. A gang may fail after this member.
+    # Store the checkpoint before the outputs, since time may be short. A successful member of a
+    # gang needs one too, since another member may still fail.
     is_needed = outcome["end"] != "succeeded" or facts.get("is_gang")
     changes = await checkpoint() if is_needed else {}
     if facts["outputs"]:
         artifact = facts["artifact"] if facts["is_own"] else None
         extra = {"patterns": facts["outputs"], "artifact": artifact}
         changes |= await Storing(outcome, *arguments).run(session, place | extra)
-    # The task has failed because its outputs weren't stored.
+    # The task now counts as failed because its outputs weren't stored, so it needs its checkpoint
+    # after all.
     if not is_needed and "end" in changes:
         changes |= await checkpoint()
     return changes

@@ -29,7 +29,10 @@ def work_folder(folder: Path) -> Path:
 
 
 def cache_folder(folder: Path) -> Path:
-    """Return the folder of artifacts and environments. Slot names contain a dot, so can't clash."""
+    """Return the folder of artifacts and environments.
+
+    Unlike a slot's name, its name has no dot.
+    """
     return folder / _WORK / "cache"
 
 
@@ -67,7 +70,7 @@ def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
 
 
 def give_tree(path: Path, ids: Ids | None) -> None:
-    """Give a folder to a user, unless that owns it already. Mounts in it are left out."""
+    """Give a folder tree to a user, unless the user owns it already. Mounts in it are skipped."""
     if ids is not None and path.stat().st_uid != ids.uid:
         with Folder.own(path) as folder:
             folder.give(ids.uid, ids.gid)
@@ -132,7 +135,8 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
     work = folder / _WORK
     if not work.is_dir():
         return
-    # Users with a `workdir` of their own may have nothing here but uv's cache, or volumes.
+    # A replica with a `workdir` of its own has no slot folder, so also look at the owners of uv's
+    # caches and of volumes.
     owned = itertools.chain(
         work.iterdir(), cache_folder(folder).glob("uv/*"), work.glob("volumes/*/*")
     )

@@ -73,10 +73,11 @@ class ProcessBound:
 
 
 def short_traceback(function: _Function) -> _Function:
-    """Decorate a function so that tracebacks of its errors, and of Ctrl-C, end with its call.
+    """Decorate a function so that tracebacks of `ZLayerError` and Ctrl-C omit the frames inside it.
 
-    An iterator that has started ends normally when the program closes its source, so that
-    background tasks which follow it don't fail.
+    If the function is a generator, and the program closes the underlying object during the
+    iteration, the generator ends normally instead of raising `Closed`. Background tasks that
+    iterate over it then don't fail.
     """
     call: Callable[..., Any]
     if inspect.iscoroutinefunction(function):

@@ -8,7 +8,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-#: The key lasts as long as its job, so the dates only have to suit every machine's clock.
+#: The validity period. The key is discarded with its job, so the period is wide enough for any
+#: machine's clock.
 _VALID = datetime(1971, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC)
 
 

@@ -108,7 +108,7 @@ def _log_failure(task: asyncio.Task[Any]) -> None:
 
 
 def _retrieve(task: asyncio.Task[Any]) -> None:
-    """Retrieve the error, which a caller that was cancelled meanwhile will never do."""
+    """Mark a task's error as retrieved, so that asyncio doesn't log it if the caller is gone."""
     if not task.cancelled():
         task.exception()
 

@@ -18,7 +18,8 @@ from zlayer_native.system.machine.gpus import Gpus
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import AssignedLane, LeftFiles, TaskOutcome
 
-#: Extra seconds after a handler's stop timeout, for a coroutine that is cancelled then.
+#: Extra seconds to wait after a handler's stop timeout. A coroutine handler is cancelled at that
+#: timeout, and needs time to end.
 _CANCEL_SECS = 1.0
 
 

@@ -18,8 +18,8 @@ from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
 from zlayer_native.system.time_limits import time_limit
 
-#: Timeout of a call in seconds. Its steps have their own limits; this one allows for a barely
-#: running machine.
+#: Timeout of a call in seconds. The steps of a call have their own timeouts, so this one is long
+#: enough for an extremely slow machine.
 _CALL_SECS = 1200
 
 

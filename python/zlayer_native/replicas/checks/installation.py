@@ -74,7 +74,7 @@ def check_restart(subject: Subject) -> Check:
 
 
 def _newer_files(subject: Subject) -> Iterator[tuple[str, bool]]:
-    """Yield each change since the start, and whether it can harm the running daemon."""
+    """Yield what changed since the daemon started, each with whether it can harm the daemon."""
     now = time.time()
     try:
         fields = Path(f"/proc/{subject.pid}/stat").read_text().rpartition(")")[2].split()

@@ -25,7 +25,7 @@ _UFW_RULE = re.compile(
 
 
 def check_networks(subject: Subject) -> list[Check]:
-    """Return the check `networks`, and `tunnel` for a root daemon that is not alone. Blocks."""
+    """Check `networks`, and also `tunnel` if the daemon is root and has other nodes. Blocks."""
     state = support.support_of(NetworkSettings(range=subject.network_range))
     if state == "not_root":
         reason = "`network` needs a daemon that runs as root, with CAP_NET_ADMIN and CAP_SYS_ADMIN"

@@ -21,8 +21,8 @@ from zlayer_native.system.files import modes
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.machine.durability import why_passing
 
-#: A disk is full below this many free bytes or this share, whichever is less, as in
-#: `verdict/disk.rs`.
+#: A disk counts as full if its free space is below both `_FREE_MIN` bytes and 1/`_FREE_SHARE` of
+#: its size, as in `verdict/disk.rs`.
 _FREE_MIN, _FREE_SHARE = 256 << 20, 20
 
 

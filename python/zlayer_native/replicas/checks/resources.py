@@ -19,7 +19,7 @@ _NOT_ENFORCED = "`resources.limit: hard` is not enforced"
 
 
 async def check_limits(subject: Subject) -> Check:
-    """Ask the guard which controllers it has, and find out why if it lacks some."""
+    """Ask the guard which cgroup controllers it has, and find out why if it lacks some."""
     name = "hard-limits"
     isolation = await _isolation(subject.guard_folder)
     if set(isolation.get("controllers", ())) >= _NEEDED:
@@ -56,7 +56,7 @@ async def _isolation(folder: Path) -> dict[str, Any]:
 
 
 async def check_gpus(subject: Subject, *, runs_images: bool) -> Check:
-    """Find the GPUs as a daemon does, and look each up as the start of an image does."""
+    """Check that the daemon finds the GPUs, and that a container image could be given them."""
     has_driver = gpus.CONTROL_DEVICE.exists()
     if has_driver and importlib.util.find_spec("pynvml") is None:
         install = command(sys.executable, "-m", "pip", "install", "nvidia-ml-py")

@@ -41,20 +41,21 @@ def in_image(spec: Mapping[str, Any], image: Mapping[str, Any], private: Sequenc
     user = account.ids or Ids(os.geteuid(), os.getegid(), [])
     declared = dict(setting.split("=", 1) for setting in config.get("Env") or () if "=" in setting)
     variables = {"PATH": _PATH, "PYTHONUNBUFFERED": "1", **account.variables, **declared}
-    # Without root, the launcher maps the user to the worker's account.
+    # A worker that is not root switches no ids: the launcher maps the container's user to the
+    # worker's account.
     ids = user if os.geteuid() == 0 and user.uid != 0 else None
     return Account(variables, ids, Root(user, private, layers, config))
 
 
 def machine_account(name: str) -> Account:
-    """Return an account of this machine for an image, which does not have its home or its shell."""
+    """Return an account of this machine, with a home and a shell that exist in an image."""
     account = account_of(name)
     account.variables.update(HOME="/tmp", SHELL="/bin/sh")  # noqa: S108 - the container's own
     return account
 
 
 def look_up(wanted: str, layers: Sequence[str]) -> Account | None:
-    """Read `USER[:GROUP]`, of names or numbers, as Docker does."""
+    """Resolve `USER[:GROUP]`, given as names or numbers, in an image's layers as Docker does."""
     user, _, group = wanted.partition(":")
     users = [*_table(layers, "passwd", 7), ["root", "", "0", "0", "", "/", ""]]
     groups = [*_table(layers, "group", 4), ["root", "", "0", ""]]

@@ -60,7 +60,8 @@ def _apply(config: dict[str, Any], edits: Sequence[dict[str, Any]]) -> dict[str,
         if not Path(path).exists():
             raise OSError(f"a CDI file names {path}, which is gone: {_REMEDY}")
     config["mounts"] += mounts
-    # Without root, hooks run as the container's one user, and only root keeps its capabilities.
+    # If the worker is not root, hooks run as the container's only user. Unless that user is root,
+    # they lose their capabilities.
     is_powerless = os.geteuid() != 0 and config.get("process", {}).get("user", {}).get("uid")
     for hook in listed("hooks"):
         fields = {key: value for key, value in hook.items() if key != "hookName"}

@@ -43,12 +43,18 @@ def bind(source: str | Path, at: str | None = None, *, read_only: bool = False) 
 
 
 def pinned(source: str | Path, at: str | Path, *, read_only: bool = False) -> Mount:
-    """Return the mount of a path that a replica can change. The launcher follows no link to it."""
+    """Return a bind mount whose source the launcher opens without following symbolic links.
+
+    Use it for paths that a replica can change.
+    """
     return {**bind(source, str(at), read_only=read_only), "pinned": True}
 
 
 def anchored(mounts: Iterable[Mount], anchors: Mapping[str, str]) -> list[Mount]:
-    """Make the launcher open these pinned mounts' sources as the user, from their anchors."""
+    """Make the launcher open the sources of `pinned` mounts with the container user's rights.
+
+    `anchors` maps a source to the folder from which that user must be able to reach it.
+    """
     return [
         {**mount, "pinned": anchors.get(mount["source"], mount["pinned"])}
         if "pinned" in mount
@@ -140,7 +146,10 @@ def container(folder: Path, config: Mapping[str, Any], layers: Sequence[str]) ->
 def launcher(
     container_spec: Mapping[str, Any], argv: Sequence[str], env: Mapping[str, str]
 ) -> Iterator[tuple[list[str], int]]:
-    """Yield the command that runs a program in a container without a guard, and its descriptor."""
+    """Yield the command that runs a program in a container without a guard.
+
+    The second value is a file descriptor that the command must inherit.
+    """
     with in_memory(
         {"container": container_spec, "role": "alone", "argv": argv, "env": env}
     ) as descriptor:

@@ -27,9 +27,10 @@ from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
 from zlayer_native.system.machine.gpus import Gpus
 
-#: The variables in which providers name a folder, each with the key that requests it.
+#: Environment variables that hold the path of a folder which the worker has prepared for the
+#: replica. Each maps to the key of the service's spec that asks for that folder.
 _PROVIDED = {"REPLICA_FILES": "files", "REPLICA_IDENTITY": "allow", "TASK_NEEDS": "needs"}
-#: Short, since programs put sockets there.
+#: A task's `TMPDIR`. The path is short, since programs put Unix sockets there.
 _TASK_TMP = "/tmp/task"  # noqa: S108 - the container's own
 _CHANGES = "changes"
 #: Version of the guard's specification that introduced `hosts`.
@@ -125,7 +126,8 @@ def _network(
         files = {"/etc/hosts": places.hosts_file(fence), "/etc/resolv.conf": places.resolver_file}
         mounts = [oci.bind(file, at, read_only=True) for at, file in files.items()]
         if not replica["spec"].get("image"):
-            # A mount on one of the host's own files would vanish when the host replaces that.
+            # Use an overlay, because a mount on a file in the host's /etc would vanish when the
+            # host replaces that file.
             overlay = oci.special("overlay", "/etc", "ro", f"lowerdir={places.etc}:/etc")
             mounts.append(overlay | {"source": "/etc"})
         return {"network": str(places.namespace(fence))}, mounts
@@ -181,7 +183,7 @@ def _volumes(replica: NewReplica, additions: Additions, folder: Path) -> Iterato
 
 
 def _seen_at(own_folder: str, mounts: list[oci.Mount]) -> str:
-    """Return the path of one of the replica's own folders in its container."""
+    """Return the path at which the container sees one of the replica's folders on the host."""
     return next(
         (mount["destination"] for mount in mounts if mount["source"] == own_folder), own_folder
     )

@@ -116,7 +116,8 @@ async def try_container(folder: Path, *, with_overlay: bool, secs: float | None 
     from zlayer_native.replicas.containers import oci
 
     secs = secs or _TEST_SECS
-    # The leading dot makes the data folder's check ignore what a kill leaves behind.
+    # The leading dot makes the check of the data folder ignore this folder, if a killed process
+    # leaves it behind.
     test_folder = folder / f".container-test-{os.urandom(4).hex()}"
     config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
     layers = ["../layer"] if with_overlay else []

@@ -32,7 +32,10 @@ _VARIABLES_NAMING_SECRETS = (
 def configuration(
     root: Root, folder: Path, cwd: str, own_mounts: Sequence[oci.Mount], memory_bytes: int = 0
 ) -> dict[str, Any]:
-    """Return the configuration of a container with these mounts; `folder` is that of its runs."""
+    """Return the configuration of a container with these mounts.
+
+    `folder` is the host folder that has the temporary folders of the container's runs.
+    """
     if root.layers:
         mounts = oci.read_only(["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"])
     else:
@@ -43,7 +46,8 @@ def configuration(
     if not root.layers and root.user.uid == os.geteuid():
         private += _closed_to_others("/etc")
     hidden = sorted({*_container_paths(private, mounts)})
-    # crun masks last, which would cover the replica's own folders in the data folder.
+    # crun masks paths after it has mounted everything, so masking the data folder would also hide
+    # the replica's own folders inside it. Cover such a parent with an empty tmpfs instead.
     around = [
         at for at in hidden if any(mount["destination"].startswith(f"{at}/") for mount in mounts)
     ]
@@ -67,7 +71,8 @@ def environment_mounts(venv: str | Path) -> list[oci.Mount]:
     bases = {python.resolve(), python.readlink() if python.is_symlink() else python}
     prefixes = (path.parent.parent for path in bases if path.is_absolute())
     sources = {str(path): real for path in prefixes if _is_python(real := os.path.realpath(path))}
-    # A package's build may have pointed the link at a Python in somebody's closed home.
+    # A package's build may have pointed `bin/python` at a Python in another user's private home, so
+    # any Python but the worker's is opened with the replica's rights.
     foreign = {*sources.values()} - {*map(os.path.realpath, (sys.prefix, sys.base_prefix))}
     real = without_own_links(venv)  # A package's build may have replaced the environment.
     sources |= {str(venv): real, real: real}

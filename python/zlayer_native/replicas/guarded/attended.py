@@ -1,4 +1,4 @@
-"""Lanes whose tasks need this process before they start, or before their end is reported.
+"""Job replicas (lanes) that need the worker's help before a task starts or after it ends.
 
 * An interactive task waits for its caller.
 * A task with outputs gets a clean folder, and its outcome is held back until the servers have the
@@ -60,9 +60,10 @@ class _Lane:
     work: asyncio.Task[None] | None = None
     #: Whether `work` is storing the files of an ended task.
     is_storing: bool = False
-    #: The sequence number of the last finished task, and the fields to add to its outcome.
+    #: The sequence number of the last task whose files were stored, and the fields to add to that
+    #: task's outcome.
     done: tuple[int, dict[str, Any]] = field(default=(-1, {}))
-    #: The `cause` and the `detail` of its status, while a step is being retried.
+    #: The `cause` and the `detail` for the lane's status, while a failed step is being retried.
     trouble: dict[str, Any] = field(default_factory=dict)
     #: Set once the guard has ended the lane, as after a cancellation.
     stopped: asyncio.Event = field(default_factory=asyncio.Event)
@@ -80,7 +81,7 @@ class _Lane:
 
 
 class AttendedLanes:
-    """Those lanes of one guard whose tasks need this process.
+    """Prepares task folders and stores task files, for the lanes of one guard that need it.
 
     Args:
         folder: the guard's folder.
@@ -193,9 +194,9 @@ class AttendedLanes:
         return shared
 
     def _recover_interrupted_task(self, replica: NewReplica) -> bool:
-        """Record a task that ended with its guard, so that its checkpoint is still stored.
+        """Record a task that its guard's death interrupted, so that its checkpoint is stored.
 
-        Not after a crash of the machine, which may have left files that only look complete.
+        Returns False after a reboot: a crash may have left files that only look complete.
         """
         lane, assigned = self._lanes.get(replica["fence"]), replica.get("lane")
         task = assigned["tasks"][0] if assigned and assigned["tasks"] else None
@@ -236,7 +237,10 @@ class AttendedLanes:
     def startable(
         self, assigned: Sequence[AssignedLane], states: Mapping[int, Mapping[str, Any]]
     ) -> list[AssignedLane]:
-        """Return the lanes with the tasks that may start; forget those that are gone."""
+        """Return the assigned lanes, each limited to the tasks that may start now.
+
+        Also forgets the lanes that are neither assigned nor known to the guard.
+        """
         known = self._lanes.keys() | self.damaged
         for fence in known - states.keys() - {lane["fence"] for lane in assigned}:
             self._faults.call(fence, "deleting its folder", self._drop, fence)
@@ -280,7 +284,7 @@ class AttendedLanes:
         return cast("AssignedLane", {"fence": fence, "lane": limited})
 
     def completed(self, outcomes: Sequence[TaskOutcome]) -> list[TaskOutcome]:
-        """Return the reportable outcomes with their outputs, and start finishing the others."""
+        """Return the outcomes that are ready to report; start storing the files of the others."""
         ready: list[Any] = []
         for outcome in (*outcomes, *self._cut_short(outcomes)):
             lane, end = self._lanes.get(outcome["fence"]), outcome["end"]
@@ -299,7 +303,7 @@ class AttendedLanes:
         return ready
 
     def _cut_short(self, known: Sequence[TaskOutcome]) -> Iterator[TaskOutcome]:
-        """Yield the outcomes of the tasks that have ended with their guard."""
+        """Yield an outcome for each task that was interrupted by the death of its guard."""
         for fence, lane in self._lanes.items():
             if (task := lane.facts.get("cut_short")) and not any(
                 (outcome["fence"], outcome["seq"]) == (fence, task["seq"]) for outcome in known

@@ -97,16 +97,19 @@ class GuardDriver:
         self.user = user
         self.network = network or NetworkSettings()
         self._guard: GuardClient | None = None
-        #: A step and a request for output may both try to connect first.
+        #: Serializes connecting to the guard: a step of the runner and a request for logs may both
+        #: try it at once.
         self._connecting = asyncio.Lock()
         self._follower: asyncio.Task[None] | None = None
-        #: The guard's states, by fence.
+        #: The state of each replica as the guard last reported it, by fence.
         self._states: dict[int, dict[str, Any]] = {}
         #: What a healthy replica shows as its detail, by fence.
         self._warnings: dict[int, str] = {}
-        #: The slots whose folders are being made for a start, by fence.
+        #: The slot name (`SERVICE.SLOT`) of each replica that is being started, by the replica's
+        #: fence. The folder of such a slot counts as in use.
         self._preparing: dict[int, str] = {}
-        #: The node's address in all of the guard's replicas; None if they may differ.
+        #: The node address that the guard has for all of its replicas; None if some replicas may
+        #: have another.
         self._address: str | None = None
         self._lanes = Lanes(self.faults, self.changed.set)
         self.health = GuardHealth(folder)
@@ -139,7 +142,8 @@ class GuardDriver:
 
     def _status(self, state: Mapping[str, Any]) -> ReplicaStatus:
         fence, status = state["fence"], status_of(state)
-        # Report it as healthy: its end would make the cluster run the task again.
+        # While the worker is busy with a task's files, report the replica as healthy. Reporting it
+        # as ended would make the cluster run the task again.
         if self.attended.is_busy(fence) or self.kept.is_counting(fence):
             busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
             status.update(busy)
@@ -160,7 +164,7 @@ class GuardDriver:
         return {fence: state["pid"] for fence, state in self._states.items() if state.get("pid")}
 
     def uid_of(self, fence: int) -> int | None:
-        """Return the user that a replica runs as, where this process may give it a file."""
+        """Return the uid that a replica runs as, if this process can make that user own a file."""
         with contextlib.suppress(OSError, KeyError):
             if os.geteuid() == 0:
                 return Path(f"/proc/{self._states[fence]['pid']}").stat().st_uid
@@ -193,7 +197,7 @@ class GuardDriver:
             await Bulkhead("").call("opening folders", reopen, secs=_REOPEN_SECS)
 
     def needs_lease(self) -> bool:
-        """Decide by the guard's states, which may include replicas of an earlier process."""
+        """Return whether any of the guard's replicas needs the lease, including adopted ones."""
         # An older guard does not report `fence_after_ms`, so assume that any replica needs the
         # lease. Every lane does.
         return any(
@@ -205,7 +209,7 @@ class GuardDriver:
     async def follow_address(self, address: str) -> None:  # noqa: D102 - see Driver
         if self._guard is None or self.spec_version < ADDRESS_FROM or address == self._address:
             return
-        # Set before the response, as a start that ends meanwhile may reset it.
+        # Set this before awaiting the guard, because a start that finishes meanwhile may reset it.
         self._address = address
         try:
             await self._guard.set_address(address)
@@ -275,7 +279,10 @@ class GuardDriver:
         return additions
 
     async def _ask_to_start(self, guard: GuardClient, spec: dict[str, Any]) -> None:
-        """Wait for the response even if cancelled: until then, the replica may still start."""
+        """Ask the guard to start a replica, and wait for the response even if cancelled.
+
+        Until the guard has responded, the replica may still start.
+        """
 
         async def ask() -> None:
             while spec["fence"] not in self._states:
@@ -426,7 +433,7 @@ class GuardDriver:
                 if self._follower is not None:
                     await asyncio.wait({self._follower})
         else:
-            # A guard that was started a moment ago, and not connected to yet.
+            # A guard may have been started a moment ago, without a connection to it yet.
             with contextlib.suppress(ZLayerError, OSError):
                 await end_guard(self.folder)
         self._states.clear()

@@ -86,7 +86,8 @@ def guard_spec(
     if additions.folder is not None:
         prepared["REPLICA_ARTIFACT"] = str(additions.folder)
     if is_contained(replica) or is_kept_apart(spec, account.ids):
-        # `NAME: ${NAME}` must not give it the worker's logins.
+        # Default each declared variable to empty, so that `NAME: ${NAME}` can't copy credentials
+        # from the worker's environment.
         base = dict.fromkeys(spec["env"], "") | base
     env = variables_of(replica, node_id, gpus or {}, base, prepared) | dict(additions.variables)
     env.pop(HOSTS, None)
@@ -109,10 +110,11 @@ def guard_spec(
         probe["argv"] = [fill(word, env) for word in probe["argv"]]
     elif probe.get("kind") == "https":
         program = own_package.current(Path(__file__).with_name("https_probe.py")).read_text()
-        # Not the link in a virtual environment, which may be replaced while the replica runs.
+        # Resolve the link: a virtual environment may be replaced while the replica runs.
         probe["client"] = [str(Path(find_interpreter()).resolve()), "-S", "-P", "-c", program]
     if lane and version >= 3 and "TMPDIR" not in {*spec["env"], *additions.variables}:
-        # Short, since programs put sockets there. The guard makes it exclusively.
+        # The path is short, since programs put Unix sockets there. The guard creates the folder,
+        # and never reuses one that exists.
         fields["tasks"]["tmp_prefix"] = f"/tmp/zlayer-{os.urandom(5).hex()}-"  # noqa: S108
     if additions.anchors and version >= 5:
         fields["anchors"] = dict(additions.anchors)
@@ -134,7 +136,8 @@ def guard_spec(
 def _split_by_encoding(env: dict[str, str]) -> dict[str, Any]:
     """Return the guard's `env`, and `env_bytes` for the values that JSON can't carry as text."""
     text = {name: value for name, value in env.items() if name == printable(name)}
-    # The guard replaces the marks of a task, which have NUL bytes, only in text.
+    # A value with a per-task placeholder (which contains NUL bytes) must stay in `env`, because the
+    # guard fills in placeholders only there.
     non_utf8 = [
         name for name, value in text.items() if value != printable(value) and "\0" not in value
     ]
@@ -167,7 +170,8 @@ def _command(run: Any, venv: Path | None) -> tuple[list[str], dict[str, str]]:
     match run:
         case {"exec": list(words)}:
             return [str(word) for word in words], {}
-        # The environment need not have this package.
+        # Pass the program as text, since zlayer-native may not be installed in the virtual
+        # environment.
         case {"python": str(function)} if venv is not None:
             program = own_package.current(Path(__file__).parents[1] / "run_function.py").read_text()
             return [f"{venv}/bin/python", "-c", program, function], {}

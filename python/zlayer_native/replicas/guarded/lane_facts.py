@@ -1,4 +1,4 @@
-"""`tasks/FENCE.json`: the state that a worker's next process needs to continue an attended lane."""
+"""`tasks/FENCE.json`: what a restarted worker needs to resume its work for a job's replica."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class LaneFacts(TypedDict):
     #: The folder in which the tasks start, and whether the worker created it.
     folder: str
     is_own: bool
-    #: Its account, if that is not the worker's.
+    #: The account that the tasks run as, if that is not the worker's.
     ids: _Ids | None
     #: The lane's copy of the artifact.
     artifact: str | None
@@ -49,10 +49,10 @@ class LaneFacts(TypedDict):
     checkpoint: NotRequired[list[str]]
     is_gang: NotRequired[bool]
     layers: NotRequired[list[str]]
-    #: Id of the machine's boot.
+    #: The kernel's boot id when the lane started, to detect a reboot.
     boot: NotRequired[str]
     has_resumed: NotRequired[bool]
-    #: A task that has ended with its guard.
+    #: A task that was interrupted by the death of its guard.
     cut_short: NotRequired[_Task]
 
 
@@ -67,7 +67,7 @@ def read_facts(file: Path) -> LaneFacts | None:
         facts: LaneFacts | None = read_state(file, LaneFacts)
     except OSError:
         return None
-    # That folder is deleted before each task, so it must be the lane's own.
+    # The tasks' folder is deleted before each task, so check that it is named after this lane.
     if facts and has_fresh_folders(facts) and Path(facts["folder"]).name != file.stem:
         return None
     return facts

@@ -1,4 +1,4 @@
-"""Deletes the log and folders that a lane leaves on a worker, once no run lists the lane.
+"""Deletes the log and folders of a job's replica (a lane), once no run of the job lists it.
 
 The worker asks the cluster about its lanes in turn, so it also learns what was removed while it was
 down. Empty files in `leftovers/` record what exists:
@@ -36,23 +36,25 @@ if TYPE_CHECKING:
 _FOLDER = "folder"
 #: Placeholder for the unknown lane that left a folder. No replica has this fence.
 _UNKNOWN = 0
-#: Slots per round, and lanes per request, so that a round costs the same however much is kept.
+#: Maximum slots that one round checks, and maximum lanes in one request. It bounds the cost of a
+#: round, however many logs and folders are kept.
 _BATCH = 256
 #: Minimum seconds between rounds, and the maximum after errors.
 _PERIOD_SECS_MIN, _RETRY_SECS_MAX = 1.0, 60.0
 #: Seconds that a start waits to learn whether the files in its folder are those of a removed job.
 _START_WAIT_SECS = 1.0
-#: Maximum concurrent queries by starts; well below what a server accepts from one worker.
+#: Maximum concurrent queries on behalf of starting replicas; well below what a server accepts from
+#: one worker.
 _ASKING_MAX = 2
 
 _log = get_logger("zlayer_native.replicas.leftovers")
 
 
 class LaneHost(Protocol):
-    """The owner of the lanes and their logs."""
+    """What `Leftovers` needs from the driver, which runs job replicas and has their logs."""
 
     async def release_log(self, name: str, fence: int) -> bool:
-        """Release a lane's log; return False if the lane still exists."""
+        """Let the guard delete the log of a job's replica; False if the replica still exists."""
 
     def is_in_use(self, slot: str) -> bool:
         """Return whether a replica of this slot exists."""
@@ -61,7 +63,7 @@ class LaneHost(Protocol):
         """Delete the folders that were moved aside when the tasks of a lane had ended."""
 
     def make_room(self) -> None:
-        """Delete the oldest of those folders if the disk needs the space."""
+        """Delete the oldest folders of ended tasks if the disk needs the space."""
 
 
 class Leftovers:
@@ -79,9 +81,10 @@ class Leftovers:
     def __init__(self, folder: Path, host: LaneHost, session: Session | None) -> None:
         self._folder, self._records = folder, folder / "leftovers"
         self._host, self._session = host, session
-        #: Fences of the lanes by slot. The slot that is asked about next comes first.
+        #: The fences of the known lanes, by slot name. The first slot is the next to be checked
+        #: with the cluster.
         self._fences: OrderedDict[str, list[int]] = OrderedDict()
-        #: Those fences that have no log yet.
+        #: The fences in `_fences` whose lanes have no log yet.
         self._without_log: set[int] = set()
         #: Slots whose folder is being deleted.
         self._removing: set[str] = set()
@@ -104,7 +107,7 @@ class Leftovers:
             task.cancel()
 
     async def claim(self, replica: NewReplica) -> None:
-        """Record whose folder a replica will use. Call it before the folder is made.
+        """Record whether a replica's folder will hold only a job's files. Call before creating it.
 
         Raises:
             CannotStart: that folder is being deleted.
@@ -188,7 +191,10 @@ class Leftovers:
                 self._is_loaded = True
 
     def _read_records(self) -> list[str]:
-        """Return the names of the records; the first time, create those for an earlier release."""
+        """Return the names of the records.
+
+        On first use, create them for what an old release left.
+        """
         if not self._records.is_dir():
             from zlayer_native.replicas.compat import find_leftovers
 
@@ -220,7 +226,8 @@ class Leftovers:
                 _log.debug("can't check what ended jobs have left", why=str(error))
                 retry_secs = min(2 * retry_secs + _PERIOD_SECS_MIN, _RETRY_SECS_MAX)
             if not has_found or len(self._fences) < _BATCH:
-                # The TTL grows with the fleet, so the servers' load does not.
+                # The lease TTL grows with the number of workers, so a period based on it keeps the
+                # servers' load constant.
                 period = max(session.state()["ttl_ms"] / 2000, _PERIOD_SECS_MIN)
                 await asyncio.sleep(period + retry_secs)
 
@@ -231,7 +238,7 @@ class Leftovers:
         return slots
 
     async def _clear(self, slot: str) -> None:
-        """Keep a job from finding the files of a removed job that had its name."""
+        """Delete the files that a removed job of the same name left in a slot's folder."""
         session = self._session
         if session and slot in self._fences and not workdir.is_empty(self._folder, slot):
 
@@ -244,7 +251,10 @@ class Leftovers:
                 await asyncio.wait({task}, timeout=_START_WAIT_SECS)
 
     async def _check(self, session: Session, slots: Sequence[str]) -> bool:
-        """Delete the leftovers of these slots' unlisted lanes; return whether there were many."""
+        """Delete what is left of these slots' lanes that no run lists any more.
+
+        Returns whether many slots were cleared, in which case the next round need not wait.
+        """
         lanes = [(slot, fence) for slot in slots for fence in self._fences.get(slot, ())]
         for first in range(0, len(lanes), _BATCH):
             batch = lanes[first : first + _BATCH]

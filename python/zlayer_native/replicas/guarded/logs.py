@@ -13,12 +13,16 @@ from zlayer_native.model.scalars.projects import local_name
 from zlayer_native.replicas.driver import no_logs
 from zlayer_native.replicas.guard import GuardClient, GuardRefused, LogChunk
 
-#: Bytes of output in one response. With its records, it stays below the limit of a message.
+#: Maximum bytes of output in one response. This leaves room for the list of log records within the
+#: size limit of a message.
 _RESPONSE_BYTES = 192 << 10
 
 
 def keep_ms(replica: NewReplica, guard: GuardClient) -> int:
-    """Return how long a replica's log is kept. By default, a lane's lasts until it is released."""
+    """Return how long a replica's log is kept after its end.
+
+    By default, the log of a job's replica is kept until the worker tells the guard to delete it.
+    """
     declared = replica["spec"]["logs"]["keep_stopped_ms"]
     if replica.get("lane") is None or declared != KEEP_DEFAULT_MS:
         return declared
@@ -84,5 +88,6 @@ async def _read(
     chunk = first = await read(cursor=request["cursor"])
     while chunk.paused and not chunk.records:
         chunk = await read(cursor=chunk.next)
-    # Rotated data can only have been this task's if the task has no later records.
+    # Report output that was lost to log rotation only if no record of this task was found:
+    # otherwise the lost output was not this task's.
     return chunk if chunk.records else dataclasses.replace(chunk, skipped=first.skipped)

@@ -23,11 +23,12 @@ if TYPE_CHECKING:
 #: Timeouts in seconds: for looking up a path or an account, for other calls, and for calls whose
 #: time grows with a user's data. Each is far above the usual time, so only a hang reaches it.
 LOOK_UP_SECS, CALL_SECS, BULK_SECS = 20.0, 600.0, 86_400.0
-#: Maximum threads for one kind of call, including abandoned ones: per job or path, and in total.
+#: Maximum threads for one kind of call, including abandoned calls. The first limit applies to each
+#: job or path, the second to all together.
 THREADS_PER_JOB = 4
 THREADS_PER_KIND = 128
-#: Maximum concurrent calls of one kind, not counting those older than this many seconds. A burst of
-#: quick calls thus needs few threads.
+#: At most `_QUICK_MAX` calls of one kind run at once, but a call stops counting after
+#: `_QUICK_SECS`. A burst of quick calls thus needs few threads.
 _QUICK_MAX, _QUICK_SECS = 2, 0.05
 #: Seconds after which a replica's status says what it waits for.
 _SHOWN_AFTER_SECS = 3.0
@@ -65,7 +66,10 @@ class Bulkhead:
 
     @classmethod
     def of(cls, replica: NewReplica, claims: Iterable[str] = ()) -> Self:
-        """Return a replica's bulkhead. A retry waits for the calls that an earlier attempt left."""
+        """Return the bulkhead for a replica's blocking calls.
+
+        These calls never overlap, so a retry waits for any call that an earlier attempt abandoned.
+        """
         fence = replica["fence"]
         return cls(replica["service"], fence, [f"replica {fence}", *claims])
 

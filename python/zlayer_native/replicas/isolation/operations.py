@@ -10,9 +10,10 @@ from zlayer_native.replicas.isolation.faults import Faults
 from zlayer_native.system.supervision import spawn
 
 #: Seconds that the runner waits for an operation to end, and the maximum number of such waits. Most
-#: take milliseconds, so one report covers both an assignment and its result.
+#: operations take milliseconds, so waiting lets the report on an assignment include its result.
 _WAIT_SECS, _WAITS_MAX = 0.5, 4
-#: Seconds after a slow operation during which its replica's next one counts as a retry.
+#: If a replica's next operation begins within this many seconds after a slow one, it counts as a
+#: retry, and the runner does not wait for it.
 _RETRY_SECS = 2.0
 
 

@@ -1,4 +1,4 @@
-"""Tracks the folders of lanes from their start, and reports the files that are left in them.
+"""Tracks the folders of job replicas (lanes), and reports the files that tasks leave in them.
 
 A lane's files are counted when the lane has nothing to do, not after each task. Its last outcome
 waits for that, so that a run's end and its files are recorded together.
@@ -30,14 +30,15 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.model.generated.session import LeftFiles, NewReplica, TaskOutcome
 
-#: Seconds for which an outcome waits for the count of its files. They are counted again later.
+#: Time limit in seconds for counting a task's files while its outcome waits. The files are counted
+#: again later.
 _COUNT_SECS = 5.0
 #: Seconds after which an outcome stops waiting for a hung count.
 _GIVE_UP_SECS = 60.0
-#: A busy lane spends at most one part in this many of its time on counting.
+#: A busy lane spends at most 1/`_COUNT_SHARE` of its time on counting files.
 _COUNT_SHARE = 50
-#: Seconds for which a change is still reported after its lane has gone, and the maximum number of
-#: such lanes.
+#: Seconds for which changed file counts are still reported after their lane has gone, and the
+#: maximum number of such lanes in a report.
 _CHANGE_REPORT_SECS, _CHANGE_REPORTS_MAX = 60.0, 200
 
 
@@ -46,12 +47,13 @@ class _Lane:
     """A lane that the guard is running, or is about to run."""
 
     name: str
-    #: Its folders that are in use.
+    #: The records of the folders that the lane is using.
     records: list[Record] = field(default_factory=list)
     #: Number of its newest record.
     number: int = 0
     is_array: bool = True
-    #: The sequence numbers up to which outcomes were seen, and their files counted.
+    #: `seen` is the task sequence number up to which outcomes have arrived, and `counted` the one
+    #: up to which files have been counted.
     seen: int = 0
     counted: int = 0
     counting: asyncio.Task[None] | None = None
@@ -83,7 +85,8 @@ class KeptFiles:
         self._folder, self._is_jobs_own, self._wake = folder, is_jobs_own, wake
         self.store = Store(folder, bytes_max, self._may_delete, self._record_change)
         self._lanes: dict[int, _Lane] = {}
-        #: The lanes whose figures have changed, with the time of the change; the latest comes last.
+        #: The lanes whose file counts have changed, with the time of the change; the latest comes
+        #: last.
         self._changes: dict[str, tuple[KeptLane, float]] = {}
         self._is_adopted = False
 
@@ -176,7 +179,10 @@ class KeptFiles:
         lane.records.append(record)
 
     async def count_task(self, fence: int, stored: Sequence[str]) -> None:
-        """Count the files that a task left in its own folder, except the `stored` patterns."""
+        """Count the files that a task left in its own folder.
+
+        Files that match a pattern in `stored` are on the servers, and are not counted.
+        """
         for record in self._lanes[fence].records if fence in self._lanes else ():
             if record.kind == "fresh":
                 await self._count(record, stored)
@@ -204,7 +210,10 @@ class KeptFiles:
                 self.store.keep(record)
 
     def end(self, fence: int) -> None:
-        """Keep the shared folders of a lane that has ended, before the cache takes its copy."""
+        """Keep the folders that an ended lane's tasks shared.
+
+        Call this before the cache reclaims the lane's copy of the artifact.
+        """
         for record in self._lanes[fence].shared if fence in self._lanes else ():
             self.store.keep(record)
 
@@ -243,7 +252,7 @@ class KeptFiles:
     def released(
         self, outcomes: Sequence[TaskOutcome], states: Mapping[int, Mapping[str, Any]]
     ) -> list[TaskOutcome]:
-        """Return the outcomes that may be reported; count the files of the others."""
+        """Return the outcomes to report now; the others wait until their files are counted."""
         for outcome in outcomes:
             if lane := self._lanes.get(outcome["fence"]):
                 self._record_outcome(lane, outcome)
@@ -265,7 +274,8 @@ class KeptFiles:
             with contextlib.suppress(OSError), self._tasks_file(lane.name).open("ab", 0) as file:
                 file.write(b"%d %d\n" % (outcome["first"], outcome["count"]))
         if end > lane.seen and outcome["end"] not in ("returned", "interrupted"):
-            # A task whose outputs could not be stored has their only copy.
+            # If the outputs could not be stored, the folder has their only copy, so the task does
+            # not count as failed here.
             has_failed = outcome["end"] != "succeeded" and "no_output" not in outcome["end"]
             for record in lane.records:
                 self.store.note_outcome(record, has_failed=has_failed)
@@ -335,7 +345,7 @@ def _fence_of(lane: str) -> int:
 
 
 def _is_empty(record: Record) -> bool:
-    """Quickly test whether a slot's folder is empty; its path is the worker's own."""
+    """Quickly test whether a slot's folder is empty. Its path is safe: the worker created it."""
     if record.kind != "slot":
         return False
     with contextlib.suppress(OSError), os.scandir(record.path) as entries:

@@ -69,7 +69,7 @@ class Record:
 
     @property
     def name(self) -> str:
-        """The name of its files among the records, and of its folder once that has been moved."""
+        """The base name of this record's files, and of its folder once that is moved aside."""
         return f"{self.lane}@{self.number}"
 
     @classmethod
@@ -95,7 +95,7 @@ class Record:
         new.replace(records / f"{self.name}.json")
 
     def manifest(self, records: Path) -> Path:
-        """Return the file of its manifest, which only the copy of an artifact has."""
+        """Return the path of the manifest, which lists the original files of an artifact's copy."""
         return records / f"{self.name}.manifest"
 
     def open(self) -> Folder:
@@ -131,7 +131,10 @@ class Record:
             return scans.not_in(b"")
 
     def count(self, root: Folder, records: Path, stored: Sequence[str], secs: float) -> Figures:
-        """Count the new files where the tasks started, except the `stored` patterns. Blocks."""
+        """Count the new files in the tasks' start folder that match no pattern in `stored`.
+
+        Blocks.
+        """
         from zlayer_native.system.archives.listing import matches
 
         try:

@@ -80,7 +80,8 @@ def manifest_of(root: Folder) -> bytes:
     newest = 0
     for entry in root.walk(on_error=_skip):
         changed = entry.status.st_mtime_ns
-        # Where times are whole seconds, a write in this second would not show.
+        # On a file system with timestamps in whole seconds, another write in the same second would
+        # go unnoticed. Leave such a recent entry out, so that it counts as new.
         if changed % 10**9 or changed < time.time_ns() - 2 * 10**9:
             hashes += _hash(entry)
             newest = max(newest, changed)

@@ -34,11 +34,14 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Minimum bytes that a folder counts as, so that their number is limited too.
 FOLDER_BYTES_MIN = 1 << 20
-#: Share of the limit that is reserved, in equal parts, for the projects that keep files.
+#: Share of the size limit that is divided equally among the projects that keep files. A project
+#: within its part loses no files to the size limit.
 _RESERVE_SHARE = 0.25
-#: A disk needs space when its free bytes are below both this minimum and this share of it.
+#: A disk needs space when its free bytes are below both `_FREE_BYTES_MIN` and `_FREE_SHARE` of its
+#: size.
 _FREE_BYTES_MIN, _FREE_SHARE = 1 << 30, 0.05
-#: Seconds allowed for emptying the caches, and before it is repeated on a disk that stays full.
+#: Timeout in seconds for emptying the caches, and the pause before they are emptied again if the
+#: disk stays full.
 _CACHES_SECS = 60.0
 
 _log = get_logger(__name__)
@@ -52,7 +55,7 @@ class _Disk(NamedTuple):
 
 
 class KeptLane:
-    """The records of one lane, with their total figures."""
+    """The folder records of one job replica (a lane), with its total file count and size."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -92,9 +95,9 @@ class Store:
         self.lanes: dict[str, KeptLane] = {}
         #: The records of each slot's folder, by its path; the newest comes last.
         self._sharing: dict[str, dict[Record, None]] = {}
-        #: Two eviction queues, oldest first, of each folder's size and record by path. The first
-        #: has folders with nothing worth reporting, such as outputs that the servers also have; the
-        #: second, the rest.
+        #: Two eviction queues, oldest first. Each maps a folder's path to its size and record. The
+        #: first has folders with nothing worth reporting, such as outputs that the servers also
+        #: have; the second has all others.
         self._queues: tuple[dict[str, tuple[int, Record]], ...] = ({}, {})
         self._total = self._deleting = 0
         #: The bytes of each project in the second queue.
@@ -155,7 +158,7 @@ class Store:
             lane.sample = record
 
     def set_figures(self, record: Record, figures: Figures) -> None:
-        """Record what a folder has that is worth reporting."""
+        """Record the count, size and names of a folder's files that are worth reporting."""
         lane = self.lanes.get(record.lane)
         if lane and lane.records.get(record.number) is record and figures != record.figures:
             self._update_totals(lane, record, figures)
@@ -268,7 +271,7 @@ class Store:
             self._total -= queue.pop(path, (0,))[0]
 
     def note_outcome(self, record: Record, *, has_failed: bool) -> None:
-        """Record how a task has ended in a folder. After one success, its files stay results."""
+        """Record how a task has ended in a folder. A later failure never overwrites a success."""
         outcome: Outcome = "failed" if has_failed else "succeeded"
         if record.outcome not in (outcome, "succeeded") and record.state != "deleted":
             record.outcome = outcome

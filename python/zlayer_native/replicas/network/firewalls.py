@@ -17,8 +17,8 @@ from zlayer_native.replicas.network.kernel import load_rules
 from zlayer_native.replicas.network.places import PREFIX
 from zlayer_native.replicas.network.support import find_program, run
 
-#: What to accept at each hook, in nftables and iptables syntax; `{}` is the link. Only our own NAT
-#: sends packets from the link to the loopback.
+#: What to accept at each hook, in nftables and iptables syntax; `{}` stands for the name of our
+#: network interface. Only our own NAT sends packets from that interface to the loopback.
 _ACCEPTED = {
     "forward": [('iifname "{}"', "-i {}"), ('oifname "{}"', "-o {}")],
     "input": [('iifname "{}" ip daddr 127.0.0.0/8', "-d 127.0.0.0/8 -i {}")],

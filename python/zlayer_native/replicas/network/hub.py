@@ -1,4 +1,4 @@
-"""Applies a node's map to the kernel. The result outlives this process. All calls block."""
+"""Applies a node's network map to the kernel. The result outlives this process. All calls block."""
 
 from __future__ import annotations
 
@@ -40,7 +40,8 @@ class Wanted(TypedDict):
     """
 
     map: NetworkMap
-    #: The addresses of each replica's needs outside its networks, by its fence and their names.
+    #: For each replica by fence: the addresses, by name, of the services that it needs outside its
+    #: own networks.
     needed: dict[str, dict[str, str]]
 
 
@@ -105,7 +106,8 @@ class Hub:
                 self.remove(alive)
             return outcome
         self._load(wanted, node)
-        # First, since a reassigned address must lose its old peer even if a later step fails.
+        # Update the peers first, since a reassigned address must lose its old peer even if a later
+        # step fails.
         outcome.faults |= self._reach_peers(network_map, node, is_check=is_check)
         self._uplink.connect(node, is_ingress=bool(network_map["ingresses"]))
         resolver, local = name_files.resolver_text(node["host"])
@@ -223,7 +225,7 @@ class Hub:
         self._rules = ""
         self._attached = set()
         if kernel.is_namespace(self._places.hub):
-            # Deleting the namespace would remove them too, but only after a delay.
+            # Deleting the namespace would remove these links too, but only after a delay.
             with kernel.inside(self._places.hub):
                 ours = (REPLICA_LINK, self._places.tunnel)
                 kernel.ip(

@@ -36,7 +36,8 @@ _RETRY_SECS = 1.0
 #: Seconds without an answer after which the map may be out of date. A server confirms it every 5 s,
 #: and this outlasts an election and a change of server.
 _STALE_SECS = 30.0
-#: Seconds that a round may take, and that the end of this process waits for one.
+#: Timeout in seconds for applying the network map, and the shorter one that holds when this process
+#: ends.
 _APPLY_SECS, _END_SECS = 120.0, 20.0
 
 _T = TypeVar("_T")
@@ -64,7 +65,7 @@ class Keeper:
         self._poll_error = ""
         self._stale_faults: dict[int, str] = {}
         self._needed: dict[str, dict[str, str]] = {}
-        #: The input and the result of the last round.
+        #: The state that was last applied to the hub, and the result of applying it.
         self._tried: Wanted | None = None
         self._outcome = Outcome()
         self._is_due, self._round_ended = asyncio.Event(), asyncio.Event()
@@ -86,7 +87,7 @@ class Keeper:
         return {port["port"] for port in held if not port.get("udp")}
 
     async def attach(self, fence: int, needed: Mapping[str, str]) -> tuple[str, str]:
-        """Wait until a replica's namespace is ready; return its address and its host's.
+        """Wait until a replica's network namespace is ready; return its address and its host's.
 
         Raises:
             CannotStart: the node can't provide one now, or can't publish its ports.

@@ -1,4 +1,4 @@
-"""Translates the node's loopback addresses, which mean the replica itself in a private network."""
+"""Translates the node's loopback addresses for replicas that have a loopback of their own."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ _LOOPBACK = re.compile(r"(127\.\d+\.\d+\.\d+)|localhost|0\.0\.0\.0|\[::1?\]|::1"
 
 
 def from_inside(address: str, node: str) -> str:
-    """Return the address that a replica must use instead; `node` is its address for its node."""
+    """Replace a loopback address with `node`, the address at which a replica reaches its node."""
     return node if _LOOPBACK.fullmatch(address) else address
 
 

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import NetworkMap
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,252}")
-#: The systemd-resolved stub answers only its own machine. The file lists its upstream servers.
+#: The stub resolver of systemd-resolved answers only its own machine, so replicas use its upstream
+#: servers, which the file `_BEHIND_STUB` lists.
 _STUB, _BEHIND_STUB = "127.0.0.53", "/run/systemd/resolve/resolv.conf"
 
 
@@ -52,7 +53,11 @@ def resolver_text(host: str) -> tuple[str, str | None]:
 
 
 def rewrite(file: Path, text: str) -> None:
-    """Rewrite in place a file that containers have mounted. It is padded, so never reads empty."""
+    """Overwrite a file in place, since containers have it mounted.
+
+    Shorter text is padded with newlines instead of truncating, so a reader never sees an empty
+    file.
+    """
     with os.fdopen(os.open(file, os.O_RDWR | os.O_CREAT, 0o644), "r+b", buffering=0) as opened:
         before = opened.readall()
         if (after := text.encode().ljust(len(before), b"\n")) != before:

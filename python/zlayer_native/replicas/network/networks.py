@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Networks:
-    """Runs a `Keeper` for as long as a replica needs a network, or parts of one remain."""
+    """Runs a `Keeper` while a replica needs a private network, or the node has remains of one."""
 
     def __init__(self, session: Session, driver: ProcessDriver, private_key: str) -> None:
         self._session, self._driver = session, driver
@@ -53,14 +53,17 @@ class Networks:
         return additions._replace(variables=variables, private_address=address)
 
     def check_ports(self, replica: NewReplica) -> None:
-        """Raise `CannotStart` while a fixed port is still published: the map may lag behind."""
+        """Raise `CannotStart` while a fixed port of the replica is still published on this node.
+
+        That happens while the node's network map lags behind the assignments.
+        """
         fixed = {port["port"] for port in replica["spec"]["place"]["ports"]}
         if self._keeper and (held := fixed & self._keeper.held_ports):
             reason = f"waiting until port {min(held)} is no longer published"
             raise CannotStart(reason, is_early=True)
 
     def add_faults(self, statuses: Sequence[ReplicaStatus]) -> list[ReplicaStatus]:
-        """Return the statuses, with what does not work for each replica."""
+        """Return the statuses, with each replica's network fault added to its detail."""
         if self._keeper is None:
             return [*statuses]
         faults, call = self._keeper.faults, self._driver.faults.call

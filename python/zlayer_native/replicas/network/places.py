@@ -10,16 +10,16 @@ from pathlib import Path
 PREFIX = "zlayer-"
 #: The name by which a replica in a network reaches its node.
 NODE_NAME = "host.docker.internal"
-#: The hub's link to the host.
+#: The name of the interface that connects the hub (the node's router namespace) to the host.
 UPLINK = "host"
-#: The prefix of the hub's links to replicas.
+#: The name prefix of the interfaces that connect the hub to replicas.
 REPLICA_LINK = "r"
 
 _NAMESPACES = Path("/run/netns")
 
 
 class Places:
-    """The resources of the daemon whose guard has this folder. None survives a reboot."""
+    """Names and paths of one daemon's network resources, none of which survives a reboot."""
 
     def __init__(self, guard_folder: Path) -> None:
         suffix = f"{binascii.crc32(os.fsencode(guard_folder.absolute())) >> 4:07x}"

@@ -22,7 +22,11 @@ class Reservations:
         self._sockets: dict[_Key, socket.socket] = {}
 
     def hold(self, ports: Sequence[OpenPort]) -> tuple[list[PublishedPort], dict[int, str]]:
-        """Hold exactly these ports. Return those to open and, by fence, why others stay closed."""
+        """Reserve exactly these ports.
+
+        Returns the ports whose traffic can be forwarded, and by replica fence the reason why a port
+        could not be reserved.
+        """
         wanted = {_key(port["declared"]): port for port in ports}
         for key in self._sockets.keys() - wanted.keys():
             self._sockets.pop(key).close()

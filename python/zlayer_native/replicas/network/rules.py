@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
     from zlayer_native.model.generated.spec import PublishedPort
 
-#: The mark of a flow in the hub: the last 16 bits of its replica's address, and a bit for UDP.
+#: Masks for the conntrack mark of a flow in the hub: the last 16 bits of the replica's address, and
+#: one bit that is set for UDP.
 _NUMBER, _UDP = 0xFFFF, 0x10000
 #: On the host, the mark of a UDP flow that began before its port was published.
 EARLY_FLOW = 0x7A6C0001
@@ -49,7 +50,8 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
     local = [replica["address"] for replica in network_map["replicas"]]
     known = _set([node["hub"], *sorted(_members(network_map))])
     refuse = [
-        # An ingress may know of a replica before the map does.
+        # The ingress may know of a new replica before the network map does, so drop instead of
+        # rejecting: the sender then retries.
         f"{_FROM_HOST} ip saddr {host} ip daddr != {known} drop",
         # Another node may have a newer map. Drop silently, so that its replica retries.
         f'iifname != "{REPLICA_LINK}*" iifname != "{UPLINK}" drop',
@@ -63,7 +65,8 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
     forward = [
         "ct state invalid drop",
         "ct state new jump note",
-        # Without a tunnel, the default route would take it to the host unencrypted.
+        # Without a tunnel, the default route would send a packet for another node's private address
+        # to the host, unencrypted.
         f"{_TO_HOST} ip daddr {private} ip daddr != {host} goto refuse",
         *_allowed(network_map, host),
         "goto refuse",
@@ -119,7 +122,7 @@ def _translations(network_map: NetworkMap, node: NodeAddresses) -> Iterator[str]
 
 
 def stale_flows(before: NetworkMap, after: NetworkMap) -> Iterator[tuple[int, int]]:
-    """Yield the marks and masks of the hub's flows that a new map must end.
+    """Yield the conntrack mark and mask of each tracked flow that a new network map must end.
 
     A TCP connection may finish at a replica that gets no new ones, but a UDP flow would stay there
     forever.

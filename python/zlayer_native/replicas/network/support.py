@@ -128,9 +128,9 @@ def _offer(guard_folder: Path, node_id: int, settings: NetworkSettings) -> Netwo
 
 
 def _keys(file: Path, node_id: int) -> tuple[str, str]:
-    """Return the private and public key.
+    """Return the private and the public WireGuard key.
 
-    They last one boot, so a clone or backup can't use them.
+    They are replaced at each boot, so a clone or a backup of this machine can't use them.
     """
     owner = f"{Path('/proc/sys/kernel/random/boot_id').read_text().strip()}/{node_id}"
     with contextlib.suppress(OSError, ValueError):

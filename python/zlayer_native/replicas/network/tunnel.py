@@ -101,7 +101,10 @@ class Tunnel:
         self._misses = {}
 
     def clear_remains(self) -> None:
-        """Once the hub has no link, remove a half-made one and wait for wireguard-go to exit."""
+        """Remove a half-made WireGuard link from the host, and wait for wireguard-go to exit.
+
+        Call this only when the hub has no such link.
+        """
         self.close()
         if self._link in kernel.links():
             kernel.ip(f"link delete {self._link}")

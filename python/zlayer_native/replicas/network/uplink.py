@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Uplink:
-    """The link, the table and the forwarding of one daemon on its host."""
+    """One daemon's network interface, nftables table and forwarding settings on its host."""
 
     def __init__(self, places: Places, mtu: int) -> None:
         self._places, self._link, self._mtu = places, places.name, mtu
@@ -65,7 +65,7 @@ class Uplink:
         *,
         is_check: bool,
     ) -> None:
-        """Bring the host's rules up to date. A check also restores what others have removed."""
+        """Update the host's rules. With `is_check`, also restore rules that others have removed."""
         names = {name for name in kernel.links() if re.fullmatch(r"[\w.@-]+", name, re.ASCII)}
         closed = {name for name in names - {"lo"} if not _forwards(name)}
         opened = self._opened()

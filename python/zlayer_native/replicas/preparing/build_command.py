@@ -30,18 +30,19 @@ class BuildOrder(TypedDict):
     """The daemon's request for a build."""
 
     command: list[str]
-    #: Read-only cache entries: the artifact, and those of `Packages`.
+    #: Paths of read-only cache entries: the unpacked artifact (`tree`), and the `environment` and
+    #: `code` of `Packages`.
     tree: str | None
     environment: str | None
     code: str | None
-    #: Without an artifact: the files for its working directory, in base64.
+    #: If there is no artifact: the files for the build's working directory, by name, in base64.
     files: NotRequired[dict[str, str]]
     #: Empty folders: for the result, and for temporary files.
     target: str
     scratch: str
     #: `uid`, `gid` and `groups` of the replica; None for this process's own.
     ids: dict[str, Any] | None
-    #: The fields of the `Root` that it runs in, if any.
+    #: The fields of the `Root` (image or sandbox) that the build runs in, if any.
     root: NotRequired[dict[str, Any]]
     variables: dict[str, str]
     #: Values that the output must not show.

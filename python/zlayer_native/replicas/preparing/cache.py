@@ -29,15 +29,15 @@ from zlayer_native.system.files.state_files import read_state
 _KEPT_MIN_SECS, _KEPT_MAX_SECS = 60, 7 * 86_400
 #: Seconds for which a download can be resumed.
 _DOWNLOAD_KEPT_SECS = 3600
-#: Share of the size that is reserved for uv's own cache. Without that, the next environment would
-#: download and store the same packages again.
+#: Share of the cache's size limit that is reserved for uv's own cache. Without that, the next
+#: environment would download and store the same packages again.
 _UV_SHARE = 0.1
 
 
 class _Record(TypedDict):
     folder: str
     bytes: int
-    #: Id of the boot in which it was made; None once it is synced to disk.
+    #: The boot id at which the entry was made; None once the entry is synced to disk.
     boot: str | None
     notes: NotRequired[dict[str, Any]]
 
@@ -56,10 +56,11 @@ class Cache:
         self._entries, self._replicas = root / "entries", root / "replicas"
         self.downloads, self.trash = root / "downloads", root / "trash"
         self._boot = _boot_id()
-        #: Paths that a step is working on, listed once per step.
+        #: Paths that are in use, which the collector must keep. A path is listed once for each
+        #: user.
         self._busy: list[Path] = []
-        #: Disk space in uv's folders that no entry shares. A folder is missing if it may have
-        #: changed.
+        #: For each of uv's cache folders, the disk space that it shares with no cache entry. A
+        #: folder is left out if it may have changed since it was measured.
         self.uv_bytes: dict[Path, int] = {}
 
     def make_folders(self) -> None:

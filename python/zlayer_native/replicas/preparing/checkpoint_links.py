@@ -54,7 +54,8 @@ def entries_with_targets(
             destinations[name] = destination
             left_out.pop(name, None)
             if is_file and link.real != name:
-                # It is below another link, which the next folder may lack: store a copy instead.
+                # The link is below another link, which the next attempt's folder may lack, so store
+                # a copy of its target instead.
                 items.pop(name, None)
                 wanted[name] = destination
             else:
@@ -63,8 +64,8 @@ def entries_with_targets(
     for name, destination in destinations.items():
         if name in items and (link := items[name]).target:
             parent = posixpath.dirname(name)
-            # The next attempt has another folder without the unstored links, so point straight at
-            # the target.
+            # The link leads through links that are not stored, and that the next attempt's folder
+            # will lack. So point it straight at its final target.
             if posixpath.normpath(posixpath.join(parent, link.target)) not in items:
                 items[name] = link._replace(
                     target=posixpath.relpath(f"/{destination}", f"/{parent}")

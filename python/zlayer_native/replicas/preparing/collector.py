@@ -16,7 +16,8 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself.
 _DELAY_SECS = 5.0
-#: Seconds between rounds without a change: while the cache is too large, and otherwise.
+#: Seconds between cleanings when nothing changes: the first value applies while the cache is too
+#: large, the second otherwise.
 _OVER_SECS, _INTERVAL_SECS = 30.0, 3600.0
 
 _log = get_logger(__name__)
@@ -80,7 +81,8 @@ class Collector:
             try:
                 cache.make_folders()
                 await self._collect(is_disk_full=is_disk_full)
-                # The space that only uv uses is known only once the entries are deleted.
+                # Measure uv's cache only now: it shares files with the entries, so its own size is
+                # known only after the unused entries are deleted.
                 if folders := cache.unmeasured():
                     sizes = await run_step("measure", {"folders": folders})
                     cache.uv_bytes.update(zip(folders, sizes, strict=True))

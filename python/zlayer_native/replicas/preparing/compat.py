@@ -1,4 +1,4 @@
-"""Installs as release a44bb0f0 did, for versions without `exact_requirements`.
+"""Installs requirements as release a44bb0f0 did, for specs without `exact_requirements`.
 
 This keeps their packages and cache keys unchanged: a lock file is not checked, the project itself
 is not installed, and five of pip's settings apply unless uv has its own.

@@ -45,7 +45,8 @@ def download(url: str, sha256: str, path: str, max_bytes: int) -> None:
                 raise Failure(f"{shown(url)} is larger than {limit}", "version")
             if (actual := _hash(file)) != sha256:
                 part.unlink()
-                # The hash may be that of the file before a server or a proxy compressed it.
+                # The expected hash may be that of the file before a server or a proxy compressed
+                # it.
                 if "Content-Encoding" not in response.headers or not _decode(
                     file, part, sha256, max_bytes
                 ):

@@ -125,7 +125,7 @@ def is_wanted(spec: Mapping[str, Any]) -> bool:
 
 
 def find(cache: Cache, wanted: Wanted, fence: int) -> Packages | None:
-    """Claim the entries for a replica, and return them if they all exist."""
+    """Reserve the cache entries of the wanted packages for a replica; return them if all exist."""
     cache.claim(fence, wanted.key)
     if (folder := cache.find(wanted.key)) is None:
         return None
@@ -142,7 +142,11 @@ def find(cache: Cache, wanted: Wanted, fence: int) -> Packages | None:
 async def install(
     cache: Cache, wanted: Wanted, secret: Callable[[str], Awaitable[str]], progress: Progress
 ) -> None:
-    """Install into the cache. Calls with the same `family` must not overlap."""
+    """Install the wanted packages into the cache.
+
+    Calls with the same `wanted.family` (the hash of the requirements and settings) must not
+    overlap.
+    """
     secrets = {name: await secret(source) for name, source in wanted.secrets.items()}
     has_layers = wanted.key != wanted.family
     prefix = f"{wanted.family}-"

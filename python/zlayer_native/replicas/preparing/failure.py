@@ -5,16 +5,18 @@ from __future__ import annotations
 import errno
 from typing import Literal
 
-#: `version`: it would fail anywhere. `unsupported`: this node lacks something that others may have.
-#: `node`: a possibly transient fault of this machine or of something that it depends on. `disk`:
-#: the same, and emptying the cache may help.
+#: What caused a failure. `version`: the service's declaration, so it would fail on any node.
+#: `unsupported`: this node lacks something that others may have. `node`: a possibly transient fault
+#: of this machine or of something that it depends on. `disk`: like `node`, and emptying the cache
+#: may help.
 Blame = Literal["version", "unsupported", "node", "disk"]
 
 
 class Failure(Exception):
     """A step has failed. The message is for the user."""
 
-    #: Not a bug. It isn't a `ZLayerError`, since the helper process doesn't import those.
+    #: Tells `is_expected` that this error is not a bug. The class is not a `ZLayerError`, since the
+    #: helper process doesn't import those.
     is_expected = True
 
     def __init__(self, message: str, blame: Blame) -> None:

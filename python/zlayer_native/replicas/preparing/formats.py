@@ -10,7 +10,8 @@ from typing import IO
 from zlayer_native.replicas.preparing.failure import Failure
 
 TARS = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz")
-#: Release a44bb0f0 did not unpack these, so a program may expect the file itself in its folder.
+#: Archives that are unpacked and also kept as a file. Release a44bb0f0 did not unpack these
+#: formats, so a program may expect the archive itself in its folder.
 KEPT_TARS = (".tar.zst", ".tar.zstd", ".tzst", ".tbz", ".tb2", ".tz2", ".tar.lzma")
 ZIPS = (".zip", ".whl")
 

@@ -14,7 +14,8 @@ from pathlib import Path
 
 from zlayer_native.replicas.preparing.failure import Failure, from_os_error
 
-#: Memory limit for an archive's headers, which the libraries read whole. Ample for a million.
+#: Memory limit while unpacking, because the libraries read all of an archive's headers into memory.
+#: It is ample for a million entries.
 _UNPACK_MEMORY_BYTES = 1 << 30
 #: Added to `oom_score_adj`, as the guard does for replicas (`sys/oom.rs`).
 _OOM_MARGIN = 500

@@ -59,10 +59,12 @@ class Images:
         uses = (file for file in self._uses.glob("*.*") if file.stem.isdecimal())
         self._users = {(int(file.stem), file.suffix[1:]) for file in uses}
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
-        #: Held while images are removed. No pull may overlap that, since it relies on their layers.
+        #: Held while images are removed. No pull may run meanwhile, since a pull may reuse their
+        #: layers.
         self._store = asyncio.Lock()
         self._pulls = 0
-        #: Whether the store may hold something without a record, and whether the disk was full.
+        #: `_has_rubbish`: Podman's store may hold data that has no record. `_is_full`: the disk was
+        #: found full since the last eviction.
         self._has_rubbish, self._is_full = self._folder.exists(), False
         self._changed = asyncio.Event()
         self._collector = spawn(self._collect(), "zlayer-images")
@@ -81,7 +83,8 @@ class Images:
         """
         image = spec["image"]
         pinned = for_podman(image["reference"], image["digests"].get(os.uname().machine))
-        # Each login has its own key, so the cache can't leak a private image past the registry.
+        # The key includes the login, so a service without it can't get a private image from the
+        # cache.
         login = image["secret"] and (spec.get("project"), image["secret"])
         key = hashlib.sha256(repr((pinned, login)).encode()).hexdigest()[:32]
         for folder in (self._folder.parent, self._folder, self._records, self._uses):
@@ -93,7 +96,7 @@ class Images:
             if (record := self._read(key)) is None:
                 text = await secret(image["secret"]) if login else None
                 record = self._with_absolute_layers(await self._pull(key, pinned, text, progress))
-        # Not taken from the record, because those written by 0.3.0 lack it.
+        # Read the health check from Podman's store, because records written by 0.3.0 lack it.
         if check := health_check_of(self._folder, record["id"]):
             record["config"]["Healthcheck"] = check
         return record
@@ -118,7 +121,7 @@ class Images:
         await asyncio.wait([self._collector])
 
     def _drop_foreign_store(self) -> None:
-        """Forget the images that were pulled without root if this is root, and vice versa."""
+        """Discard the image store if root filled it and this worker is not root, or vice versa."""
         marker, store = self._folder / "puller", self._folder / "store"
         current = "root" if os.geteuid() == 0 else "user"
         puller = marker.read_text(errors="replace") if marker.exists() else ""
@@ -198,9 +201,9 @@ class Images:
             _log.warning("unused images can't be removed", why=str(error))
 
     async def _evict(self) -> None:
-        """Keep the images in use, then the most recently used.
+        """Remove images, keeping those in use and then the most recently used that fit the limit.
 
-        A shared layer counts for each image.
+        A layer that several images share counts towards the size of each.
         """
         used = {key for _, key in self._users}
         sizes: dict[str, int] = {}

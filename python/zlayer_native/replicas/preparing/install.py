@@ -38,7 +38,7 @@ class Environment(TypedDict):
     digest: str
     #: The packages that are pinned to a version.
     pins: list[str]
-    #: The requirements that it excludes.
+    #: The requirements that are folders of the artifact, and so are not in the environment.
     folders: list[str]
 
 
@@ -48,8 +48,8 @@ class Installed(TypedDict):
     #: Size of `target`.
     bytes: int
     warnings: list[str]
-    #: With `code`: its size, whether it has packages, and the environment, which may be a known
-    #: one.
+    #: Only if the order has `code`: the size of that folder, whether the artifact has packages of
+    #: its own, and the environment that was used, which may have existed before.
     code_bytes: NotRequired[int]
     has_packages: NotRequired[bool]
     environment: NotRequired[Environment]

@@ -24,7 +24,8 @@ _WITHOUT_URL = re.compile(r"^(?!-|.*://).*", re.MULTILINE)
 #: Without a limit, git waits for ever for a host that has stopped answering.
 _DEFAULTS = {"GIT_HTTP_LOW_SPEED_LIMIT": "1", "GIT_HTTP_LOW_SPEED_TIME": "60"}
 _DEFAULTS |= {"UV_PYTHON_DOWNLOADS": "never"}
-#: Stops uv from searching the worker's parent folders for a workspace and settings.
+#: A dummy `pyproject.toml`, which stops uv from searching the worker's parent folders for a
+#: workspace and settings.
 _BOUNDARY = b'[project]\nname = "none"\nversion = "0"\n[tool.uv]\n'
 
 

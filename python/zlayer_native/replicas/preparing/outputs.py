@@ -136,7 +136,8 @@ class _Packer:
     ) -> None:
         self._root, self._max_bytes = root, max_bytes
         self.left_out: LeftOut = {}
-        #: The non-wildcard names that are missing, and those that matched a file or folder.
+        #: Of the patterns without wildcards: `_missing` has those that matched nothing, and
+        #: `_required` the files and folders that the others matched.
         self._missing: list[str] = []
         self._required: list[str] = []
         names: dict[str, str] = {}
@@ -199,8 +200,8 @@ class _Packer:
                 break
             self.found = {name: item for name, item in self.found.items() if name not in torn}
             archive.truncate(archive.seek(0))
-        # tar ignores data after the end. Servers use it to tell when the archive can go
-        # (`outputs.rs`).
+        # Append the lane's fence after the end of the archive, where tar ignores it. The servers
+        # read it to tell when they can delete the archive (`outputs.rs`).
         mark = f"zlayer outputs of lane {fence}".encode().ljust(512, b"\0")
         end = packing.end(self.left_out) + mark
         digest.update(end)

@@ -22,7 +22,8 @@ from zlayer_native.system.files.state_files import read_state
 
 #: Seconds without progress after which a pull is abandoned. There is no limit on the total time.
 _STALL_SECS = 120.0
-#: Bytes that count as progress: an idle Podman writes a few to itself.
+#: Minimum bytes that Podman must write to count as making progress, since it writes a few even when
+#: idle.
 _PROGRESS_BYTES = 4096
 _POLL_SECS = 0.5
 _PASSED = re.compile(

@@ -37,7 +37,7 @@ from zlayer_native.system.supervision import all_of
 
 #: Maximum helper processes that work on the disk at once.
 _LOCAL_STEPS_MAX = 4
-#: The subfolder of an entry that tasks read.
+#: The subfolder of a cache entry that holds the files which tasks read.
 _FILES = "files"
 #: Seconds without progress after which a download of needed outputs is reported and restarted.
 _NEEDED_PATIENCE_SECS = 3.0
@@ -100,7 +100,8 @@ class Programs:
             copy = self._cache.new_copy(replica["fence"])
             if built is None and code is None:
                 if replica["spec"].get("image") and ids is None:
-                    # Its entrypoint may change to another user. The outer folder stays closed.
+                    # An image's entrypoint may switch to another user, so use a subfolder that all
+                    # can read. The outer folder stays closed to the host's users.
                     copy /= "source"
                     copy.mkdir()
                     copy.chmod(0o755)
@@ -167,7 +168,9 @@ class Programs:
         places: Mapping[str, Any],
         more: Mapping[str, Any],
     ) -> Path:
-        """Return the folder that a step of `task_files` makes, once for all lanes of a run.
+        """Return a cached folder of stored files that tasks read, such as inputs or needed outputs.
+
+        A step of `task_files` fills it once, for all replicas of a run on this node.
 
         Only `ids` can reach it. Inside, everything is readable: an image may have several users.
 
@@ -225,9 +228,9 @@ class Programs:
     async def _fetch_needed(
         self, places: Mapping[str, Any], sha256: str, size: int, file: Path
     ) -> None:
-        """Fetch a needed task's outputs.
+        """Download the outputs of a task that this job needs.
 
-        A majority had them, so if they're missing, they're lost.
+        They were stored on a majority of the servers, so if no server has them now, they are lost.
         """
         try:
             await self._fetch(sha256, size, file, patience=_NEEDED_PATIENCE_SECS)
@@ -278,14 +281,14 @@ class Programs:
     async def _tree(
         self, artifact: Mapping[str, Any], project: str, fence: int, progress: Progress
     ) -> Path:
-        """Return the unpacked artifact.
+        """Return the folder of the unpacked artifact.
 
-        Projects never share one, since a URL may claim any hash.
+        Projects never share that folder, since an artifact with a URL may claim any hash.
         """
         name = artifact["name"]
         file = self._cache.downloads / artifact["sha256"]
-        # Release a44bb0f0 unpacked these differently, so they get a new key. Not for a URL, which
-        # may be gone.
+        # Release a44bb0f0 unpacked these formats differently, so they get a new cache key. An
+        # artifact from a URL keeps the old key, since the URL may no longer work.
         needs_new_key = name.lower().endswith((*KEPT_TARS, ".zip")) and not artifact.get("url")
         described = f"{project}{file.name}/{name}{'/2' if needs_new_key else ''}"
         key = hashlib.sha256(described.encode()).hexdigest()[:32]

@@ -112,7 +112,7 @@ class Recipe:
         return {*re.findall(r"\$\{([A-Z0-9_]+)\}", "\n".join(self.lines))}
 
     def is_opaque(self) -> bool:
-        """Return whether it is a `pylock.toml` with paths, which may depend on any file."""
+        """Whether the requirements are a `pylock.toml` with paths, which may depend on any file."""
         text = self.texts.get(self.file or "", "")
         return Path(self.file or "").match("pylock*.toml") and bool(re.search(r"\bpath *=", text))
 

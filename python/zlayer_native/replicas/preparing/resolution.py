@@ -42,9 +42,9 @@ class Unlocked:
     def resolve(
         self, python: str, former: Sequence[str], is_known: Callable[[list[str]], bool]
     ) -> list[str]:
-        """Return the pinned packages.
+        """Return the packages with pinned versions.
 
-        The `former` versions are kept if they give a known result.
+        The `former` pins are preferred if `is_known` says that they match an existing environment.
         """
         command = ("pip", "compile", f"--python={python}", *_PLAIN, *self._arguments, *self._inputs)
         if former:
@@ -56,9 +56,9 @@ class Unlocked:
         return lines_of(self._run(*command, silent=True))
 
     def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
-        """Install everything but the artifact's folders, and return those.
+        """Install the requirements, and return those that are skipped as folders of the artifact.
 
-        Without `pins`, install all.
+        If `pins` is None, those folders are installed too.
         """
         python = f"--python={venv}/bin/python"
         arguments = [*self._arguments, *(f"--requirements={item}" for item in self._inputs)]
@@ -124,7 +124,7 @@ class Locked:
         return [*lines, *sorted(sources)]
 
     def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
-        """Install all but the artifact's folders, and return those."""
+        """Install all packages except folders of the artifact, and return the skipped ones."""
         python, lines = f"--python={venv}/bin/python", pins or ()
         self._install_from_mirror(python, lines)
         local_packages = [
@@ -145,9 +145,9 @@ class Locked:
         )
 
     def _check(self, python: str) -> None:
-        """Refuse a stale lock file.
+        """Raise `Failure` if the lock file is out of date.
 
-        Check it without the worker's indexes, which make it look stale.
+        The check ignores the worker's package indexes, which would make the file look out of date.
         """
         check = ("lock", "--check", self._project, f"--python={python}")
         empty = self._installation.scratch / "no-settings"
@@ -177,7 +177,11 @@ class Locked:
             raise Failure(message, "version") from None
 
     def _install_from_mirror(self, python: str, lines: Sequence[str]) -> None:
-        """Get the files from the worker's index rather than the lock's, if their hashes match."""
+        """Try to install the locked packages from the worker's own package index.
+
+        This replaces the index that `uv.lock` names, provided that the files have the locked
+        hashes.
+        """
         installation = self._installation
         if not installation.translated.has_own_index:
             return

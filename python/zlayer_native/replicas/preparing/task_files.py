@@ -37,7 +37,7 @@ def lay_out(target: str, files: Mapping[str, str]) -> int:
 
 
 def index(target: str, files: Mapping[str, str], count: int) -> int:
-    """Write the inputs of a job as the guard reads them: their offsets, and then their bytes."""
+    """Write a job's inputs in the guard's format: a table of offsets, then the inputs' bytes."""
     ((place, file),) = files.items()
     with Path(file).open("rb") as stored:
         lines = stored.read(BYTES_MAX + INPUTS_MAX).removesuffix(b"\n").split(b"\n", INPUTS_MAX)

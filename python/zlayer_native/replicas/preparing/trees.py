@@ -48,7 +48,7 @@ def copy(source: str, target: str, owner: list[int] | None, *, shares: bool = Tr
                     os.fchmod(new.fileno(), stat.S_IMODE(status.st_mode))
             if owner is not None:
                 os.lchown(path, *owner)
-    # Last, so that its user can't reach into it while it is filled.
+    # Give the folder away last, so that the new owner can't change it while it is being filled.
     if owner is not None:
         os.lchown(target, *owner)
 
@@ -85,7 +85,10 @@ def _path_files(folder: Folder) -> list[str]:
 
 @contextlib.contextmanager
 def entered(folder: Path | None, ids: Mapping[str, Any] | None) -> Iterator[str | None]:
-    """Yield the `cwd` of a user's process: `subprocess` would follow the user's links as root."""
+    """Yield a `cwd` for a user's process, after opening the folder with that user's rights.
+
+    Given the plain path, `subprocess` would follow the user's links as root.
+    """
     if folder is None or ids is None:
         yield None if folder is None else str(folder)
         return

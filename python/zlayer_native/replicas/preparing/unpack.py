@@ -57,7 +57,7 @@ def unpack(
     except _Refusal as refusal:
         if not is_kept or archive_bytes > max_bytes:
             raise
-        # Keep just the file, so that a program that unpacks it itself still works.
+        # Keep only the archive itself, so that a program that does its own unpacking still works.
         delete_tree(target)
         Path(target).mkdir(0o700)
         tree = _Tree(Path(target), name, max_bytes, max_files)
@@ -215,7 +215,8 @@ class _Tree:
             raise self.failure(
                 f"{name!r} is a hard link to {target!r}, which is not a file in the archive"
             )
-        # Counts with its full size: in each replica's copy it is a separate file.
+        # A hard link counts with its full size, since it becomes a separate file in each replica's
+        # copy.
         self._place(name, source.stat().st_size).hardlink_to(source)
 
     def add_link(self, name: str, target: str) -> None:

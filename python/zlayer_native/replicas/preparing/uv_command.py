@@ -86,7 +86,7 @@ class Uv:
             workdir: overrides `self.workdir`.
         """
         lines: deque[str] = deque(maxlen=_LINES_KEPT)
-        # Kept in memory, since either may contain a password.
+        # Standard input and output are kept in memory, since either may contain a password.
         with _in_memory() as stdin, _in_memory() as stdout:
             stdin.writelines(f"{line}\n" for line in given)
             stdin.seek(0)

@@ -1,4 +1,4 @@
-"""Keeps a project's account out of the closed folders below its allowed paths.
+"""Keeps a project's account out of folders that it may not enter, below the allowed host paths.
 
 A path's *anchor* is the allowed path that contains it. Only the anchor is opened as root, and the
 rest of the path as the account. The guard enforces that at every start. The check here comes first,
@@ -32,7 +32,7 @@ def outermost(allowed: Iterable[str]) -> list[str]:
 
 
 def places_in_volumes(spec: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the host's paths of the mount points and the `workdir` that lie in a host volume."""
+    """Yield the host paths of a service's mount points and `workdir` that lie in a host volume."""
     volumes = spec.get("volumes", {}).values()
     hosts = {volume.get("at") or volume.get("host"): volume.get("host") for volume in volumes}
     for place in filter(None, (spec["workdir"], *hosts, *spec.get("files_at", {}).values())):

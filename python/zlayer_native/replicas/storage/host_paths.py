@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 
 #: Maximum number of folders remembered as mounted in containers; the newest are kept.
 _MOUNTED_MAX = 1000
-#: Seconds after which a link is checked without other replicas' unresponsive folders.
+#: Seconds to wait for the folders of other replicas when checking a link. After that, the check is
+#: repeated without the folders that may hang.
 _OTHERS_SECS = 3.0
 
 
@@ -68,7 +69,7 @@ class HostPaths:
         self._lock = threading.Lock()
 
     async def anchors(self, replica: NewReplica, ids: Ids | None) -> dict[str, str]:
-        """Return each of a replica's paths with the folder from which its account must reach it.
+        """Map each host path of a replica to the folder from which its account must reach it.
 
         There are none if the replica's author could have chosen the worker's own account.
 

@@ -46,7 +46,11 @@ def fill(
 
 
 def give(volume: StoredVolume, declared: Mapping[str, Any], root: Root, ids: Ids) -> None:
-    """Give a volume to its user, unless it has the image's rights and the user can write."""
+    """Give a volume to the replica's user.
+
+    It is left alone if it has the owner and mode of the image's folder, and the user can write to
+    it.
+    """
     status = volume.path.stat()
     source = _in_image(declared, root)
     shift = 3 if status.st_gid in (ids.gid, *ids.groups) else 0
@@ -91,7 +95,8 @@ def _copy_status(status: os.stat_result, path: Path, owner: Ids | None) -> None:
     if stat.S_ISDIR(status.st_mode):
         path.chmod(stat.S_IMODE(status.st_mode))
     elif not stat.S_ISLNK(status.st_mode):
-        # Drop setuid and setgid: a later version without an image could run the file on the host.
+        # Drop setuid and setgid: a later version of the service may have no image, and run the file
+        # on the host.
         path.chmod(status.st_mode & 0o777)
     os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
 

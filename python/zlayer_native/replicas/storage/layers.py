@@ -15,7 +15,8 @@ from typing import NamedTuple
 from zlayer_native._bridge import syscalls
 from zlayer_native.system.files.folders import LINKS_MAX
 
-#: Attributes that make a folder hide its namesakes in lower layers: as root, and rootless.
+#: The overlayfs attributes that make a folder hide folders of the same name in lower layers. The
+#: first is used as root, the second without root.
 _OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
 
 
@@ -23,7 +24,8 @@ class Entry(NamedTuple):
     """A file, folder or link in an image."""
 
     status: os.stat_result
-    #: Its paths in the layers, topmost first. Only a folder has several.
+    #: The entry's path in each layer that contributes to it, topmost first. Only a folder can have
+    #: several.
     paths: Sequence[Path]
 
     @property

@@ -267,7 +267,8 @@ class _Writer:
 
     def __init__(self, folder: Folder, source: _Source, owner: tuple[int, int] | None) -> None:
         self._folder, self._source, self._owner = folder, source, owner
-        #: Applied last: a folder may be read-only, or have an ACL that its files would inherit.
+        #: The metadata of each folder. It is applied last, since a folder may be read-only, or have
+        #: an ACL that its files would inherit.
         self._folders = {"": _Metadata(os.geteuid(), os.getegid(), 0o700)}
         self._unchecked_bytes = 0
 

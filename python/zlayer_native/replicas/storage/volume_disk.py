@@ -37,7 +37,8 @@ class VolumeDisk:
         self.copies: list[DiskVolume] = []
         self.receiving: set[Path] = set()
         self.is_known = False
-        #: The copies in each slot's folder, and the folders that a thread is reading.
+        #: `_slot_copies` has the volume copies found in each slot's folder, and `_reading` the slot
+        #: folders that a thread is reading.
         self._slot_copies: dict[Path, list[DiskVolume]] = {}
         self._reading: set[Path] = set()
         self._fresh_until = 0.0
@@ -60,18 +61,21 @@ class VolumeDisk:
         unread = deque(slot for slot in slots if slot not in self._reading)
         rubbish: list[Path] = []
         while unread:
-            # Each slot that hangs holds one thread, which must not count against the others.
+            # Each hanging slot blocks one thread. Name the bulkhead after their number, so that
+            # they don't use up the thread limit for the other slots.
             bulkhead = Bulkhead(f"beside {len(self._reading)} slots")
             with contextlib.suppress(Overdue):
                 await bulkhead.call("reading volumes", self._read, unread, rubbish, secs=_SLOT_SECS)
         if not self.is_known and self._reading:
-            # Reading a slot may have begun just before the deadline.
+            # A slot that is still being read may have been started just before the deadline, so
+            # give it time.
             await asyncio.sleep(_SLOT_SECS)
         for slot in {*self._slot_copies} - {*slots}:
             del self._slot_copies[slot]
         copies = [copy for slot in slots for copy in self._slot_copies.get(slot, ())]
         self.is_known = True
-        # List the starting slots first: they wait for the report, which may be truncated.
+        # List the volumes of starting replicas first: those replicas wait for the report, which may
+        # be truncated.
         self.copies = sorted(
             copies, key=lambda copy: (copy["service"], copy["slot"]) not in starting
         )

@@ -61,11 +61,12 @@ class Identity(NamedTuple):
     """The identity that is stored beside a volume's data."""
 
     id: int
-    #: If it is the source of a move: the slot's number of failed moves at that time.
+    #: Set if the volume was the source of a move to another node: the slot's number of failed moves
+    #: at that time.
     superseded_at: int | None = None
 
     def is_stale(self, failed_moves: int) -> bool:
-        """Return whether the move that has superseded it may have been completed."""
+        """Return whether a move to another node may have completed, outdating this copy."""
         return self.superseded_at is not None and self.superseded_at >= failed_moves
 
 
@@ -84,12 +85,15 @@ class StoredVolume:
         if not (parts := _NAME.fullmatch(name)):
             raise ValueError(name)
         self.path = volumes_folder(folder) / parts[1] / parts[4]
-        #: Held while an identity of its slot is read or changed, by a start, a stream or a scan.
+        #: Held while the identity of any volume in this slot is read or changed, by a start, a
+        #: stream or a scan.
         self.changing = _path_lock(self.path.parent)
         self._id_file = self.path.with_name(f".{parts[4]}.id")
-        #: Contains `disk` or `folder`. It is outside `work/`, so it remains if that is not mounted.
+        #: A file that says whether the volume was a mounted `disk` or a plain `folder` when last
+        #: used. It is outside `work/`, so it remains if `work/` is not mounted.
         self._record = folder / "volumes-made" / name
-        #: Records that the folder has `_TAG`, which an empty replacement folder would lack.
+        #: A marker file: the volume's folder was given the attribute `_TAG`, which an empty
+        #: replacement folder would lack.
         self._tagged = self._id_file.with_suffix(".tagged")
         self._in_image = self._id_file.with_suffix(_IN_IMAGE)
 
@@ -123,7 +127,7 @@ class StoredVolume:
             return all(entry.name == "lost+found" for entry in entries)
 
     def identity(self) -> Identity | None:
-        """Return the identity of its data; None if it has no data. Data without one gets one."""
+        """Return the identity of the volume's data, creating one if needed; None without data."""
         with self.changing:
             if not self.path.is_dir() or self.loss():
                 return None
@@ -138,7 +142,10 @@ class StoredVolume:
             return new
 
     def mark(self, identity: Identity) -> None:
-        """Write its identity durably. A move's mark can be set and cleared even on a full disk."""
+        """Write the volume's identity durably.
+
+        An existing one can be updated even on a full disk.
+        """
         with self.changing:
             new = self._id_file.with_suffix(".new")
             new.unlink(missing_ok=True)
@@ -158,7 +165,7 @@ class StoredVolume:
 
     def _overwrite(self, identity: Identity) -> None:
         """Overwrite the id file in place, which needs no new block. A single sector is atomic."""
-        # Without spaces, it is no longer than the text that it replaces.
+        # Without spaces, the JSON is no longer than the text that it replaces.
         text = json.dumps(identity._asdict(), separators=(",", ":")).encode()
         with os.fdopen(os.open(self._id_file, os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:
             file.write(text.ljust(os.fstat(file.fileno()).st_size))
@@ -179,16 +186,19 @@ class StoredVolume:
         self.path.parent.chmod(0o700)
 
     def note_image(self, *, is_shared: bool) -> None:
-        """Record that an image uses it: a shared one, or one that the slot's folder protects."""
+        """Record that an image uses the volume, if it is shared or its slot's folder is private."""
         if is_shared or not self.path.parent.stat().st_mode & 0o077:
             self._in_image.touch(0o600)
 
     def is_in_image(self) -> bool:
-        """Return whether it is still as a replica with an image has left it."""
+        """Return whether the volume still has the permissions that a replica in an image left."""
         return self._in_image.exists()
 
     def open_parent(self) -> None:
-        """Let other accounts pass through the slot's folder, and close what images left open."""
+        """Let other accounts pass through the slot's folder.
+
+        Volumes that an image has used are made private first, since their modes may be open.
+        """
         for note in self.path.parent.glob(f".*{_IN_IMAGE}"):
             with contextlib.suppress(FileNotFoundError):
                 note.with_name(note.stem[1:]).chmod(0o700)
@@ -211,7 +221,10 @@ class StoredVolume:
             self.note_use()
 
     def note_use(self) -> None:
-        """Record its kind, so that a bare mount point or a new disk isn't mistaken for it."""
+        """Record whether the volume is a mounted disk or a folder, and tag it.
+
+        This way, a bare mount point or a new disk isn't mistaken for the volume later.
+        """
         kind = "disk" if self.is_mounted() else "folder"
         if not self._record.exists() or self._record.read_bytes() != kind.encode():
             self._record.parent.mkdir(0o700, exist_ok=True)

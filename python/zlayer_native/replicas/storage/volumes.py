@@ -134,7 +134,8 @@ def _claim_named(
             volume = _stored(replica, folder, name)
             assigned = replica.get("volumes", {}).get(name)
             if (is_shared := declared.get("shared", False)) and assigned is None:
-                # In mode `static`, a node may learn of the replica first.
+                # In mode `static`, a node may learn of the replica before it learns of the shared
+                # volume.
                 raise CannotStart(f"waiting for the record of volume {name}", is_early=True)
             if assigned and not assigned["made"] and replica["spec"].get("kind") == "per_node":
                 _check_no_former_slot(replica, folder, volume)
@@ -144,8 +145,8 @@ def _claim_named(
             with volume.changing:
                 _claim(volume, assigned, fill if image else None)
                 if image:
-                    # A move keeps the image's mode, and its target may be a slot folder that others
-                    # can enter.
+                    # A moved volume keeps the mode from its image, and may arrive in a slot folder
+                    # that others can enter.
                     if not is_shared and volume.path.stat().st_mode & 0o077:
                         volume.close_parent()
                     volume.note_image(is_shared=is_shared)
@@ -164,7 +165,8 @@ def _claim_named(
             elif ids is not None and ids.uid != 0:
                 give_tree(volume.path, ids)
     if is_new:
-        # Until it is recorded, a lost disk would look like one that never had the volume.
+        # Wait for the cluster to record the new volume. Until then, a lost disk would look like one
+        # that never had the volume.
         raise CannotStart("waiting for the cluster to record its new volume", is_early=True)
 
 
@@ -177,7 +179,7 @@ def _takes_shared(replica: NewReplica, declared: Mapping[str, Any], volume: Stor
 
 
 def _check_may_take(replica: NewReplica, volume: StoredVolume, ids: Ids) -> None:
-    """Refuse to take a volume from an image for the node's default user.
+    """Refuse to give the node's default user a volume that a replica in an image has used.
 
     The leader checks a declared `user` against the others, but doesn't know `services.user`.
     """
@@ -216,7 +218,8 @@ def _claim(
     volume.activate(number)
     identity = volume.identity()
     if identity is None:
-        # Servers before 0.3.0 don't know whether it was created, but this machine may.
+        # Servers before 0.3.0 don't say whether the volume was ever created, so use this machine's
+        # own record.
         was_made = assigned["made"] if assigned else volume.loss()
         if was_made:
             raise _volume_error(

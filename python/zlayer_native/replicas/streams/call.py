@@ -23,7 +23,7 @@ class Call(NamedTuple):
     driver: Driver
     #: Looks up the assignment with a given fence; None if there is none.
     assignment: Callable[[int], NewReplica | None]
-    #: Fences of the lanes whose kept files the caller may read; None for all.
+    #: The job replicas (by fence) whose leftover task files the caller may read; None for all.
     lanes: list[int] | None = None
 
     @property

@@ -60,7 +60,7 @@ async def serve(stream: Stream, call: Call) -> None:
             task.add_done_callback(lambda _: slots.release())
 
     async def keep_holding() -> None:
-        """Renew the holds on the logs: a reader that has stalled is still connected."""
+        """Keep telling the guard that a reader is connected, even if that reader has stalled."""
         while True:
             await asyncio.sleep(ALIVE_SECS)
             for fence in held.keys() - driver.live_names().keys():

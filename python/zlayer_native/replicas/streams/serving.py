@@ -33,7 +33,8 @@ _KINDS = {
     "image": "images",
     "checks": "checks",
 }
-#: The kinds that enter a replica. The server records an event unless the replica is missing.
+#: The stream kinds that give access to the inside of a replica. The server records an event for
+#: each, unless the replica is missing.
 _ENTERING = ("exec", "attach", "cp", "port-forward")
 #: Maximum open streams per worker. Each has two descriptors, and up to 2 MiB of buffers.
 STREAMS_MAX = 256
@@ -62,8 +63,8 @@ class StreamServer:
     ) -> None:
         self._driver, self._assignment, self._refused = driver, assignment, refused
         self._tasks: set[asyncio.Task[None]] = set()
-        #: Streams wait for this; until then, an earlier process's replicas would seem not to be
-        #: running.
+        #: Set once the replicas of an earlier process are adopted. Streams wait for it, since those
+        #: replicas would otherwise seem not to be running.
         self.has_adopted = asyncio.Event()
 
     def serve(self, descriptor: int) -> None:
@@ -88,7 +89,8 @@ class StreamServer:
                 await stream.send({"refused": str(error), "code": getattr(error, "code", "failed")})
             except (KeyError, TypeError, ValueError) as error:
                 await stream.send({"refused": f"malformed request: {error!r}", "code": "invalid"})
-            # Let the caller close first: otherwise its next frame could make it lose our last ones.
+            # Let the caller close first. If we closed, a frame that the caller sends next could
+            # make it lose our last frames.
             await first_of(stream.discard(), _send_keepalives(stream, _IDLE_SECS))
 
     async def _answer(self, stream: SocketStream) -> None:

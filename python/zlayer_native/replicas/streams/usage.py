@@ -20,10 +20,10 @@ _PARENT, _SESSION, _TIMES, _RESIDENT = 1, 3, slice(11, 15), 21
 
 
 class _Process(NamedTuple):
-    #: Its CPU clock in nanoseconds, read just before the other fields.
+    #: The process's CPU clock in nanoseconds, read just before the other fields.
     clock: int
-    #: When the other fields expire even if it hasn't run: it can lose pages or its parent while
-    #: asleep.
+    #: The time at which to read the process again even if it hasn't run, since a sleeping process
+    #: can lose pages or its parent.
     until: float
     parent: int
     session: int

@@ -142,7 +142,10 @@ async def _remove(stream: Stream, call: Call, volume: StoredVolume, request: Hea
 
 
 async def _activate(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
-    """Activate the copy with the `id`, as the next start would. `adopt` also clears its mark."""
+    """Make the staged copy with the `id` the volume's data, as the next start would.
+
+    With `adopt`, also clear the mark that says that a move has superseded the data.
+    """
     number = request["id"]
     if await _is_staged(volume, number):
         _check_idle(call, volume.path)
@@ -168,7 +171,7 @@ async def _find(stream: Stream, call: Call, volume: StoredVolume, request: Head)
 
 
 async def _supersede(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
-    """Mark the source of a move, so that no older record starts a replica on it."""
+    """Mark a volume as moved to another node, so that no outdated assignment starts on it."""
     _check_idle(call, volume.path)
     identity = await _require_identity(volume, request["id"])
     latest = max(request["failed_moves"], identity.superseded_at or 0)  # A request may arrive late.
@@ -253,8 +256,9 @@ def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None
     _check_unmounted(volume)
     if volume.path.is_symlink():
         raise Refused(f"{volume.path} is a link, which a copy would replace", code="refused")
-    # An earlier import may have been interrupted after its switch. Finish it now, so that a
-    # restored backup can't bring it back later.
+    # An earlier import may have been interrupted after the cluster switched to its staged copy.
+    # Activate that copy now, so that restoring a backup of the cluster can't bring the copy into
+    # use later.
     volume.activate(request["replaces"] or 0)
     existing = volume.identity()
     if existing and existing.superseded_at is None and request["replaces"] not in (0, existing.id):

@@ -31,7 +31,10 @@ class ClusterCaFiles:
         self._task: asyncio.Task[None] | None = None
 
     def watch(self, folders: PrivateFolders) -> None:
-        """Start watching: a replica has got such a file, or an earlier process left some."""
+        """Start keeping the CA files current.
+
+        Call it whenever replicas may have a new such file.
+        """
         self._written = None
         if self._task is None or self._task.done():
             self._task = spawn(self._keep_current(folders), "zlayer-replica-cas")

@@ -39,7 +39,8 @@ _CHECK_SECS = 0.5
 _RETRY_SECS = 2.0
 #: Seconds allowed for replacing a file, which delays the next renewals of other replicas.
 _WRITE_SECS = 5.0
-#: Maximum concurrent requests. Together with those for secrets, below a server's limit per worker.
+#: Maximum concurrent requests for identities. Together with the requests for secrets, this stays
+#: below a server's limit per worker.
 _REQUESTS_MAX = 8
 
 _log = get_logger("zlayer_native.replicas.identities")
@@ -112,9 +113,9 @@ class IdentityProvider:
         return self._folders
 
     def _renewals_and_servers(self) -> tuple[int, bytes]:
-        """Return the worker's renewal count and the servers file.
+        """Return how often the worker has renewed its certificate, and the servers file's content.
 
-        A change outdates replicas' files.
+        When either changes, the replicas' files must be rewritten.
         """
         current = self._session.state()["server"]
         servers = dict.fromkeys([*([current] if current else []), *self._session.servers])

@@ -1,4 +1,4 @@
-"""Gives a replica the addresses and the outputs of its `needs`, and a lane its inputs."""
+"""Gives a replica the addresses and outputs of its `needs`, and a job's replica its inputs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def reads_stored_files(replica: NewReplica) -> bool:
-    """Return whether a replica is a lane with inputs or needs, which are kept in the cache."""
+    """Return whether this is a job's replica with inputs or needs, whose files are cached."""
     job = replica["spec"].get("job")
     return bool(job and (job.get("each") or replica["spec"].get("needs")))
 
@@ -55,7 +55,7 @@ class NeedsProvider:
         """Do nothing: the preparer releases what is in the cache."""
 
     async def close(self) -> None:
-        """Do nothing, for the same reason."""
+        """Do nothing: the preparer closes the cache."""
 
     async def _fetch(self, fence: int) -> tuple[dict[str, str], list[Any]]:
         outputs: list[Any] = []

@@ -48,8 +48,8 @@ class _Job:
     def __init__(self, work: _Work, progress: Progress, *, never_gives_up: bool) -> None:
         self.progress = progress
         self.result: Additions | None = None
-        #: The last attempt's error. A node fault is kept during the retry: the leader measures how
-        #: long it lasts.
+        #: The last attempt's error. A node fault stays set during the retry, because the leader
+        #: measures how long the fault lasts.
         self.error: CannotStart | None = None
         self.task = start(self._run(work, never_gives_up), "zlayer-prepare")
 
@@ -114,7 +114,8 @@ class Preparer:
         self._warnings: dict[int, str] = {}
         #: The copies being filled for new volumes, by fence. The disk's sweep skips them.
         self._first_data: dict[int, dict[str, Path]] = {}
-        #: By the fence of the running replica, and the version that will replace it.
+        #: The preparations of new versions, by the fence of the running replica and the number of
+        #: the version that will replace it.
         self._successors: dict[tuple[int, int], _Job] = {}
 
     def prepare(self, replica: NewReplica) -> Additions | ReplicaStatus:
@@ -148,7 +149,10 @@ class Preparer:
         return status if job.error is None else {**status, "cause": job.error.cause}
 
     def prepare_successors(self, successors: Sequence[NewReplica]) -> bool:
-        """Prepare only these versions beside running replicas; return whether any is pending."""
+        """Prepare exactly these versions, which will replace running replicas.
+
+        Returns whether any of them is not ready yet.
+        """
         wanted = {(replica["fence"], replica["version"]): replica for replica in successors}
         for key in self._successors.keys() - wanted.keys():
             self._successors.pop(key).task.cancel()
@@ -182,7 +186,10 @@ class Preparer:
         return [*by_fence.values()]
 
     def keep_only(self, starting: AbstractSet[int], alive: AbstractSet[int]) -> None:
-        """Cancel all preparations except `starting`; release what neither they nor `alive` use."""
+        """Cancel the preparations of all replicas except `starting`.
+
+        Also releases the files and cache entries that no replica in `starting` or `alive` uses.
+        """
         for fence in self._jobs.keys() - starting:
             self._jobs.pop(fence).task.cancel()
         for fence in self._first_data.keys() - starting:

@@ -26,7 +26,7 @@ _EXCLUDE_CHARACTERS_MAX = 1024
 class Item(NamedTuple):
     """A file, folder or link that is to be packed."""
 
-    #: Its name in the folder, with no link before the last part.
+    #: The item's path in the folder, with links resolved in all but the last component.
     real: str
     mode: int
     size: int

@@ -22,9 +22,11 @@ CHUNK_BYTES = 512 << 10
 END = bytes(2 * tarfile.BLOCKSIZE)
 #: Stored as the owner's name, to mark a file that a task left unchanged from its artifact.
 UNCHANGED = "zlayer:unchanged"
-#: Prefix of the list of omitted files. It follows the end of the archive, where tar does not read.
+#: Prefix of the list of omitted files. The list follows the end of the archive, where tar does not
+#: read.
 LEFT_OUT_MARK = b"zlayer left out "
-#: Exit code of a program whose archive has that list. tar itself never uses it.
+#: Exit code of a packing program that has left files out and listed them. tar itself never uses
+#: this code.
 LISTED_EXIT_CODE = 3
 #: Maximum names in that list, and maximum characters of a name or a reason.
 _LISTED_MAX, _CHARACTERS_MAX = 200, 4096
@@ -130,6 +132,7 @@ def write_copy(root: Folder, real: str, excludes: Excludes) -> int:
     except (Refused, BrokenPipeError) as error:
         sys.stderr.write(f"{error}\n")
         return 1
-    # For callers of 0.2.0, which do not read the list.
+    # Also print the omitted files, for callers of release 0.2.0, which do not read the list in the
+    # archive.
     sys.stderr.writelines(f"{line}\n" for line in describe(left_out))
     return LISTED_EXIT_CODE if left_out else 0

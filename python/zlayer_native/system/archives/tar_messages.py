@@ -13,7 +13,8 @@ EXIT_CODE_MAX = 2
 _ABOUT_A_FILE = re.compile(rb"^tar: \./((?:\\.|[^:\\\n])*): (.*)$", re.MULTILINE)
 _ESCAPE = re.compile(rb"\\([0-3][0-7][0-7]|.)")
 _LETTERS = dict(zip(b"abfnrtv", b"\a\b\f\n\r\t\v", strict=True))
-#: Of a file that grew, the archive has the contents from when tar began to read it.
+#: Messages that don't mean a loss. For a file that grew, the archive has the contents from when tar
+#: began to read it.
 _HARMLESS = ("file changed as we read it", "socket ignored")
 _REASONS = {"File shrank": SHRANK, "File removed": "it was deleted before it was read"}
 

@@ -205,7 +205,11 @@ class _Writer:
             self._check_links()
 
     def _check_links(self) -> None:
-        """Let the system resolve each link, since it may accept other spellings of link names."""
+        """Remove links that lead outside, as the operating system resolves them.
+
+        Comparing names is not enough where the file system accepts other spellings, such as another
+        case.
+        """
         for name in self._links.keys() - self.left_out.keys():
             link, top = self._folder / name, self._folder.joinpath(*name.split("/")[: self._depth])
             if not link.is_symlink():

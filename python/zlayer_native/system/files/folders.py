@@ -58,7 +58,8 @@ class Entry(NamedTuple):
     #: Relative to the `Folder`.
     name: str
     status: os.stat_result
-    #: Its folder's descriptor, for `dir_fd`, and its name there. Valid until the walk continues.
+    #: The descriptor of the entry's folder, for `dir_fd`; `base` is the entry's name in that
+    #: folder. The descriptor is valid until the walk continues.
     parent: int | None
     base: str
 
@@ -316,7 +317,10 @@ class Folder:
 
 
 def _is_same_mount(first: int, second: int | None) -> bool:
-    """Whether two open folders are on one mount. Linux checks that before it refuses a rename."""
+    """Return whether two open folders are on the same mount.
+
+    Renaming `.` always fails, but Linux checks the mounts first and reports a difference as EXDEV.
+    """
     try:
         os.rename(".", ".", src_dir_fd=first, dst_dir_fd=second)
     except OSError as error:
@@ -378,7 +382,8 @@ def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
         flags &= ~NONBLOCK
     if (descriptor := _openat2(start, "/".join(parts), flags & ~NOFOLLOW, mode)) >= 0:
         return descriptor
-    # Linux before 5.6 has no openat2. After any other error, this finds the component that failed.
+    # Open one component at a time. Linux before 5.6 has no openat2, and after any other error this
+    # finds the component that failed.
     shown = within.path if within else Path()
     with contextlib.ExitStack() as opened:
         for part in parts[:-1]:

@@ -31,10 +31,10 @@ _GROUP_AND_OTHERS = stat.S_IRWXG | stat.S_IRWXO
 #: Names of the temporary files of `files.write_private`.
 TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}")
 
-#: Prefix of a folder with the files of a former member.
+#: Name prefix of a folder that holds the files from this machine's former membership in a cluster.
 SET_ASIDE = "set-aside-"
-#: Ignored names: those folders, and the file system's own, such as `lost+found`, `.snapshot` and
-#: `.nfs…`.
+#: Names that the checks ignore: `set-aside-` folders, and the file system's own entries, such as
+#: `lost+found`, `.snapshot` and `.nfs…`.
 _FOREIGN = re.compile(rf"lost\+found|{SET_ASIDE}.+|(?!{TEMPORARY.pattern}$)\..+")
 #: Folder of the replicas' guard. Its contents may be of any kind, and belong to any user.
 _REPLICAS = "services"
@@ -50,7 +50,7 @@ _CLUSTER = (
 )
 _OURS = re.compile(
     "|".join(re.escape(name) for name in (*_DATA, *_IDENTITY, *_CLUSTER))
-    # Copies of a log, leaves of a server, staged and temporary files.
+    # Copies of the control log, a server's certificates, and staged and temporary files.
     + rf"|control\..+|(server|join)-[0-9]+\.pem|next[.-].+|{TEMPORARY.pattern}"
 )
 #: Certificates: others may read them.
@@ -71,7 +71,7 @@ class Survey:
     foreign: list[tuple[Path, int]] = field(default_factory=list)
 
     def check(self) -> None:
-        """Check that a start can repair all the problems.
+        """Check that the daemon can repair all the problems when it starts.
 
         Raises:
             IdentityError: it can't; the message lists the problems, and the commands that fix them.
@@ -131,7 +131,7 @@ def closed_bits(folder: Path) -> int:
 
 
 def is_mendable(folder: Path) -> bool:
-    """Whether a start repairs the mode of this folder."""
+    """Whether this folder has a wrong mode that the daemon repairs when it starts."""
     return folder in (path for path, _ in survey(folder).mendable)
 
 

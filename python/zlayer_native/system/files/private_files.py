@@ -25,13 +25,13 @@ _OTHERS = stat.S_IRWXG | stat.S_IRWXO
 FILE_BYTES_MAX = 64 * 1024
 
 
-#: Whether modes are checked as they will be after a start has repaired them.
+#: Whether the checks accept modes that the daemon would repair when it starts.
 _as_after_start: ContextVar[bool] = ContextVar("as_after_start", default=False)
 
 
 @contextlib.contextmanager
 def judged_as_after_start() -> Iterator[None]:
-    """Within the block, accept the modes that a start would repair."""
+    """Within the block, accept the modes that the daemon would repair when it starts."""
     token = _as_after_start.set(True)
     try:
         yield
@@ -176,7 +176,7 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
         # Most likely a service's state. If root owned it, the service would no longer start.
         advice = _advice_to_run_as(status.st_uid)
     elif is_folder and os.access(path, os.W_OK | os.X_OK):
-        # The root of a volume, which must keep its owner.
+        # The folder is probably the root of a mounted volume, which must keep its owner.
         advice = f"use a folder in it, such as {path / 'zlayer'}"
     raise IdentityError(
         f"{path} belongs to user {status.st_uid}, but this process runs as user {user}: {advice}"

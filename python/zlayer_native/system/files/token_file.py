@@ -38,7 +38,7 @@ def _advice(path: Path) -> str:
     folder = os.environ.get("CREDENTIALS_DIRECTORY")
     if folder and path.parent == Path(folder):
         return "; check the file that LoadCredential= names in the unit, and start the unit again"
-    # What is left of `${CREDENTIALS_DIRECTORY}/token` where systemd does not set the variable.
+    # `${CREDENTIALS_DIRECTORY}/token` expands to `/token` if systemd does not set the variable.
     if not folder and path == Path("/token") and "INVOCATION_ID" in os.environ:
         return (
             "; systemd passed no credential: LoadCredential= needs systemd 247 or newer. With an"

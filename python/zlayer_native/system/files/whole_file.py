@@ -13,7 +13,10 @@ from zlayer_native.system.files.new_file import create_private
 
 @contextlib.contextmanager
 def whole_file(path: Path) -> Iterator[BinaryIO]:
-    """Yield a private file that replaces `path` if the block succeeds; or the device at `path`."""
+    """Yield a private file that replaces `path` if the block succeeds.
+
+    If `path` is a device or a pipe, it is opened and written directly.
+    """
     if path.exists() and not path.is_file():
         with path.open("wb") as file:
             yield file

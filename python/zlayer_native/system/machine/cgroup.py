@@ -82,7 +82,7 @@ def _usage_reader(file: Path, key: str | None, unit: float) -> Callable[[], floa
 
 
 def _groups(process: Path, controller: str) -> Iterator[Path]:
-    """Yield the folders of this process's group and those above it; an empty name is version 2."""
+    """Yield the folders of this process's cgroup and its ancestors; "" selects cgroup v2."""
     path = _group_path(process, controller)
     mount = _mount(process, controller)
     if path is None or mount is None:

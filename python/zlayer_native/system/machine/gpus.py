@@ -17,7 +17,7 @@ from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds to wait for the driver, which may need two for each idle GPU.
+#: Seconds to wait for the driver, which may need two seconds for each idle GPU.
 _DRIVER_SECS = 30.0
 #: Exists if the driver is loaded.
 CONTROL_DEVICE = Path("/dev/nvidiactl")
@@ -30,7 +30,7 @@ _log = get_logger("zlayer_native.machine.gpus")
 
 
 class FoundGpus(dict[str, int | None]):
-    """`Gpus`, with their model as a label's value: `mixed` if they differ, empty if unknown."""
+    """`Gpus` plus the `model` for a node label: `mixed` if the GPUs differ, empty if unknown."""
 
     model = ""
 
@@ -99,7 +99,7 @@ def _visible(gpus: Sequence[Mapping[str, Any]], visible: str) -> Iterator[Gpus]:
 
 
 def _has_extra() -> bool:
-    """Whether the extra is installed. Logs a warning if it is missing but a driver is loaded."""
+    """Whether the `gpu` extra is installed. Warns if it is missing although a driver is loaded."""
     if importlib.util.find_spec("pynvml") is not None:
         return True
     if CONTROL_DEVICE.exists():

@@ -64,7 +64,7 @@ async def first_of(ips: Sequence[str], probe: Callable[[str], Coroutine[Any, Any
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)
-    # Prefer the error of an address that responded to that of one where nothing listens.
+    # If several addresses failed, report one that responded rather than one where nothing listens.
     raise max(errors, key=lambda failure: isinstance(failure, ssl.SSLError | ConnectionResetError))
 
 

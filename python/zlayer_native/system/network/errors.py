@@ -7,7 +7,7 @@ import sys
 
 
 def reason_of(error: OSError) -> str:
-    """Return the text of the error's number; asyncio has replaced it with its own."""
+    """Return the system's message for the error's `errno`, since asyncio replaces `strerror`."""
     if sys.platform == "win32":  # `strerror` knows no errors of sockets there.
         import ctypes
 

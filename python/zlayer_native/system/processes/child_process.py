@@ -119,13 +119,13 @@ class ChildProcess(LoggedProcess):
 
     def __init__(self, args: Sequence[str], log: Path, *, piped: bool = False) -> None:
         environment = plain_environment()
-        # The kernel sends the signal when the spawning thread ends; only the main thread lasts long
-        # enough.
+        # The kernel sends the parent-death signal when the spawning thread ends, so ask for it only
+        # from the main thread, which lasts as long as the process.
         if threading.current_thread() is threading.main_thread():
             environment = as_child(environment)
         super().__init__([*ZLAYERD, *args], log, environment, piped=piped, own_session=True)
 
 
 def plain_environment() -> dict[str, str]:
-    """Make an environment without ZLAYER_ settings: the parent configures by flags."""
+    """Return the environment without `ZLAYER_` variables, for a child that is set up by flags."""
     return {key: value for key, value in os.environ.items() if not key.startswith("ZLAYER_")}

@@ -13,7 +13,7 @@ _USUAL = gc.get_threshold()
 
 
 def starting() -> None:
-    """Collect rarely until `started`. A process that never gets there still collects."""
+    """Make garbage collections rare until `started` is called, without disabling them."""
     gc.set_threshold(_START_OBJECTS)
 
 

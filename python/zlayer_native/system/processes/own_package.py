@@ -24,7 +24,8 @@ from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.log import get_logger
 
 _NAME = __name__.partition(".")[0]
-#: The installation. Unlike `__file__` of a module that is imported late, it is never the copy.
+#: The installed package's folder. Use it instead of `__file__`, which for a module imported after
+#: an upgrade points into the saved copy of the package.
 FOLDER = Path(__file__).absolute().parents[2]
 #: With `O_DIRECTORY`, this is `os.O_TMPFILE`, which a Python built for an old C library lacks.
 _O_TMPFILE = 0o20000000
@@ -50,7 +51,8 @@ class KeptPackage:
         self._is_unpacked = False
         with contextlib.ExitStack() as files:
             self._archive = files.enter_context(_unnamed_file())
-            #: The core is large, so it is only held open: an open file survives its deletion.
+            #: Open files of the shared libraries, by name. They are too large to archive, and an
+            #: open file stays readable after its deletion.
             self._libraries: dict[str, BinaryIO] = {}
             for name in _names(str(installed)):
                 if name.endswith(".so"):
@@ -63,7 +65,7 @@ class KeptPackage:
             self._files = files.pop_all()
 
     def _read_stamp(self) -> tuple[int, int] | None:
-        """Identify the installation: installers delete every file, and write a new one."""
+        """Return the inode and mtime of `__init__.py`, which change with every reinstallation."""
         try:
             status = (self._installed / "__init__.py").stat()
         except OSError:
@@ -113,7 +115,10 @@ class KeptPackage:
         )
 
     def find_spec(self, name: str, path: Sequence[str] | None, *_: object) -> ModuleSpec | None:
-        """Find a module of a replaced package in the copy; leave all others to Python."""
+        """Once the package has been replaced, find its modules in the snapshot of the old version.
+
+        Returns None for all other imports, which leaves them to Python's own finders.
+        """
         if path is None or not name.startswith(f"{self._installed.name}."):
             return None
         if not self.is_replaced():
@@ -130,7 +135,7 @@ class KeptPackage:
 
 
 def _names(folder: str, prefix: str = "") -> Iterator[str]:
-    """Yield the files to keep. The guard is not among them: a newer one serves older daemons."""
+    """Yield the files to save. The guard is left out: a newer guard works with older daemons."""
     with os.scandir(f"{folder}/{prefix}") as entries:
         for entry in entries:
             if entry.name in ("__pycache__", "zlayer-guard"):

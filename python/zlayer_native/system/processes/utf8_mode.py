@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 import sys
 
-#: The interpreter option marks the variable as set by us, and not by the user.
+#: `OPTION` is an `-X` option of the interpreter. It shows that we have set `VARIABLE`, and the user
+#: has not.
 OPTION, VARIABLE = "zlayer_utf8", "PYTHONUTF8"
 
 

@@ -11,9 +11,11 @@ from collections.abc import Iterator
 
 from zlayer_native.system.windows.calls import call, handle
 
-#: Modes of input: Ctrl-C as a signal, editing of lines, and echo; keys as escape sequences.
+#: Console input flags. `_COOKED`: Ctrl-C as a signal, line editing and echo. `_KEY_SEQUENCES`: keys
+#: arrive as escape sequences.
 _COOKED, _KEY_SEQUENCES = 0x7, 0x200
-#: Modes of output: control characters and escape sequences; a line feed that keeps its column.
+#: Console output flags. `_SEQUENCES`: interpret control characters and escape sequences.
+#: `_NO_AUTO_RETURN`: a line feed keeps its column.
 _SEQUENCES, _NO_AUTO_RETURN = 0x5, 0x8
 _UTF_8 = 65001
 _KEYS_MAX = 4096

@@ -26,7 +26,8 @@ class InterruptibleSocket:
 class _Reader(io.RawIOBase):
     def __init__(self, wrapped: socket.socket) -> None:
         self._socket = wrapped
-        # Only keeps the socket open. It can't do the reading, as it is unusable after a timeout.
+        # This file only keeps the socket open. Reads go to the socket itself, since the file is
+        # unusable after a timeout.
         self._file = wrapped.makefile("rb", buffering=0)
 
     def readable(self) -> bool:
