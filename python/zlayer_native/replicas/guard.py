@@ -306,17 +306,17 @@ def _records(head: Mapping[str, Any], data: bytes) -> Iterator[LogRecord]:
     """Yield the records of a response, task by task."""
     places = head["records"]
     if "tasks" not in head:
-        yield from _joined(places, data)
+        yield from _merge_records(places, data)
         return
     first = offset = 0
     for task, group in itertools.groupby(head["tasks"]):
         task_places = places[first : first + len(list(group))]
         length = sum(map(itemgetter(2), task_places))
-        yield from _joined(task_places, data[offset : offset + length], task)
+        yield from _merge_records(task_places, data[offset : offset + length], task)
         first, offset = first + len(task_places), offset + length
 
 
-def _joined(
+def _merge_records(
     places: list[tuple[int, str, int]], data: bytes, task: int | None = None
 ) -> Iterator[LogRecord]:
     """Yield the records of one task; neighbours with the same time and stream become one.

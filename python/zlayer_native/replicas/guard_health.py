@@ -94,7 +94,7 @@ class GuardHealth:
         while True:
             await asyncio.sleep(_PROBE_SECS)
             was_silent = self._misses >= _MISSES_MAX
-            self._misses = self._misses + 1 if await self._misses_probe() else 0
+            self._misses = self._misses + 1 if await self._probe_fails() else 0
             if self._misses == _MISSES_MAX:
                 _log.warning("the guard does not answer", folder=str(self._folder))
                 on_change(True)
@@ -102,7 +102,7 @@ class GuardHealth:
                 _log.info("the guard answers again")
                 on_change(False)
 
-    async def _misses_probe(self) -> bool:
+    async def _probe_fails(self) -> bool:
         """Return whether the guard fails to answer a greeting.
 
         The probe uses a new connection, so that it does not queue behind requests for replicas.

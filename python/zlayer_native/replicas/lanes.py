@@ -158,13 +158,14 @@ class Lanes:
 
     def _guard_outcomes(self, states: Mapping[int, Mapping[str, Any]]) -> dict[int, list[Any]]:
         return {
-            fence: self._faults.call(fence, "reading its outcomes", _corrected, state) or []
+            fence: self._faults.call(fence, "reading its outcomes", _corrected_outcomes, state)
+            or []
             for fence, state in states.items()
             if "outcomes" in state
         }
 
 
-def _corrected(state: Mapping[str, Any]) -> list[Any]:
+def _corrected_outcomes(state: Mapping[str, Any]) -> list[Any]:
     """Return a lane's outcomes, corrected for older guards.
 
     An older guard counts a task that was stopped, but exited with code 0, as a success.

@@ -31,7 +31,7 @@ def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
         state = {**state, "phase": "backoff", "cause": None, "exit": failure}
     stuck = detail_of(state) if "outcomes" in state and _is_stuck(state) else ""
     if "outcomes" in state:
-        state = _as_replica(state)
+        state = _without_task_activity(state)
     status: ReplicaStatus = {
         "fence": state["fence"],
         "state": _state(state),
@@ -58,7 +58,7 @@ def _survivors_detail(state: Mapping[str, Any]) -> str:
     return f"its guard has died; waiting for its killed processes to end: {pids}".rstrip(": ")
 
 
-def _as_replica(lane: Mapping[str, Any]) -> Mapping[str, Any]:
+def _without_task_activity(lane: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the state of a job's replica as if it were a service's, ignoring its single tasks.
 
     How the tasks run and end is reported in their outcomes instead.

@@ -33,7 +33,9 @@ async def check_containers(subject: Subject) -> list[Check]:
             folder = exits.enter_context(temporary_folder(parent=Path("/var/tmp")))  # noqa: S108
         reason = await support.try_container(folder, with_overlay=True)
         if reason and (plain_reason := await support.try_container(folder, with_overlay=False)):
-            detail, fix = _explained(subject, f"a test container did not start: {plain_reason}")
+            detail, fix = _explain_failure(
+                subject, f"a test container did not start: {plain_reason}"
+            )
             return [failed("sandboxes", detail, fix), failed("images", detail, fix)]
     sandboxes = passed("sandboxes", "a test container ran")
     if missing:
@@ -42,12 +44,12 @@ async def check_containers(subject: Subject) -> list[Check]:
         detail = f"an overlay can't be mounted ({reason}): put data_dir on ext4, XFS or Btrfs"
         return [sandboxes, failed("images", detail)]
     if reason := await support.why_no_pulls():
-        return [sandboxes, failed("images", *_explained(subject, reason))]
+        return [sandboxes, failed("images", *_explain_failure(subject, reason))]
     users = "" if os.geteuid() == 0 else "; each has one user, so no subordinate ids are needed"
     return [sandboxes, passed("images", f"Podman and crun can run them{users}")]
 
 
-def _explained(subject: Subject, reason: str) -> tuple[str, str]:
+def _explain_failure(subject: Subject, reason: str) -> tuple[str, str]:
     """Return a failure with its cause, where the kernel's settings show one, and the fix."""
     if os.geteuid() == 0:
         return reason, ""

@@ -84,7 +84,7 @@ def contain(
     mounts = _mounts(replica, additions, folder)
     inside = _start_in_image(replica, root)
     places = (Path(mount["destination"]) for mount in mounts)
-    cwd = inside or declared["workdir"] or _seen_at(spec["workdir"], mounts)
+    cwd = inside or declared["workdir"] or _path_in_container(spec["workdir"], mounts)
     if inside is None and not any(map(Path(cwd).is_relative_to, places)):
         if not Path(spec["workdir"]).is_dir():
             raise ZLayerError(f"working directory {cwd}: there is no such folder")
@@ -182,7 +182,7 @@ def _volumes(replica: NewReplica, additions: Additions, folder: Path) -> Iterato
         )
 
 
-def _seen_at(own_folder: str, mounts: list[oci.Mount]) -> str:
+def _path_in_container(own_folder: str, mounts: list[oci.Mount]) -> str:
     """Return the path at which the container sees one of the replica's folders on the host."""
     return next(
         (mount["destination"] for mount in mounts if mount["source"] == own_folder), own_folder

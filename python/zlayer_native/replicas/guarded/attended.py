@@ -248,13 +248,17 @@ class AttendedLanes:
             if states[fence]["phase"] == "ended":
                 self._lanes[fence].stopped.set()
         limited = (
-            self._faults.call(fence, "choosing its tasks", self._limited, lane, states.get(fence))
+            self._faults.call(
+                fence, "choosing its tasks", self._with_startable_tasks, lane, states.get(fence)
+            )
             for lane in assigned
             if (fence := lane["fence"]) not in self.damaged
         )
         return [lane for lane in limited if lane is not None]
 
-    def _limited(self, assigned: AssignedLane, state: Mapping[str, Any] | None) -> AssignedLane:
+    def _with_startable_tasks(
+        self, assigned: AssignedLane, state: Mapping[str, Any] | None
+    ) -> AssignedLane:
         fence, tasks = assigned["fence"], assigned["lane"]["tasks"]
         if (lane := self._lanes.get(fence)) is None:
             return assigned
@@ -271,7 +275,7 @@ class AttendedLanes:
         if lane.is_fresh and facts["clean_for"] != first:
             may_start = any(outcome["seq"] == first for outcome in state["outcomes"])
             if not may_start and state["phase"] == "idle":
-                self._begin(fence, lambda: self._clean(fence, tasks[0]))
+                self._start_step(fence, lambda: self._clean(fence, tasks[0]))
         if facts["interactive"] and not lane.has_caller:
             may_start &= time.time() - facts["since"] >= CALLER_SECS
         if may_start and not (facts["outputs"] or lane.is_fresh):
@@ -286,7 +290,7 @@ class AttendedLanes:
     def completed(self, outcomes: Sequence[TaskOutcome]) -> list[TaskOutcome]:
         """Return the outcomes that are ready to report; start storing the files of the others."""
         ready: list[Any] = []
-        for outcome in (*outcomes, *self._cut_short(outcomes)):
+        for outcome in (*outcomes, *self._interrupted_outcomes(outcomes)):
             lane, end = self._lanes.get(outcome["fence"]), outcome["end"]
             if outcome["fence"] in self.damaged and end == "succeeded":
                 ready.append({**outcome, "end": "interrupted"})
@@ -298,11 +302,11 @@ class AttendedLanes:
                 ready.append({**outcome, **lane.done[1]})
             else:
                 fence, finish = outcome["fence"], functools.partial(self._finish, lane, outcome)
-                begin = functools.partial(self._begin, fence, finish, is_storing=True)
+                begin = functools.partial(self._start_step, fence, finish, is_storing=True)
                 self._faults.call(fence, "ending a task", begin)
         return ready
 
-    def _cut_short(self, known: Sequence[TaskOutcome]) -> Iterator[TaskOutcome]:
+    def _interrupted_outcomes(self, known: Sequence[TaskOutcome]) -> Iterator[TaskOutcome]:
         """Yield an outcome for each task that was interrupted by the death of its guard."""
         for fence, lane in self._lanes.items():
             if (task := lane.facts.get("cut_short")) and not any(
@@ -317,7 +321,7 @@ class AttendedLanes:
             if lane.work is not None:
                 lane.work.cancel()
 
-    def _begin(
+    def _start_step(
         self,
         fence: int,
         step: Callable[[], Coroutine[Any, Any, None]],

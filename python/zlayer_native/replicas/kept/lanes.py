@@ -185,12 +185,12 @@ class KeptFiles:
         """
         for record in self._lanes[fence].records if fence in self._lanes else ():
             if record.kind == "fresh":
-                await self._count(record, stored)
+                await self._count_files(record, stored)
                 record.is_counted = True
                 with contextlib.suppress(OSError):
                     record.save(self.store.records)
 
-    async def _count(self, record: Record, stored: Sequence[str] = ()) -> None:
+    async def _count_files(self, record: Record, stored: Sequence[str] = ()) -> None:
         def count(root: Any) -> scans.Figures:
             return record.count(root, self.store.records, stored, _COUNT_SECS)
 
@@ -259,7 +259,7 @@ class KeptFiles:
         fences = {outcome["fence"] for outcome in outcomes} & self._lanes.keys() & states.keys()
         for fence in fences:
             if states[fence]["phase"] in ("idle", "ended"):
-                self._begin_count(self._lanes[fence])
+                self._start_counting_files(self._lanes[fence])
         held = {*filter(self.is_counting, fences)}
         return [outcome for outcome in outcomes if outcome["fence"] not in held]
 
@@ -281,7 +281,7 @@ class KeptFiles:
                 self.store.note_outcome(record, has_failed=has_failed)
         lane.seen = max(lane.seen, end)
 
-    def _begin_count(self, lane: _Lane) -> None:
+    def _start_counting_files(self, lane: _Lane) -> None:
         began = time.monotonic()
         is_busy = lane.counting and not lane.counting.done()
         if is_busy or lane.counted == lane.seen:
@@ -294,7 +294,7 @@ class KeptFiles:
         async def count() -> None:
             for record in records:
                 with activity(_fence_of(lane.name), "counting its files"):
-                    await self._count(record)
+                    await self._count_files(record)
             lane.next_count = began + (time.monotonic() - began) * _COUNT_SHARE
 
         if records and began >= lane.next_count:
@@ -329,11 +329,11 @@ class KeptFiles:
         fresh = [record for record in records if record.kind == "fresh" and record.task == task]
         shared = [record for record in records if record.kind != "fresh"]
         has_run = (
-            fresh or any(record.task == task for record in shared) or self._has_run(lane, task)
+            fresh or any(record.task == task for record in shared) or self._has_run_task(lane, task)
         )
         return itertools.chain(fresh, shared if has_run else ())
 
-    def _has_run(self, lane: str, task: int) -> bool:
+    def _has_run_task(self, lane: str, task: int) -> bool:
         with contextlib.suppress(OSError, ValueError), self._tasks_file(lane).open("rb") as file:
             ranges = (map(int, line.split()) for line in file)
             return any(first <= task < first + count for first, count in ranges)

@@ -94,7 +94,7 @@ class Store:
         self._bytes_max, self._may_delete, self._on_change = bytes_max, may_delete, on_change
         self.lanes: dict[str, KeptLane] = {}
         #: The records of each slot's folder, by its path; the newest comes last.
-        self._sharing: dict[str, dict[Record, None]] = {}
+        self._records_by_slot_path: dict[str, dict[Record, None]] = {}
         #: Two eviction queues, oldest first. Each maps a folder's path to its size and record. The
         #: first has folders with nothing worth reporting, such as outputs that the servers also
         #: have; the second has all others.
@@ -114,7 +114,7 @@ class Store:
         for record in sorted(records, key=lambda record: record.ended or math.inf):
             self._register(record)
             if record.state == "kept":
-                self._count(record)
+                self._add_to_eviction_queue(record)
         if (self._data / ".trash").is_dir():
             for path in (self._data / ".trash").iterdir():
                 self._in_background(self._delete(path.name))
@@ -145,7 +145,7 @@ class Store:
         lane.records[record.number] = record
         lane.has_lost |= record.state == "deleted"
         if record.kind == "slot" and record.state != "deleted":
-            self._sharing.setdefault(record.path, {})[record] = None
+            self._records_by_slot_path.setdefault(record.path, {})[record] = None
         figures, record.figures = record.figures, Figures()
         self._update_totals(lane, record, figures)
 
@@ -186,7 +186,7 @@ class Store:
             _log.warning("a task's folder can't be moved or read", lane=record.lane, why=str(error))
             is_empty = record.kind != "slot" and Path(record.path).parent != self._data
         if is_empty:
-            self._uncount(record.path)
+            self._remove_from_eviction_queue(record.path)
             self.forget(record)
         else:
             self._settling[record] = self._in_background(self._settle(record))
@@ -227,7 +227,7 @@ class Store:
         self.set_figures(record, figures)
         self._save(record)
         record.manifest(self.records).unlink(missing_ok=True)
-        self._count(record)
+        self._add_to_eviction_queue(record)
         self.make_room()
 
     async def settled(self, record: Record) -> None:
@@ -237,25 +237,25 @@ class Store:
 
     def newest_of_slot(self, path: str) -> Record | None:
         """Return the record of the lane that last used a slot's folder."""
-        return next(reversed(self._sharing.get(path, {})), None)
+        return next(reversed(self._records_by_slot_path.get(path, {})), None)
 
     async def move_slot(self, path: str) -> None:
         """Move a slot's folder aside, so that the next run begins in an empty one."""
-        for record in [*self._sharing.get(path, ())]:
+        for record in [*self._records_by_slot_path.get(path, ())]:
             await self.settled(record)
         if (newest := self.newest_of_slot(path)) is None or not self._may_delete(Path(path).name):
             return
         target = self._data / newest.name
         self._move(path, target)
-        self._uncount(path)
-        self._sharing[str(target)] = self._sharing.pop(path)
-        for record in self._sharing[str(target)]:
+        self._remove_from_eviction_queue(path)
+        self._records_by_slot_path[str(target)] = self._records_by_slot_path.pop(path)
+        for record in self._records_by_slot_path[str(target)]:
             record.path = str(target)
             self._save(record)
-        self._count(newest)
+        self._add_to_eviction_queue(newest)
 
-    def _count(self, record: Record) -> None:
-        self._uncount(record.path)
+    def _add_to_eviction_queue(self, record: Record) -> None:
+        self._remove_from_eviction_queue(record.path)
         size = max(record.disk, FOLDER_BYTES_MIN)
         is_wanted = record.kind == "slot" or record.figures.files > 0
         self._queues[is_wanted][record.path] = (size, record)
@@ -263,7 +263,7 @@ class Store:
         if is_wanted:
             self._by_project[project_of(record.lane)] += size
 
-    def _uncount(self, path: str) -> None:
+    def _remove_from_eviction_queue(self, path: str) -> None:
         if path in self._queues[True]:
             size, record = self._queues[True][path]
             self._by_project -= Counter({project_of(record.lane): size})
@@ -281,7 +281,7 @@ class Store:
         """Evict the oldest folders while over the size limit, and relieve a full disk."""
         projects = len(self._by_project)
         reserved = int(self._bytes_max * _RESERVE_SHARE / projects) if projects > 1 else 0
-        self._evict(self._oldest(self._total - self._bytes_max, reserved))
+        self._evict(self._oldest_to_evict(self._total - self._bytes_max, reserved))
         if (self._relieving is None or self._relieving.done()) and self._disk().lacking:
             self._relieving = self._in_background(self._relieve_disk())
 
@@ -311,14 +311,14 @@ class Store:
         if self._deleting or not lacking:
             return []
         if lacking <= sum(record.disk for _, record in self._deletable()):
-            return self._oldest(lacking)
-        unused = filter(self._is_unused, self._newest())
+            return self._oldest_to_evict(lacking)
+        unused = filter(self._is_unused, self._newest_results())
         failed = [record for record in unused if record.outcome == "failed"]
         # The folder of a slot may also have the files of earlier runs.
         written = sum(min(record.disk, record.figures.size) for record in failed)
         return failed if written > used / 2 else []
 
-    def _oldest(self, excess: int, reserved: int = 0) -> list[Record]:
+    def _oldest_to_evict(self, excess: int, reserved: int = 0) -> list[Record]:
         """Return the folders to evict. A project with at most `reserved` bytes loses no files."""
         victims = []
         held = self._by_project.copy()
@@ -332,7 +332,7 @@ class Store:
                 break
         return victims
 
-    def _newest(self) -> list[Record]:
+    def _newest_results(self) -> list[Record]:
         newest: list[Record] = []
         for _, record in reversed(self._queues[True].values()):
             if newest and (record.lane != newest[0].lane or record.kind == newest[0].kind):
@@ -343,7 +343,7 @@ class Store:
         return newest
 
     def _deletable(self) -> Iterator[tuple[int, Record]]:
-        newest = self._newest()
+        newest = self._newest_results()
         for queue in self._queues:
             for size, record in queue.values():
                 if record not in newest and self._is_unused(record):
@@ -357,7 +357,7 @@ class Store:
         for record in records:
             _log.info("deleting a task's files to make room", lane=record.lane, bytes=record.disk)
             self._discard(record.path)
-            for sharer in [*self._sharing.pop(record.path, [record])]:
+            for sharer in [*self._records_by_slot_path.pop(record.path, [record])]:
                 self._mark_deleted(sharer)
 
     def _mark_deleted(self, record: Record) -> None:
@@ -381,11 +381,11 @@ class Store:
         del lane.records[record.number]
         if not lane.records:
             del self.lanes[lane.name]
-        others = self._sharing.get(record.path, {})
+        others = self._records_by_slot_path.get(record.path, {})
         others.pop(record, None)
         if not others and record.state != "deleted":
-            self._sharing.pop(record.path, None)
-            self._uncount(record.path)
+            self._records_by_slot_path.pop(record.path, None)
+            self._remove_from_eviction_queue(record.path)
             if Path(record.path).parent == self._data:
                 self._discard(record.path)
         record.state = "deleted"
@@ -393,7 +393,7 @@ class Store:
             (self.records / f"{record.name}.{suffix}").unlink(missing_ok=True)
 
     def _discard(self, path: str) -> None:
-        self._uncount(path)
+        self._remove_from_eviction_queue(path)
         name = os.urandom(8).hex()
         try:
             (self._data / ".trash").mkdir(0o700, exist_ok=True)

@@ -68,7 +68,7 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
         # Without a tunnel, the default route would send a packet for another node's private address
         # to the host, unencrypted.
         f"{_TO_HOST} ip daddr {private} ip daddr != {host} goto refuse",
-        *_allowed(network_map, host),
+        *_accept_rules(network_map, host),
         "goto refuse",
     ]
     numbers = [f"{address} : {_number(address)}" for address in sorted(_members(network_map))]
@@ -94,7 +94,7 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
     return _table("zlayer", chains)
 
 
-def _allowed(network_map: NetworkMap, host: str) -> Iterator[str]:
+def _accept_rules(network_map: NetworkMap, host: str) -> Iterator[str]:
     """Yield the accept rules. They check every packet, so a reused address inherits no flows."""
     for network in network_map["networks"].values():
         yield from _with_set("ip saddr {} ip daddr {} accept", network["members"])

@@ -68,7 +68,7 @@ class Uplink:
         """Update the host's rules. With `is_check`, also restore rules that others have removed."""
         names = {name for name in kernel.links() if re.fullmatch(r"[\w.@-]+", name, re.ASCII)}
         closed = {name for name in names - {"lo"} if not _forwards(name)}
-        opened = self._opened()
+        opened = self._links_we_forward_on()
         guarded = sorted(name for name in names & opened | closed if not name.startswith(PREFIX))
         if {*guarded} != opened:
             self._record.write_text(json.dumps(guarded))
@@ -89,7 +89,7 @@ class Uplink:
         self._rules, self._metric = "", None
         if self._link in kernel.links():
             kernel.ip(f"link delete {self._link}")
-        for name in self._opened():
+        for name in self._links_we_forward_on():
             _set_forwarding(name, "0")
         self._record.unlink(missing_ok=True)
         firewalls.withdraw(self._link, firewalls.list_chains())
@@ -101,7 +101,7 @@ class Uplink:
         except OSError:
             return False
 
-    def _opened(self) -> set[str]:
+    def _links_we_forward_on(self) -> set[str]:
         """Return the links on which we have turned forwarding on.
 
         Once another program turns on `ip_forward`, as Docker does at its start, none counts as

@@ -197,7 +197,7 @@ def pull(
     def watch(pid: int) -> None:
         nonlocal seen, since
         fetched = trees.size_of(Path(scratch))
-        written = max(fetched, _written(pid))
+        written = max(fetched, _bytes_written(pid))
         # Podman writes each byte three times: as a download, into a pipe, and unpacked.
         if fetched > max_bytes or written > 4 * max_bytes:
             raise too_large
@@ -240,7 +240,7 @@ def health_check_of(folder: Path, image_id: str) -> Any:
     return None
 
 
-def _written(pid: int) -> int:
+def _bytes_written(pid: int) -> int:
     try:
         return int(Path(f"/proc/{pid}/io").read_text().split()[3])
     except OSError:

@@ -76,8 +76,8 @@ class Programs:
         Raises:
             CannotStart: it has failed; `cause` says what is to blame.
         """
-        cached = await self._cached(successor, account, progress, is_successor=True)
-        await self._built(successor, account, progress, cached, is_successor=True)
+        cached = await self._ensure_cached(successor, account, progress, is_successor=True)
+        await self._ensure_built(successor, account, progress, cached, is_successor=True)
 
     async def for_replica(
         self, replica: NewReplica, account: Account, progress: Progress
@@ -87,12 +87,14 @@ class Programs:
         Raises:
             CannotStart: it has failed; `cause` says what is to blame.
         """
-        tree, packages = await self._cached(replica, account, progress, is_successor=False)
+        tree, packages = await self._ensure_cached(replica, account, progress, is_successor=False)
         additions = Additions()
         ids = account.ids
         if packages is not None:
             additions = Additions(None, packages.environment, warnings=packages.warnings)
-        built = await self._built(replica, account, progress, (tree, packages), is_successor=False)
+        built = await self._ensure_built(
+            replica, account, progress, (tree, packages), is_successor=False
+        )
         if tree is None:
             return additions
         code = None if packages is None else packages.code
@@ -112,7 +114,7 @@ class Programs:
             await run_step("clone", {"code": built or code, "target": copy, "ids": user})
         return additions._replace(folder=copy / "source", packages=code and copy / "packages")
 
-    async def _cached(
+    async def _ensure_cached(
         self, replica: NewReplica, account: Account, progress: Progress, *, is_successor: bool
     ) -> tuple[Path | None, Packages | None]:
         """Put a version into the cache; return its entries, which no program may write to."""
@@ -139,7 +141,7 @@ class Programs:
                         await environments.install(cache, wanted, secret, progress)
             return tree, packages
 
-    async def _built(
+    async def _ensure_built(
         self,
         replica: NewReplica,
         account: Account,
@@ -294,7 +296,7 @@ class Programs:
         key = hashlib.sha256(described.encode()).hexdigest()[:32]
         part = file.with_suffix(".part")
         self._cache.claim(fence, key)
-        progress.enter("fetching", lambda: _fetched(part, artifact["size"]))
+        progress.enter("fetching", lambda: _download_progress(part, artifact["size"]))
         async with self._lock(file.name):
             if (tree := self._cache.find(key)) is not None:
                 return tree
@@ -328,7 +330,7 @@ class Programs:
         return tree
 
 
-def _fetched(part: Path, size: int) -> str:
+def _download_progress(part: Path, size: int) -> str:
     try:
         mebibytes = part.stat().st_size >> 20
     except OSError:

@@ -38,7 +38,7 @@ def mounts_of(replica: NewReplica, folder: Path) -> list[Mount]:
     return [
         Mount(
             volume_variable(name),
-            Path(volume.get("host") or _stored(replica, folder, name).path),
+            Path(volume.get("host") or _stored_volume(replica, folder, name).path),
             volume.get("at"),
             volume.get("read_only", False),
             not volume.get("host"),
@@ -83,7 +83,7 @@ def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolu
     for name, declared in replica["spec"].get("volumes", {}).items():
         assigned = replica.get("volumes", {}).get(name)
         if declared.get("seed") and not (assigned and assigned["made"]):
-            volume = _stored(replica, folder, name)
+            volume = _stored_volume(replica, folder, name)
             if not os.path.lexists(volume.path):
                 yield name, volume
 
@@ -101,7 +101,7 @@ def fill_from_image(
         image_volumes.fill(volume, copy, spec["volumes"][name], account.root, owner)
 
 
-def _stored(replica: NewReplica, folder: Path, name: str) -> StoredVolume:
+def _stored_volume(replica: NewReplica, folder: Path, name: str) -> StoredVolume:
     service, slot = volume_slot(replica, name)
     return StoredVolume(folder, f"{service}.{slot}.{name}")
 
@@ -131,7 +131,7 @@ def _claim_named(
     image = account.root if account.root and account.root.layers else None
     for name, declared in replica["spec"].get("volumes", {}).items():
         if not declared.get("host"):
-            volume = _stored(replica, folder, name)
+            volume = _stored_volume(replica, folder, name)
             assigned = replica.get("volumes", {}).get(name)
             if (is_shared := declared.get("shared", False)) and assigned is None:
                 # In mode `static`, a node may learn of the replica before it learns of the shared
@@ -160,7 +160,7 @@ def _claim_named(
             if ids is not None and image is not None:
                 from zlayer_native.replicas.storage import image_volumes
 
-                if not is_shared or _takes_shared(replica, declared, volume):
+                if not is_shared or _may_take_shared(replica, declared, volume):
                     image_volumes.give(volume, declared, image, ids)
             elif ids is not None and ids.uid != 0:
                 give_tree(volume.path, ids)
@@ -170,7 +170,9 @@ def _claim_named(
         raise CannotStart("waiting for the cluster to record its new volume", is_early=True)
 
 
-def _takes_shared(replica: NewReplica, declared: Mapping[str, Any], volume: StoredVolume) -> bool:
+def _may_take_shared(
+    replica: NewReplica, declared: Mapping[str, Any], volume: StoredVolume
+) -> bool:
     """Return whether an image's user may be given a shared volume: never another user's."""
     if replica["spec"].get("project") and replica["spec"]["user"]:
         return True  # All replicas that use it have this account.

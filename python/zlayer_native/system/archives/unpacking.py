@@ -141,7 +141,7 @@ class _Writer:
         self.left_out: LeftOut = {}
 
     @contextlib.contextmanager
-    def _making(self, name: str) -> Iterator[None]:
+    def _leave_out_on_error(self, name: str) -> Iterator[None]:
         try:
             yield
         except OSError as error:
@@ -164,7 +164,7 @@ class _Writer:
             self.left_out[name] = reason
             return
         path = self._folder / name
-        with self._making(name):
+        with self._leave_out_on_error(name):
             path.parent.mkdir(parents=True, exist_ok=True)
             if member.issym():
                 self._links[name] = member.linkname
@@ -199,7 +199,7 @@ class _Writer:
             elif name not in outward and why_not_here(target):
                 self.left_out[name] = f"it is a link to {target}, which can't exist here"
             elif name not in outward:
-                with self._making(name):
+                with self._leave_out_on_error(name):
                     (self._folder / name).symlink_to(target.replace("/", os.sep))
         if sys.platform != "linux":
             self._check_links()
@@ -224,17 +224,17 @@ def _has_twin(folder: Path, name: str) -> bool:
     for part in name.split("/"):
         if not os.path.lexists(folder / part):
             break
-        if _composed(part) not in _spellings(folder):
+        if _normalize_name(part) not in _spellings(folder):
             return True
         folder /= part
     return False
 
 
 def _spellings(folder: Path) -> set[str]:
-    return {_composed(path.name) for path in folder.iterdir()}
+    return {_normalize_name(path.name) for path in folder.iterdir()}
 
 
-def _composed(name: str) -> str:
+def _normalize_name(name: str) -> str:
     """Return a name as it is compared: some file systems of macOS store letters decomposed."""
     return unicodedata.normalize("NFC", name)
 
@@ -282,7 +282,7 @@ def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
             waiting += ((inner, new / inner.name) for inner in old.iterdir())
             continue
         may_have_twin = sys.platform != "linux" and os.path.lexists(new)
-        if may_have_twin and _composed(new.name) not in spellings(new.parent):
+        if may_have_twin and _normalize_name(new.name) not in spellings(new.parent):
             reason = "would replace a file whose name differs only in case"
             raise _refused(f"{new} {reason}: choose another destination")
         yield old, new

@@ -215,7 +215,7 @@ class Folder:
         try:
             if not (crosses_mounts or _is_same_mount(self.fd, current)):
                 raise MountInside(self.path / name)
-            remaining = _listed(current)
+            remaining = _names_in_reverse(current)
             while remaining or above:
                 if not remaining:
                     remaining, outer, base, status = above.pop()
@@ -242,7 +242,7 @@ class Folder:
                                 raise MountInside(self.path / prefix / base)
                             # The walk must be able to return through `..`.
                             os.lstat("..", dir_fd=inner)
-                            names = _listed(inner)
+                            names = _names_in_reverse(inner)
                             above.append((remaining, os.fstat(current), base, entry.status))
                             os.dup2(inner, current, inheritable=False)
                         remaining, prefix = names, f"{prefix}{base}/"
@@ -348,7 +348,7 @@ def _closing(descriptor: int) -> Iterator[int]:
         os.close(descriptor)
 
 
-def _listed(folder: int) -> list[str]:
+def _names_in_reverse(folder: int) -> list[str]:
     return sorted(os.listdir(folder), reverse=True)
 
 

@@ -86,7 +86,7 @@ class Survey:
             listed = ", ".join(
                 f"{path}: mode {mode:04o} is too open" for path, mode in self.exposed
             )
-            faults.append(f"{listed}: chmod 600 {_quoted(self.exposed)}")
+            faults.append(f"{listed}: chmod 600 {_quote_paths(self.exposed)}")
         if faults:
             raise IdentityError("; ".join(faults))
 
@@ -105,7 +105,7 @@ def chown_command(owner: str, paths: list[Path], options: str = "-R") -> list[st
     return ["chown", options, owner, *map(str, paths)]
 
 
-def _quoted(entries: list[tuple[Path, int]]) -> str:
+def _quote_paths(entries: list[tuple[Path, int]]) -> str:
     return " ".join(shlex.quote(str(path)) for path, _ in entries)
 
 

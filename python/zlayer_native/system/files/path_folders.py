@@ -47,7 +47,7 @@ class PathFolder(Folder):
     def at(self, name: str | Path) -> Iterator[tuple[None, str]]:
         """Yield None for `dir_fd`, and the full path of a name."""
         *above, base = parts_of(str(name)) or [""]
-        yield None, str(self._without_links(above) / _checked(base))
+        yield None, str(self._without_links(above) / _check_name(base))
 
     def children(self, name: str | Path = "") -> dict[str, bool]:
         """Return the names in a folder, each with whether it is a folder itself."""
@@ -83,7 +83,7 @@ class PathFolder(Folder):
                 yield inner
                 continue
             try:
-                path = self.path / _checked(inner)
+                path = self.path / _check_name(inner)
                 if not crosses_mounts and os.path.ismount(path):
                     raise MountInside(path)
                 entry = Entry(inner, path.lstat(), None, str(path))
@@ -114,7 +114,7 @@ class PathFolder(Folder):
     def _without_links(self, parts: list[str]) -> Path:
         path = self.path
         for part in parts:
-            if (path := path / _checked(part)).is_symlink():
+            if (path := path / _check_name(part)).is_symlink():
                 raise LinkRefused(path)
         return path
 
@@ -123,7 +123,7 @@ def _ignore(_name: str, _error: OSError) -> None:
     """Pass over what can't be read."""
 
 
-def _checked(name: str) -> str:
+def _check_name(name: str) -> str:
     if reason := why_not_here(name):
         raise OSError(errno.EINVAL, reason, name)
     return name

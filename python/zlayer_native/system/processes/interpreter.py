@@ -29,7 +29,7 @@ def find_interpreter() -> str:
     executable = sys.executable or ""
     if named and named != executable:
         return named
-    for path in (executable, *_installed()):
+    for path in (executable, *_likely_interpreters()):
         if path and _PYTHON.fullmatch(Path(path).name) and os.access(path, os.X_OK):
             return path
     raise ZLayerError(
@@ -38,7 +38,7 @@ def find_interpreter() -> str:
     )
 
 
-def _installed() -> Iterator[str]:
+def _likely_interpreters() -> Iterator[str]:
     """Yield the likely paths of this version's interpreter, the environment's first."""
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
     for prefix in dict.fromkeys((sys.exec_prefix, sys.base_exec_prefix)):

@@ -54,7 +54,7 @@ class KeptPackage:
             #: Open files of the shared libraries, by name. They are too large to archive, and an
             #: open file stays readable after its deletion.
             self._libraries: dict[str, BinaryIO] = {}
-            for name in _names(str(installed)):
+            for name in _files_to_save(str(installed)):
                 if name.endswith(".so"):
                     self._libraries[name] = files.enter_context((installed / name).open("rb"))
                     continue
@@ -134,14 +134,14 @@ class KeptPackage:
             try_delete_tree(self._copy)
 
 
-def _names(folder: str, prefix: str = "") -> Iterator[str]:
+def _files_to_save(folder: str, prefix: str = "") -> Iterator[str]:
     """Yield the files to save. The guard is left out: a newer guard works with older daemons."""
     with os.scandir(f"{folder}/{prefix}") as entries:
         for entry in entries:
             if entry.name in ("__pycache__", "zlayer-guard"):
                 continue
             if entry.is_dir():
-                yield from _names(folder, f"{prefix}{entry.name}/")
+                yield from _files_to_save(folder, f"{prefix}{entry.name}/")
             else:
                 yield prefix + entry.name
 
