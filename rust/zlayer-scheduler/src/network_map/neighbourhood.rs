@@ -47,9 +47,10 @@ fn private_route(spec: &Spec) -> Option<u16> {
 pub struct Neighbourhood<'a> {
     state: &'a State,
     node: NodeId,
-    /// Fences of the node's replicas, by the qualified names of their networks.
+    /// Fences (unique numbers) of the node's replicas, by the qualified names of their networks.
     networks: SortedMap<String, Vec<u64>>,
-    /// Fences of the node's replicas that have a route, and of its ingresses.
+    /// Fences of the node's replicas that have a route. `ingresses` has those of the replicas that
+    /// proxy requests for routes.
     routed: Vec<u64>,
     ingresses: Vec<u64>,
 }
@@ -72,7 +73,7 @@ impl<'a> Neighbourhood<'a> {
         Self { state, node, networks, routed, ingresses }
     }
 
-    /// Return the services in the node's networks. Its map depends on their endpoints.
+    /// Return the services in the node's networks. The node's map depends on their endpoints.
     pub fn services(&self) -> impl Iterator<Item = &'a ServiceRecord> {
         self.state.network_users().map(AsRef::as_ref).filter(|service| {
             service.job.is_none()
@@ -173,7 +174,8 @@ impl<'a> Neighbourhood<'a> {
         self.state.node(node).map(|record| record.liveness)
     }
 
-    /// Return a node's settings and addresses, or why it can't have a hub.
+    /// Return a node's network settings and addresses, or the reason why it can't have a hub (the
+    /// network namespace that routes private traffic).
     fn network_settings(
         &self,
         node: NodeId,
@@ -226,7 +228,8 @@ impl<'a> Neighbourhood<'a> {
             for network in self.shared(service, spec) {
                 let names = &mut map.networks.entry(network).or_default().names;
                 for name in spec.network.iter().flat_map(|declared| service.names_in(declared)) {
-                    // A service that is being removed leaves its names to newer ones.
+                    // A service that is being removed gives way to a newer service with the same
+                    // name.
                     names.entry(name.to_owned()).or_insert(address);
                 }
             }
@@ -304,8 +307,8 @@ impl<'a> Neighbourhood<'a> {
     ) -> Vec<Placed<'s>> {
         let serves =
             |replica: &ReplicaRecord| endpoints.contains(&replica.fence) && !replica.stopping;
-        // Without a probe, a replica is healthy before it listens. So it gets connections only once
-        // it has replaced its predecessor.
+        // Without a probe, a replica counts as healthy before it listens on its port. So it gets
+        // connections only once it has replaced its predecessor.
         let is_unproven = |other: &Placed<'_>| {
             let mut slot = other.service.slots[&other.slot].replicas.iter();
             other.spec.health.is_none()

@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use zlayer_core::record::NodeId;
 
-/// Zone of a class that no replica of the service may be placed in.
+/// Marks a class of nodes on which the service may not be placed, in place of a zone index.
 pub(super) const NO_ZONE: u32 = u32::MAX;
 
 /// Rank of a node among all that have room: the lowest comes first. The rank of a subtree is a
@@ -48,7 +48,8 @@ pub(super) struct Scratch {
     pub(super) homes: Vec<u32>,
     /// Zone by class; all `NO_ZONE` between searches.
     pub(super) zone_of: Vec<u32>,
-    /// Members by class that have replicas of the service; all 0 between searches.
+    /// For each class, the number of its nodes that have replicas of the service; all 0 between
+    /// searches.
     pub(super) occupied: Vec<u32>,
     pub(super) in_zone: Vec<u32>,
     pub(super) going_in_zone: Vec<u32>,
@@ -73,7 +74,8 @@ impl Scratch {
         self.queues.resize_with(zones.max(self.queues.len()), Queue::new);
     }
 
-    /// Reset the buffers; `touched` are nodes that the service has or prefers, each with its class.
+    /// Reset the buffers. `touched` lists the nodes on which the service has replicas or that a new
+    /// replica prefers, each with its class.
     pub(super) fn reset(
         &mut self,
         touched: impl Iterator<Item = (u32, u32)>,

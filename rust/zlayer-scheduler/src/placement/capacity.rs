@@ -62,8 +62,8 @@ impl Fleet {
         })
     }
 
-    /// Whether the nodes that suit a demand have this many places, within its limits for nodes and
-    /// zones.
+    /// Whether the nodes that suit `demand` have room for `wanted` replicas, within the demand's
+    /// limits per node and per zone.
     fn could_hold(
         &self,
         demand: &Demand,

@@ -84,7 +84,7 @@ impl ClassKey {
     }
 }
 
-/// Members of a class, and the tree over them.
+/// A class (a group of nodes with the same [`ClassKey`]), and the search tree over its nodes.
 #[derive(Debug, Clone)]
 pub(super) struct Class {
     pub(super) key: ClassKey,

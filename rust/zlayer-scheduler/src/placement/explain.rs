@@ -35,7 +35,7 @@ impl Fleet {
         avoid: &SortedMap<NodeId, Avoid>,
     ) -> Vec<(NodeId, PlacementReason)> {
         let context = self.context(service, demand, pinned, avoid);
-        // A mismatch of a class applies to all of its members.
+        // If a class does not match the demand, the same reason applies to all nodes of that class.
         let mut class_reason: SortedMap<u32, Option<PlacementReason>> = SortedMap::new();
         self.indexes()
             .map(|index| {
@@ -96,8 +96,8 @@ impl Fleet {
         self.index(node).map(|index| self.zone(index, demand))
     }
 
-    /// For each node with replicas of a service, return their number in the node's zone and on the
-    /// node.
+    /// For each node with replicas of a service, return how many of those replicas are in the
+    /// node's zone, and how many are on the node itself.
     pub fn crowding(&self, service: ServiceId, demand: &Demand) -> SortedMap<NodeId, (u32, u32)> {
         let avoid = SortedMap::new();
         let ExplainContext { counts, in_zone, .. } = self.context(service, demand, None, &avoid);

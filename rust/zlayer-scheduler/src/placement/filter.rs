@@ -1,4 +1,4 @@
-//! A cache of the classes that a demand may be placed in.
+//! A cache of the node classes that match each demand.
 
 use zlayer_collections::SortedMap;
 use zlayer_core::node::container_support::ContainerDemand;
@@ -24,7 +24,7 @@ struct FilterKey {
 /// Classes that a demand may be placed in, each with its zone.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Filter {
-    /// Indexes of class and zone.
+    /// The index of each matching class, with the index of its zone.
     pub(super) classes: Vec<(u32, u32)>,
     zones: SortedMap<String, u32>,
     classes_checked: usize,

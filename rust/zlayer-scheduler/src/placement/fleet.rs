@@ -12,10 +12,11 @@ use super::load_tree::{Bound, LoadTree};
 use super::node::{Availability, Node};
 use super::room::NodeResources;
 
-/// Empty classes are dropped once there are this many more classes than twice the number of nodes.
+/// Empty classes are dropped once the number of classes exceeds twice the number of nodes by this
+/// much.
 const CLASSES_SPARE: usize = 64;
 
-/// A node and its grants.
+/// A node, and the resources on it that are granted to replicas.
 #[derive(Debug, Clone)]
 pub(super) struct NodeEntry {
     pub(super) id: NodeId,
@@ -38,7 +39,7 @@ impl NodeEntry {
 /// Capacity that is reserved on one node.
 #[derive(Debug, Clone)]
 pub(crate) struct Reserved {
-    /// Only its resources and fixed ports count.
+    /// The reserved demand. Only its resources and fixed ports are used.
     pub(crate) demand: Demand,
     pub(crate) grant: Allocation,
 }
@@ -57,7 +58,8 @@ pub struct Fleet {
     services: SortedMap<ServiceId, SortedMap<u32, u32>>,
     /// Capacity that services keep for their updates.
     pub(super) reserved: SortedMap<ServiceId, Vec<Reserved>>,
-    /// Nodes that get only the work that suits no other node.
+    /// Nodes whose workers are stalled (alive, but making no progress). They get only the work that
+    /// suits no other node.
     pub(super) stalled: SortedSet<NodeId>,
     pub(super) scratch: Scratch,
 }
@@ -120,7 +122,7 @@ impl Fleet {
         avoid.extend(self.stalled.iter().map(|id| (*id, Avoid { failures: 0, retry_in_ms: 1 })));
     }
 
-    /// Whether a node is stalled, and this demand can do without it.
+    /// Whether a node is stalled, and another node that is not stalled suits this demand.
     pub(crate) fn is_passed_over(&self, node: NodeId, demand: &Demand) -> bool {
         self.stalled.contains(&node) && self.avoids_stalled(demand)
     }

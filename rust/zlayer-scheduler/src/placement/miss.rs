@@ -19,8 +19,8 @@ pub struct Miss {
     pub node: NodeId,
     /// Why the node can't take the replica.
     pub reason: PlacementReason,
-    /// Whether the node would be too small even if it were empty. The reason's `free` is then its
-    /// capacity.
+    /// Whether the node would be too small even if it were empty. If so, the field `free` of
+    /// `reason` holds the node's whole capacity.
     pub is_too_small: bool,
     gap: Gap,
     /// Thousandths of the demand that are missing.
@@ -71,7 +71,8 @@ impl Miss {
         !self.is_lasting() && self.gap != Gap::Irrelevant
     }
 
-    /// Rank the miss for a job. Unlike replicas, its own tasks make room by ending, so no node has to return.
+    /// Adjust the ranking of this miss for a job. A job's own tasks make room when they end, which
+    /// a service's replicas do not, so the job need not wait for an unavailable node to return.
     pub(crate) fn rank_for_job(&mut self) {
         if matches!(self.gap, Gap::Filled | Gap::Limited) {
             self.gap = Gap::OwnTasks;

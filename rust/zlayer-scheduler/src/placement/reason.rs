@@ -22,7 +22,8 @@ pub enum PlacementReason {
     Draining,
     /// An operator cordoned the node.
     Cordoned,
-    /// The node runs no services: its process was started without a guard for them.
+    /// The node runs no services: its process was started without a guard, the parent process of
+    /// replicas.
     RunsNothing,
     /// The node's program has not attached this service, or runs only the services that it has
     /// attached.
@@ -74,7 +75,7 @@ pub enum PlacementReason {
     },
     /// The slot belongs to another node.
     Pinned {
-        /// That node.
+        /// The node that the slot belongs to.
         to: NodeId,
     },
     /// The declaration excludes the node, or lists only others.
@@ -170,7 +171,8 @@ pub enum ReasonKind {
 }
 
 impl PlacementReason {
-    /// Whether the reason is transient: it ends when other work leaves the node, or with time.
+    /// Whether the reason is transient: it stops applying when other work leaves the node, or when
+    /// enough time has passed.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,

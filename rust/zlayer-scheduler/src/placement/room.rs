@@ -16,10 +16,11 @@ pub(super) struct NodeResources {
     cpu_used: u64,
     memory: u64,
     memory_used: u64,
-    /// Sorted. A device that has disappeared from the node stays listed while it is granted.
+    /// The node's devices, sorted. A device that has disappeared from the node stays listed while
+    /// it is granted.
     devices: Vec<DeviceUsage>,
     range: PortRange,
-    /// Sorted.
+    /// The ports that are granted to replicas, sorted.
     ports_used: Vec<u16>,
     /// Where the search for a free port of the range begins: a released port is not reused
     /// immediately.
@@ -125,8 +126,8 @@ impl NodeResources {
             .or((range < ports).then_some(PlacementReason::PortRange { wants: ports, free: range }))
     }
 
-    /// Return the thousandths of a demand that are missing, summed over cpu, memory and devices:
-    /// now, and if nothing were granted.
+    /// Return how many thousandths of a demand the node lacks, summed over cpu, memory and devices.
+    /// The first number applies now, and the second would apply if the node were empty.
     pub(super) fn shortfall(&self, demand: &Demand) -> (u64, u64) {
         let missing = |wants: u64, has: u64| {
             (u128::from(wants.saturating_sub(has)) * 1_000).checked_div(wants.into()).unwrap_or(0)
@@ -391,7 +392,8 @@ impl NodeResources {
     pub(super) fn bound(&self, id: NodeId) -> Bound {
         let load = self.load();
         let devices = self.devices.iter().map(DeviceUsage::free).sum();
-        // Only demands with devices rank by slack, so a node without a free device must rank last.
+        // Only demands with devices rank nodes by slack (free capacity), so a node without a free
+        // device must rank last.
         let slack =
             if devices == 0 { u64::MAX } else { (u64::from(devices) << 32) | (!load >> 32) };
         Bound {

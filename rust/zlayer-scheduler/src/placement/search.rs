@@ -126,7 +126,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Count replicas that a node has already.
+    /// Record the number of replicas that a node already has.
     fn count(&mut self, index: u32, count: u32, zone: Option<usize>) {
         self.scratch.counts[index as usize] = count;
         self.scratch.occupied[self.entries[index as usize].class as usize] += 1;
@@ -135,7 +135,8 @@ impl Search<'_> {
         }
     }
 
-    /// Exclude one outgoing replica of a node from the spread.
+    /// Leave one replica that is being stopped or replaced on this node out of the counts by which
+    /// replicas are spread.
     fn discount(&mut self, index: u32, zone: Option<usize>) {
         let going = &mut self.scratch.going[index as usize];
         if *going < self.scratch.counts[index as usize] {
@@ -226,8 +227,8 @@ impl Search<'_> {
         if self.scratch.counts[index as usize] != 0 || self.scratch.homes[index as usize] != 0 {
             return None;
         }
-        // The member's own rank equals the subtree's, unless it failed recently; then it is queued
-        // again.
+        // The member's own rank equals the subtree's, unless the service failed on that node
+        // recently. In that case the node is queued again with its own rank.
         let (first, candidate) = self.ranked(index)?;
         if first == rank {
             return Some(index);

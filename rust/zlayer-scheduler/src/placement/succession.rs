@@ -1,8 +1,8 @@
 //! Placement of new replicas while other replicas of the service are being stopped or replaced.
 //!
-//! A successor belongs where it would go if those replicas had already exited. It gets a place now
-//! only if that place is as good for the spread; otherwise the caller learns which replicas have to
-//! exit first.
+//! A successor (the new replica that replaces an old one) should go where it would go if those
+//! replicas had already exited. It is placed now only if a node that has room now spreads the
+//! service equally well; otherwise the caller learns which replicas have to exit first.
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
@@ -16,11 +16,11 @@ use super::search::Placement;
 /// When an outgoing replica releases its resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Departure {
-    /// Soon, without a further decision.
+    /// The replica exits soon, without a further decision.
     Soon,
-    /// When it is stopped for its successor.
+    /// The replica exits only if it is stopped to make room for its successor.
     OnDemand,
-    /// Not soon enough to be worth waiting for.
+    /// The replica does not exit soon enough to be worth waiting for.
     Unknown,
 }
 
@@ -35,7 +35,7 @@ pub struct Outgoing<'a> {
     pub departure: Departure,
 }
 
-/// Places of successors, now and later.
+/// The result of placing replacement replicas: which are placed now, and how many fit later.
 #[derive(Debug, Default)]
 pub struct Succession {
     /// Places that are granted.
@@ -49,7 +49,7 @@ pub struct Succession {
     pub best: Vec<NodeId>,
 }
 
-/// What the searches for one succession have in common.
+/// The inputs that all searches of one [`Fleet::place_successors`] call share.
 struct Trial<'a> {
     service: ServiceId,
     demand: &'a Demand,
@@ -132,7 +132,8 @@ impl Fleet {
             && (demand.max_per_zone != 0 || self.is_full(service, demand, replica.grant.node))
     }
 
-    /// Find the places that there would be after all departures up to `latest`; nothing is granted.
+    /// Find where the new replicas would go once all outgoing replicas with a [`Departure`] up to
+    /// `latest` have exited. Nothing is granted.
     fn try_after(&mut self, trial: &Trial<'_>, wanted: u32, latest: Departure) -> Vec<Placement> {
         let Trial { service, demand, avoid, outgoing, homes } = *trial;
         let (gone, going): (Vec<Outgoing<'_>>, Vec<Outgoing<'_>>) =

@@ -1,4 +1,4 @@
-//! Adds the granted stops to a change, each with the cause that users see.
+//! Adds the stops that [`Stops`] has allowed to a change, each with the cause that users see.
 
 use zlayer_core::rollout::{Rollout, StopReason, Stops};
 use zlayer_core::service::{Intent, ReplicaRecord, StopCause};
@@ -56,7 +56,7 @@ impl Plan<'_> {
             _ if version == target => StopCause::Replaced,
             _ if rollout.goes_back || target < version => StopCause::Rollback,
             Some((old, new)) if old.spec == new.spec => {
-                // A version gets the values of its secrets with its first entry.
+                // A version has no values for its secrets until its first log entry is applied.
                 let has_new_secret = !new.secrets.is_empty() && new.secrets != old.secrets;
                 if has_new_secret { StopCause::Secret } else { StopCause::Restart }
             }

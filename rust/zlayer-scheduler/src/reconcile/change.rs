@@ -18,9 +18,10 @@ pub const STARTS_MAX: usize = 5_000;
 pub struct Change {
     /// Replicas to start, each with its place.
     pub start: Vec<NewReplica>,
-    /// Starts that do not fit into this entry. Their places are held for [`Change::continued`].
+    /// Starts that do not fit into this log entry. Their resources stay held until
+    /// [`Change::continued`] starts them.
     pub later: Vec<NewReplica>,
-    /// Fences of replicas to stop.
+    /// Fences (unique numbers) of the replicas to stop.
     pub stop: Vec<u64>,
     /// Stop causes by fence: for the replicas in `stop`, and for replicas that are given up without
     /// having been asked to stop.
@@ -34,8 +35,8 @@ pub struct Change {
     /// Lost nodes that have replicas in `give_up`, with their epochs. The nodes must still be lost
     /// when the entry is applied.
     pub lost: SortedMap<NodeId, u64>,
-    /// Slots that need a replica, but have to wait for a node with capacity or for their old
-    /// replica to exit.
+    /// Slots (numbered positions in the service) that need a replica, but have to wait for a node
+    /// with capacity or for their old replica to exit.
     pub pending: Vec<u32>,
     /// The node of each pending slot that waits only for its predecessor's resources there.
     pub awaited_homes: Vec<NodeId>,
@@ -59,7 +60,8 @@ pub struct JobChange {
     pub step: JobStep,
     /// Whether `step` changes anything.
     pub has_effect: bool,
-    /// The active runs, each with the number of lanes for which it found no capacity.
+    /// The active runs, each with the number of lanes (replicas that run its tasks) that no node
+    /// has capacity for.
     pub missing: Vec<(u64, u32)>,
     /// The nodes that get no more tasks, by run.
     pub avoided: SortedMap<u64, Vec<NodeId>>,
@@ -89,9 +91,9 @@ impl Change {
         }
     }
 
-    /// Make the change that continues with the [`Change::later`] starts of the last one. Places on
-    /// nodes that no longer take them are released; their slots are left to the next
-    /// [`reconcile`](super::reconcile).
+    /// Make the change that carries out the starts which the previous change deferred to
+    /// [`Change::later`]. If a node no longer accepts its replica, the resources there are
+    /// released; such slots are left to the next [`reconcile`](super::reconcile).
     pub fn continued(service: &ServiceRecord, later: Vec<NewReplica>, fleet: &mut Fleet) -> Self {
         let mut change = Self::none(service);
         let mut later = later.into_iter();

@@ -14,8 +14,8 @@ const RECOVERED_MS: u64 = 10_000;
 /// The restarts that this leader has seen.
 #[derive(Debug, Clone, Default)]
 pub struct Crashes {
-    /// By fence: when the replica was last restarted, and whether that was soon after another
-    /// restart.
+    /// For each replica, by fence: when it was last restarted, and whether that restart came soon
+    /// after an earlier one.
     last: SortedMap<u64, (MonoMs, bool)>,
 }
 

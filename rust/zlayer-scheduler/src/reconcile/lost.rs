@@ -29,8 +29,8 @@ impl Loss {
     /// When `disconnect` lets a replica of this version be replaced; none if it never does.
     pub(crate) fn replace_at(self, spec: &Spec) -> Option<MonoMs> {
         let after_ms = spec.given_up_after_ms()?;
-        // The time before an election is known from wall clocks, and a singleton's safety must not
-        // depend on those.
+        // How long the node was lost before this leader's election is known only from wall clocks,
+        // and a singleton's safety must not depend on those.
         let earlier_ms = if spec.singleton { 0 } else { self.earlier_ms };
         Some(
             self.since
@@ -96,7 +96,8 @@ impl<'a> Plan<'a> {
         replicas.iter().filter_map(holding).collect()
     }
 
-    /// Return a wait for each replica on a lost node.
+    /// For each replica on a lost node, return a [`Wait`] that says when the replica will be
+    /// replaced.
     pub(super) fn waits_for_nodes(&self) -> impl Iterator<Item = Wait> {
         self.service.replicas().filter_map(|(slot, replica)| {
             let node = replica.grant.node;
@@ -132,7 +133,7 @@ impl<'a> Plan<'a> {
                     || is_at_quota
                     || self.spec.place.max_per_zone != 0 && zone_of(*new_node) == zone_of(node)
             });
-            // A singleton's worker has stopped it by now.
+            // If the replica is a singleton, its worker has stopped it by now.
             let is_singleton = self.service.spec(replica.version).is_ok_and(|spec| spec.singleton);
             let reason = match self.reason_to_retire(slot, &view) {
                 _ if collides || is_singleton => StopReason::Duplicate,
@@ -155,8 +156,9 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Hold back the starts that would push a `due` replica out of its slot, which has room for two.
-/// If the slot's other replica is known not to serve, stop that replica to make room instead.
+/// Hold back the starts that would push a lost replica that is `due` for replacement out of its
+/// slot, which has room for only two replicas. If the slot's other replica is known not to serve,
+/// stop that replica to make room, and start nothing in the slot yet.
 pub(super) fn keep_room_for(
     due: &[(u32, &ReplicaRecord)],
     slots: &[SlotView],

@@ -8,8 +8,8 @@ use crate::placement::{Avoid, Departure, Fleet, Outgoing};
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
-/// Set the mobility of the target version's failing replicas. Only nodes on which the version has
-/// not failed count as destinations.
+/// Record for each failing replica of the target version whether it could move to another node.
+/// Only nodes on which the version has not failed count as destinations.
 pub(super) fn set_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut Fleet) {
     let Plan { service, spec, view, now, .. } = *plan;
     let fails = |replica: &&mut ReplicaView| {

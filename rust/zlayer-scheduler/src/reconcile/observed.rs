@@ -35,9 +35,9 @@ pub struct Observed {
 pub struct Loss {
     /// When the leader learned that the node's lease had ended.
     pub since: MonoMs,
-    /// [`zlayer_core::record::NodeRecord::epoch`] while it is lost.
+    /// The node's [`zlayer_core::record::NodeRecord::epoch`] while the node is lost.
     pub epoch: u64,
-    /// Time for which it had been lost before this leader took over, milliseconds.
+    /// How long the node had been lost before this leader took over, in milliseconds.
     pub earlier_ms: u64,
 }
 
@@ -56,10 +56,11 @@ const NOWHERE: NodeId = 0;
 /// State of the shared volumes of the service that is being decided on, by name.
 #[derive(Debug, Clone, Default)]
 pub struct SharedView {
-    /// Volumes whose users stop, and stay stopped, while they are copied.
+    /// Volumes that are being copied. The replicas that use them stop, and stay stopped until the
+    /// copy ends.
     pub held: SortedSet<String>,
-    /// Volumes that have no record, each with the node that is chosen for it; none if it must not
-    /// be made now.
+    /// Volumes that have no record yet, each with the node chosen for it; `None` if the volume must
+    /// not be created now.
     pub new: SortedMap<String, Option<NodeId>>,
 }
 
@@ -72,8 +73,8 @@ pub struct View {
     pub ended: SortedSet<u64>,
     /// Why a replica is not running, by fence, if its version is not at fault.
     pub causes: SortedMap<u64, Cause>,
-    /// Exits of replicas that were not followed by a good run, by fence. A good run may have
-    /// happened since: see [`View::exits_since_healthy`].
+    /// Each replica's recent exits, by fence. An entry may be out of date, because the replica may
+    /// have stayed healthy for long enough since: see [`View::exits_since_healthy`].
     pub exits: SortedMap<u64, Exits>,
     /// Fences of replicas that are still being fetched or installed, without errors. Their deadline
     /// for becoming healthy has not started.
@@ -81,14 +82,15 @@ pub struct View {
     /// The version that a worker is preparing to replace a replica, and its progress, by the
     /// replica's fence.
     pub successors: SortedMap<u64, (u64, Preparation)>,
-    /// Fences of the service's replicas whose workers are out of contact or stalled, or have not
-    /// reported since.
+    /// Fences of the service's replicas whose state is uncertain: their workers are out of contact,
+    /// are stalled, or have not reported since they came back.
     pub in_doubt: SortedSet<u64>,
     /// Which replicas keep crashing.
     pub crashes: Crashes,
     /// Nodes whose replicas can't be counted on.
     pub not_ready: SortedSet<NodeId>,
-    /// Nodes whose lease has ended. The mass-expiry brake delays these entries too.
+    /// Nodes whose lease has ended. If implausibly many leases end at once, the leader delays their
+    /// expiry, and so the nodes appear here later too.
     pub lost: SortedMap<NodeId, Loss>,
     /// Nodes that an operator drains.
     pub draining: SortedSet<NodeId>,
@@ -117,8 +119,8 @@ pub struct View {
     /// Nodes of a restored cluster that have yet to report to this leader that they run only what
     /// is assigned.
     pub unconfirmed: SortedMap<NodeId, Unconfirmed>,
-    /// Outcomes that were reported and may not be recorded yet, by the fence of their lane, in
-    /// order of sequence numbers.
+    /// Task outcomes that workers have reported and that may not be in the log yet. They are listed
+    /// by the fence of the replica that ran the tasks, in order of sequence numbers.
     pub outcomes: SortedMap<u64, Vec<TaskOutcome>>,
     /// Whether every server can read the histories of runs.
     pub keeps_history: bool,
@@ -178,7 +180,8 @@ impl View {
     }
 
     /// Whether a replica has to stop because a shared volume is being copied, or is on another
-    /// node. In mode `static`, two network partitions may each have chosen a node.
+    /// node. The latter can happen in mode `static`, where two network partitions may each have
+    /// chosen a node for the volume.
     pub(super) fn evicts(&self, service: &ServiceRecord, version: u64, node: NodeId) -> bool {
         service.spec(version).is_ok_and(|spec| {
             let mut recorded = self.volumes.shared(&service.name, spec.shared_volumes());

@@ -15,7 +15,7 @@ use super::observed::View;
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
-/// Finds the places of one change.
+/// Finds nodes for the replicas that one change starts.
 pub(super) struct Places<'a> {
     pub(super) plan: &'a Plan<'a>,
     pub(super) fleet: &'a mut Fleet,
@@ -97,8 +97,9 @@ impl<'a> Places<'a> {
         self.make_room(&demand, &remaining, &succession);
     }
 
-    /// Restart the placement deadline of the slots whose replicas are in doubt. Placement may
-    /// depend on a stop that has to wait for their workers, which is no fault of the version.
+    /// Restart the placement deadline of each slot that has a replica in an uncertain state. The
+    /// new replica may have room only once the old one stops, and that stop has to wait for a
+    /// worker's report, which is no fault of the version.
     fn pause_deadlines(&mut self) {
         let Plan { service, view, now, .. } = *self.plan;
         for (slot, _) in service.replicas_among(&view.in_doubt) {
@@ -107,8 +108,9 @@ impl<'a> Places<'a> {
     }
 
     /// Whether a slot that is empty after this change should stay on its cordoned or draining node.
-    /// It should if no open node with a working worker has room for `version`, or for the version
-    /// that a failure would bring back: a slot that leaves can't return.
+    /// It should stay if no available node with a working worker has room for `version`, or for the
+    /// version that a rollback would restore, because a slot that leaves such a node can't return
+    /// to it.
     fn needs_closed_node(&mut self, slot: u32, version: u64, gone: &SortedSet<u64>) -> bool {
         let Plan { service, view, .. } = *self.plan;
         let may_return = match service.slots.get(&slot) {
@@ -130,7 +132,8 @@ impl<'a> Places<'a> {
     }
 
     /// Whether a slot with a published port stays on its node, because clients reach the port at
-    /// that node's address. A failure there does not move the slot while its predecessor serves.
+    /// that node's address. As long as the old replica serves there, the slot stays even if the new
+    /// version has failed on that node.
     fn keeps_port(
         &mut self,
         home: NodeId,
@@ -147,8 +150,8 @@ impl<'a> Places<'a> {
             && self.fleet.fits_after(self.plan.service.id, demand, home, &SortedMap::new(), held)
     }
 
-    /// Return the slots that the project's quota has room for. In the others, the predecessor stops
-    /// first if that makes room.
+    /// Return the slots that the project's quota has room for. In each remaining slot, stop the old
+    /// replica first if that frees enough quota.
     fn within_quota(
         &mut self,
         mut slots: Vec<u32>,
@@ -297,7 +300,8 @@ impl<'a> Places<'a> {
         remaining
     }
 
-    /// Stop the predecessors that hold the places of their successors; the other slots wait.
+    /// Stop the old replicas whose resources their replacements need. The other unplaced slots
+    /// wait.
     fn make_room(&mut self, demand: &Demand, remaining: &[Unplaced<'_>], succession: &Succession) {
         let Succession { soon, mut on_demand, ref best, .. } = *succession;
         let zone_of = |node: &NodeId| self.fleet.zone_of(*node, demand);
@@ -329,7 +333,8 @@ impl<'a> Places<'a> {
     /// Ask to stop a slot's replica so that its successor has room.
     fn stop_predecessor(&mut self, candidate: &Unplaced<'_>) {
         let Plan { view, now, .. } = *self.plan;
-        // A paused rollout interrupts no slot whose update had not begun.
+        // While a rollout is paused, stop an old replica only if the update of its slot had already
+        // begun.
         if !self.change.rollout.is_begun(candidate.slot)
             || view.planted.is(PlanBug::PredecessorKept)
         {

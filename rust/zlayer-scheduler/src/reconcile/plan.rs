@@ -76,7 +76,8 @@ fn decide(
             slot.replicas.retain(|replica| !fences.contains(&replica.fence));
         }
         let mut rest = service.without(&fences);
-        // If the lost slots find no place, the version is not to blame.
+        // If no node has room to replace the lost replicas, that must not count as a failure of the
+        // version.
         for (slot, _) in due.iter().filter(|(slot, _)| !rest.slots.contains_key(slot)) {
             rest.rollout.postpone(*slot);
         }
@@ -98,8 +99,9 @@ fn decide(
     change
 }
 
-/// Return the number of replicas that a service should have. A `per_node` service that runs
-/// anywhere, or would but for a drain, should have at least one.
+/// Return the number of replicas that a service should have. For a `per_node` service this is at
+/// least one if it has any slot, or if a node on which it ran still suits it, even if that node is
+/// being drained.
 fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
     let Plan { service, spec, view, .. } = *plan;
     match spec.kind {
@@ -170,8 +172,8 @@ fn advance(
     for (slot, version) in starts {
         wanted.entry(version).or_default().push(slot);
     }
-    // Place the target first, because capacity that a predecessor has freed belongs to its
-    // successor.
+    // Place the replicas of the target version first, because the capacity that an old replica has
+    // freed is meant for its replacement.
     let target = wanted.remove_entry(&change.rollout.target());
     for (version, slots) in target.into_iter().chain(wanted) {
         Places { plan, fleet, stops, change }.find(version, &slots);

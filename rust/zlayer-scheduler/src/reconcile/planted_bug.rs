@@ -35,7 +35,7 @@ pub enum PlanBug {
     BackupTrusted,
     /// A slot makes a new volume although a worker has reported data of that name.
     FoundVolumeIgnored,
-    /// The log never learns that a volume was made.
+    /// The log never records that a volume was created.
     MadeVolumeForgotten,
     /// A job is not reconciled when a back-off ends.
     BackOffUnwatched,
@@ -49,9 +49,9 @@ pub enum PlanBug {
     GangStartedInPart,
     /// A gang keeps running after it has lost a member.
     GangOutlivesMember,
-    /// Lanes keep getting tasks although their room is reserved.
+    /// A job's replicas keep getting tasks although their capacity is reserved for other work.
     LanesNeverYield,
-    /// New lanes take room that is reserved.
+    /// A job's new replicas take capacity that is reserved for other work.
     ReservationsIgnored,
     /// Starts count against a quota only once they are committed.
     ProposalsNotCounted,
@@ -61,9 +61,9 @@ pub enum PlanBug {
     WeightsIgnored,
     /// Past usage does not count for the order.
     UsageForgotten,
-    /// An owner's small runs take the turns at which its large one does not fit.
+    /// An owner is not charged when its large run does not fit, so its small runs take those turns.
     PassingOverIsFree,
-    /// A lane yields before it has started a task.
+    /// A job's replica gives up its capacity to a waiting run before it has started any task.
     UnusedLanesYield,
     /// A run preempts others of its own priority.
     EqualsPreempted,
@@ -71,7 +71,8 @@ pub enum PlanBug {
     PreemptedInVain,
     /// Tasks are preempted as soon as they have started.
     PreemptedAtOnce,
-    /// A task that starts again goes to any lane.
+    /// A task that starts again goes to any of the run's replicas, regardless of its earlier
+    /// attempts.
     PastIgnored,
     /// A node on which a run only fails keeps getting its tasks.
     BrokenNodeUsed,

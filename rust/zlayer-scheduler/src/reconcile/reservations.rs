@@ -10,7 +10,8 @@ use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::UnixMs;
 
 /// A position in the queue for room; the lowest comes first. Services come before all runs, and
-/// runs are ordered by priority, then by their turn in the last reservations, then by age.
+/// runs are ordered by priority, then by the fair-share turn that they got when the reservations
+/// were last computed, then by age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueuePosition {
     priority: Option<Reverse<i32>>,
@@ -41,21 +42,21 @@ impl QueuePosition {
     }
 }
 
-/// The capacity that a run or service was granted at its turn.
+/// The capacity that is reserved for one waiting run or service, and its turn in the queue.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Claim {
     pub(crate) turn: usize,
-    /// Number of lanes that the run may start.
+    /// Number of lanes (replicas that run tasks) that the run may start.
     pub(crate) lanes: u32,
-    /// The node of each of those lanes that does not wait for quota.
+    /// The reserved node of each such lane, except for lanes that still wait for quota.
     pub(crate) nodes: Vec<NodeId>,
-    /// The entries of `nodes` where another lane still holds the capacity, while the free capacity
-    /// there is reserved for a larger run.
+    /// The entries of `nodes` that the run can't use yet: another job's replica still holds the
+    /// reserved capacity, and the capacity that is free on that node is reserved for a larger run.
     pub(crate) occupied: Vec<NodeId>,
 }
 
-/// The capacity that waiting runs and services will get, once the lanes that come later in the
-/// queue have finished their tasks.
+/// The capacity that waiting runs and services will get, once the replicas of runs that come later
+/// in the queue have finished their tasks.
 #[derive(Debug, Clone, Default)]
 pub struct Reservations {
     /// For each node with reserved capacity: the queue position and name of the first waiter.
@@ -64,9 +65,9 @@ pub struct Reservations {
     pub(crate) quota_holders: SortedMap<String, (QueuePosition, String)>,
     /// The claim of each waiter, by job id and run number.
     pub(crate) claims: SortedMap<(ServiceId, u64), Claim>,
-    /// Fences of lanes whose room is needed: they get no further task.
+    /// Fences of job replicas whose capacity is needed by waiting work. They get no further task.
     pub yielding: SortedSet<u64>,
-    /// Fences of lanes that are stopped for a higher priority.
+    /// Fences of job replicas that are stopped to make room for a run with a higher priority.
     pub preempted: SortedSet<u64>,
 }
 
@@ -86,8 +87,8 @@ impl Reservations {
         (*holder < self.with_turn(position)).then_some(name)
     }
 
-    /// Return how many lanes a run may start on each node that is reserved for a waiter ahead of
-    /// it.
+    /// For each node that is reserved for work ahead of this position in the queue, return how many
+    /// replicas the run at this position may start there.
     pub(crate) fn shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares: SortedMap<_, _> =
             self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
@@ -97,8 +98,8 @@ impl Reservations {
         shares
     }
 
-    /// Return the part of [`Self::shares`] that is free now, without waiting for another lane to
-    /// exit.
+    /// Return the part of [`Self::shares`] that is free now, without waiting for another job
+    /// replica to exit.
     pub(crate) fn free_shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares = self.shares(position);
         for node in self.claim(position).into_iter().flat_map(|claim| &claim.occupied) {
@@ -117,14 +118,15 @@ impl Reservations {
             .map_or(position, |claim| QueuePosition { turn: claim.turn, ..position })
     }
 
-    /// Give a position the next turn.
+    /// Assign the next turn in the queue to the run or service at `position`.
     pub(crate) fn give_turn(&mut self, position: QueuePosition) -> QueuePosition {
         let claim = Claim { turn: self.claims.len(), ..Claim::default() };
         self.claims.entry((position.service, position.run)).or_insert(claim);
         self.with_turn(position)
     }
 
-    /// Reserve more lanes, and these nodes for them, for a waiter that has had its turn.
+    /// Reserve capacity for `lanes` more replicas, on `nodes`, for a run or service that already
+    /// has a turn.
     pub(crate) fn add(
         &mut self,
         position: QueuePosition,

@@ -57,8 +57,8 @@ impl Plan<'_> {
             || self.spec.kind == Kind::Service && slot >= self.service.wanted
     }
 
-    /// Whether the service is a singleton whose replica has been placed. From then on, no surplus
-    /// replica may keep serving in its stead.
+    /// Whether the service is a singleton, and a replica of its target version has been placed.
+    /// From then on, no surplus replica may keep serving in place of that replica.
     fn has_singleton(&self) -> bool {
         let target = self.service.rollout.target();
         self.spec.singleton && self.service.replicas().any(|(_, replica)| replica.version == target)

@@ -69,8 +69,8 @@ impl Plan<'_> {
                 change.pending.push(slot);
             }
         }
-        // Include nodes where only the former version fits, so that the update fails there and is
-        // rolled back.
+        // Also include the nodes on which only the former version fits. The update then fails on
+        // those nodes, and is rolled back.
         let former = service.rollout.former().filter(|_| service.rollout.phase != Phase::Done);
         if let Some(Ok(former)) = former.map(|version| service.spec(version))
             && !change.pending.is_empty()
@@ -121,9 +121,9 @@ impl Plan<'_> {
         Some(exits).filter(|_| !self.view.planted.is(PlanBug::ExitsIgnored))
     }
 
-    /// How far a replica's worker has prepared the target. There is nothing to wait for if the
-    /// replica does not serve, or if its successor goes to another node. A replica with volumes
-    /// keeps serving until its node would take the successor.
+    /// Return how far a replica's worker has fetched and installed the target version. There is
+    /// nothing to wait for if the replica does not serve, or if its successor goes to another node.
+    /// A replica with volumes keeps serving until its node would take the successor.
     fn successor_preparation(&self, replica: &ReplicaRecord, fleet: &Fleet) -> Preparation {
         let is_blocked = self.keeps_volumes(replica)
             && replica.version != self.service.rollout.target()
@@ -152,7 +152,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Whether a replica has named volumes that bind its successor, too.
+    /// Whether both a replica and its successor use volumes that tie them to the replica's node.
     pub(super) fn keeps_volumes(&self, replica: &ReplicaRecord) -> bool {
         let current = || self.service.spec(replica.version);
         self.spec.has_named_volumes() && current().is_ok_and(Spec::has_named_volumes)
@@ -164,7 +164,8 @@ impl Plan<'_> {
             && fleet.suits(node, &self.view.demand(self.service, self.spec))
     }
 
-    /// Report a wait as caused by volumes, where they are the cause.
+    /// If a wait for a worker's preparation is really caused by volumes that tie the slot to its
+    /// node, turn it into a [`WaitFor::Volumes`].
     pub(super) fn attribute_to_volumes(&self, wait: Wait, fleet: &Fleet) -> Wait {
         match wait.what {
             WaitFor::Preparation { slot, node }

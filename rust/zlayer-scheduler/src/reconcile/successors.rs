@@ -1,8 +1,8 @@
 //! Determines where the successor of a replica could start once the replica has stopped.
 //!
-//! A cordon or a drain keeps new slots away. A slot that the cluster itself stops for a version, a
-//! secret or a copy is not new, nor is a slot that went down with its node: such a slot may start
-//! on its node again if it has no other place.
+//! A cordon or a drain keeps new slots away. A slot does not count as new if the cluster itself
+//! stopped it to change its version or a secret, or to copy a volume, or if it went down with its
+//! node. Such a slot may start on its node again if it has no other place.
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
@@ -73,7 +73,8 @@ impl Plan<'_> {
         }
     }
 
-    /// Whether a node is closed to new slots, but would take back a slot that ran there.
+    /// Whether a node is cordoned or draining, and so takes no new slots, but would take back a
+    /// slot that ran there.
     pub(super) fn accepts_return(&self, node: NodeId, fleet: &Fleet) -> bool {
         self.view.records_stops
             && match fleet.availability(node) {
@@ -96,7 +97,8 @@ impl Plan<'_> {
             && !view.shutting_down.contains(&node)
     }
 
-    /// Return the closed node on which an empty slot may start again, if there is one.
+    /// Return the cordoned or draining node on which an empty slot may start again, if there is
+    /// one.
     pub(super) fn return_node(&self, slot: u32, fleet: &Fleet) -> Option<NodeId> {
         let Plan { service, spec, view, .. } = *self;
         if service.slots.contains_key(&slot) {
@@ -111,9 +113,9 @@ impl Plan<'_> {
         self.accepts_return(node, fleet).then_some(node)
     }
 
-    /// Whether an update has restarted a slot on its draining node, and this replica has yet to
-    /// settle. It moves only then: until it is healthy, the drain would stop it and leave the slot
-    /// down.
+    /// Whether an update has restarted this replica's slot on a draining node, and the replica has
+    /// not yet been healthy for long enough. The replica must not move before then, because the
+    /// drain would stop an unhealthy replica and leave the slot down.
     pub(super) fn is_restarting(&self, replica: &ReplicaRecord) -> bool {
         let Plan { service, spec, view, now, .. } = *self;
         let node = replica.grant.node;
@@ -131,7 +133,7 @@ impl Plan<'_> {
             _ => false,
         };
         let rollout = &service.rollout;
-        // A held rollback still fills its empty slots.
+        // A rollback that is held (has failed, and waits for a fix) still fills its empty slots.
         let is_rollback_held = rollout.goes_back && matches!(rollout.phase, Phase::Held(_));
         (rollout.is_updating() || is_rollback_held)
             && rollout.from.is_some()
@@ -167,8 +169,8 @@ impl Plan<'_> {
         }
     }
 
-    /// Return the former replicas whose slots are not new to their nodes: the interrupted ones, and
-    /// those that went down with a node.
+    /// Return the former replicas whose slots may start again on a cordoned or draining node: those
+    /// that [`Self::interrupted`] returns, and those that went down with their node.
     fn returning(&self) -> impl Iterator<Item = &FormerReplica> {
         let went_down_with_node = self.service.former.iter().filter(|former| {
             matches!(former.stop_cause, Some(StopCause::WorkerShutdown | StopCause::Replaced))
@@ -176,7 +178,8 @@ impl Plan<'_> {
         self.interrupted().chain(went_down_with_node)
     }
 
-    /// Return the former replicas that the cluster stopped for a version, a secret or a copy.
+    /// Return the former replicas that the cluster itself stopped to change their version or a
+    /// secret, to restart them, or to copy a volume.
     pub(super) fn interrupted(&self) -> impl Iterator<Item = &FormerReplica> {
         let rollout = &self.service.rollout;
         self.service.former.iter().filter(|former| match former.stop_cause {

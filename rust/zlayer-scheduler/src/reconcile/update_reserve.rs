@@ -60,7 +60,7 @@ pub(crate) fn reserve(
     let fallback = rollout.fallback();
     // A slot with a volume has no other place, whatever has stopped its replica.
     let has_volumes = service.spec(rollout.target()).is_ok_and(Spec::has_named_volumes);
-    // How many slots need a place on another node than their own, by version.
+    // For each version, the number of slots that need capacity on a node other than their own.
     let mut homeless: SortedMap<u64, u32> = SortedMap::new();
     for (slot, slot_use) in changing_slots(service, rollout, change) {
         let awaits_successor = slot_use.running.is_empty()
@@ -124,8 +124,8 @@ pub(crate) fn reserve(
     }
 }
 
-/// Return the wanted slots that a replica has left or is leaving, or that do not run the fallback
-/// version alone.
+/// Return the wanted slots that are changing: those whose replica has stopped or is stopping, and,
+/// if the rollout has a version to fall back to, those that run another version.
 fn changing_slots<'a>(
     service: &'a ServiceRecord,
     rollout: &Rollout,

@@ -14,8 +14,8 @@ use super::departures::Departures;
 use super::places::bound_node;
 use super::slots::Plan;
 
-/// Remove the empty slots that have no room in either version, or that wait for their nodes. Return
-/// their waits.
+/// Remove from `slots` the empty slots for which neither the old nor the new version has room, or
+/// that wait for their nodes. Return a [`Wait`] for each.
 pub(super) fn set_aside_vacant(
     plan: &Plan<'_>,
     slots: &mut Vec<SlotView>,
@@ -74,7 +74,8 @@ pub(super) fn set_aside_vacant(
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
         if room < wanted {
             let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
-            // A new leader knows only from the record which slot has freed the room.
+            // A new leader did not see the stops, so it learns from the records of former replicas
+            // which slots have freed the capacity.
             let freed = plan.interrupted().filter(|former| fleet.is_available(former.node));
             let freed: SortedSet<u32> = freed.map(|former| former.slot).collect();
             empty.sort_by_key(|slot| (!is_emptied(slot), !freed.contains(slot)));

@@ -62,7 +62,7 @@ pub struct Draft {
     pub(super) replicas_before: u32,
     /// `None` for a reconciliation that no user requested.
     pub(super) request: Option<ServiceRequest>,
-    /// The steps that its needs have already applied to `service`.
+    /// The steps that the evaluation of the service's `needs` has already applied to `service`.
     pub(super) needs: Vec<NeedsStep>,
     /// The job has a schedule that must start no runs, because its version is outdated: see
     /// [`zlayer_core::state::State::outdated`].

@@ -1,4 +1,4 @@
-//! Tracks which dependants to reconcile when a needed service or job changes.
+//! Tracks which services and jobs to reconcile when a service or job in their `needs` changes.
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::RunTotals;
@@ -8,16 +8,17 @@ use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 
-/// Interval between sweeps of all needed services, in milliseconds. Health can change with time
-/// alone.
+/// Interval at which the dependants of all needed services are checked, in milliseconds. A
+/// service's health can change through the passage of time alone, without any event.
 const SWEEP_MS: u64 = 10_000;
 
-/// The parts of a needed job whose change wakes its dependants. A large array changes all the
-/// time, and thousands of runs may wait for it.
+/// A summary of a needed job's state; the job's dependants are reconciled only when this summary
+/// changes. The full record of a large array job changes all the time, and thousands of runs may
+/// wait for it.
 type Progress = (ServiceId, Intent, u64, RunTotals, usize, Option<UnixMs>);
 
-/// The dependants of each needed name. A dependant is removed when it is woken, and added again
-/// when it is reconciled.
+/// For each service or job that is named in some `needs`, the services and jobs that depend on it.
+/// A dependant is removed when it is marked as due, and added again when it is reconciled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Dependants {
     by_need: SortedMap<String, (Option<Progress>, SortedSet<String>)>,

@@ -20,9 +20,10 @@ pub struct Disks {
     records: Arc<DiskRecords>,
     /// Keys of the volumes whose copies have changed since their users were last reconciled.
     pub(super) changed: SortedSet<String>,
-    /// Whether the log had all found data at the last comparison, and nothing has changed since.
+    /// Whether the log recorded all found data (volume copies that belong to no volume record) when
+    /// it was last compared with the workers' reports, and nothing has changed since.
     pub(super) is_recorded: bool,
-    /// Earliest time of the next comparison with the log.
+    /// Earliest time at which the workers' reports are next compared with the log's disk records.
     pub(super) next_round: MonoMs,
 }
 
@@ -68,16 +69,16 @@ impl Disks {
         self.records.unreported.iter().copied()
     }
 
-    /// Schedule another comparison with the log if it has a record of this node. Called when the
-    /// node reports or changes state.
+    /// If the log has a disk record for this node, make sure that the node's reported volumes are
+    /// compared with that record again. Called when the node reports or changes state.
     pub(super) fn recheck_node(&mut self, node: NodeId) {
         if self.records.unreported.contains(&node) || self.records.found.contains_key(&node) {
             self.is_recorded = false;
         }
     }
 
-    /// Forget the copies on an unreachable node that an operator has discarded: they belonged to a
-    /// volume in `before`, but not in `now`.
+    /// Forget the volume copies that an operator has discarded on an unreachable node: those that
+    /// belong to a volume record in `before`, but to none in `now`.
     pub(super) fn forget_discarded(&mut self, node: NodeId, before: &Volumes, now: &Volumes) {
         let stays = |copy: &&DiskVolume| !before.names(node, copy) || now.names(node, copy);
         let kept: Vec<DiskVolume> = self.on(node).iter().filter(stays).cloned().collect();

@@ -173,8 +173,8 @@ impl Planner {
         })
     }
 
-    /// Find the slots that run only on closed nodes, and those that ran there last and wait for a
-    /// place.
+    /// Find the slots that run only on the `closed` (draining) nodes, and those that ran there last
+    /// and wait for a place.
     fn displaced<'a>(&self, state: &'a State, closed: &SortedSet<NodeId>) -> Vec<Displaced<'a>> {
         let mut assigned: SortedMap<ServiceId, SortedSet<u32>> = SortedMap::new();
         for item in closed
@@ -206,7 +206,7 @@ impl Planner {
                     Some(replica),
                 ))
             });
-            // A start that is in flight holds its place already.
+            // A replica whose start is proposed but not yet committed already has a node.
             let lacks_room = || {
                 self.memory(&service.name)
                     .is_none_or(|memory| memory.pending > 0 || !memory.in_flight)
@@ -229,7 +229,7 @@ impl Planner {
         displaced
     }
 
-    /// Grant the slots new places in the trial; return how many get one.
+    /// Place the slots in `trial`, a copy of the fleet; return how many of them get a node.
     fn place_displaced(&self, group: &Displaced<'_>, trial: &mut Fleet, now: MonoMs) -> usize {
         let Displaced { service, spec, slots, is_surplus } = group;
         if *is_surplus || spec.is_pinned() {

@@ -14,12 +14,13 @@ use super::report::NodeReport;
 /// replaced, so an older report's revision must be from before a restore.
 const KEPT_MS: u64 = 30_000;
 
-/// The newest report of each node, if it was early, with its arrival time.
+/// The newest report of each node, with its arrival time, if that report refers to assignments that
+/// the leader has not applied yet.
 #[derive(Debug, Clone, Default)]
 pub(super) struct EarlyReports(SortedMap<NodeId, (MonoMs, NodeReport)>);
 
 impl EarlyReports {
-    /// Keep a node's newest report if it is early.
+    /// Keep a node's newest report if it refers to assignments that the leader has not applied yet.
     pub(super) fn record(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
         // In mode `static` each node has its own revisions, and repeats all reports.
         if report.revision > state.applied_index() && state.lineages().is_empty() {

@@ -13,9 +13,9 @@ use zlayer_core::time::MonoMs;
 
 use crate::reconcile::View;
 
-/// Time for which the replicas of a node that fell silent stay endpoints, milliseconds. After a
-/// break of 2 s, TCP's back-off lets a worker learn of the loss up to 2.5 s after it became
-/// `Suspect`; the rest is for its new session.
+/// Time for which the replicas of a node that fell silent stay endpoints, in milliseconds. After a
+/// network outage of 2 s, TCP's back-off can keep a worker from noticing the lost connection for up
+/// to 2.5 s after its node became `Suspect`. The remaining time lets the worker open a new session.
 const SILENCE_GRACE_MS: u64 = 5_000;
 
 /// The address of each node, and whether requests may be sent there.
@@ -40,7 +40,7 @@ struct NodeReach {
     liveness: Liveness,
     /// The node is Suspect, and its side did not close the connection: the network may be at fault.
     is_silent: bool,
-    /// Its worker has announced a restart, and is not back yet.
+    /// The node's worker has announced a restart, and is not back yet.
     is_restarting: bool,
 }
 
@@ -85,8 +85,8 @@ impl Reachability {
         if !reach.is_silent {
             self.graces.remove(&id);
         }
-        // A node that was Suspect before this leadership gets no grace: it may have left the
-        // endpoints long ago.
+        // A node that was already Suspect when this leader took over gets no grace period: its
+        // replicas may have stopped being endpoints long ago.
         if let Some(previous) = previous {
             let is_back_or_lost =
                 reach.liveness != previous.liveness && reach.liveness != Liveness::Suspect;
@@ -272,7 +272,7 @@ mod tests {
             let has_grace = !matches!(end, ConnectionEnd::Closed | ConnectionEnd::Reset);
             let mut fleet = fleet(&[Ready, Ready]);
             set_liveness(&mut fleet, 1, Suspect, end, START);
-            // Another event of the node does not prolong it.
+            // Another event about the node does not prolong its grace period.
             set_liveness(&mut fleet, 1, Suspect, end, MonoMs(3_000));
             assert!(fleet.expire_grace_periods(MonoMs(SILENCE_GRACE_MS - 1)).is_empty());
             assert_eq!(chosen(&fleet).contains(&1), has_grace, "{end}");

@@ -35,7 +35,8 @@ const EVENTS_MAX: usize = 1_000;
 const REPORT_WAIT_MS: u64 = 10_000;
 
 /// Time that a requested change waits for a worker's first report, in milliseconds. By then a new
-/// leader knows which servers are gone, and together with the election it is less than a second.
+/// leader knows which servers are gone. This wait and the election together take less than a
+/// second.
 const REQUEST_REPORT_WAIT_MS: u64 = 500;
 
 /// The fleet as the leader sees it.
@@ -62,9 +63,11 @@ pub struct FleetState {
     pub disks: Disks,
     /// Whether every server supports volume identities.
     pub identifies: bool,
-    /// The holds on volumes, by service and slot, as of the last decision about the service.
+    /// The holds that stop a volume's users while the volume is copied, by service and slot, as of
+    /// the last decision about the service.
     pub(super) holds: SortedMap<String, SortedMap<u32, ObservedHold>>,
-    /// The nodes that a new shared volume should go to, and until when, by its key.
+    /// For each new shared volume, by key: the nodes on which it should preferably be created, and
+    /// the time at which that preference ends.
     pub(super) preferred: SortedMap<String, (SortedSet<NodeId>, MonoMs)>,
     /// For each new shared volume that has no node which suits all its users: the names of those
     /// users, by the volume's key, as of the last decision about one of them.
@@ -73,20 +76,22 @@ pub struct FleetState {
     pub(super) records: SortedMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker last reported as carried out.
     reported_revisions: SortedMap<NodeId, u64>,
-    /// Nodes whose workers have yet to report to a new leader or after a loss, each with the start
-    /// of the wait and the highest fence at that time.
+    /// Nodes whose workers have yet to report since this leader took over, or since the node was
+    /// lost. Each has the time at which the wait began, and the highest fence (replica number) that
+    /// existed at that time.
     awaited: SortedMap<NodeId, (MonoMs, u64)>,
     /// Time over which the previous leader's workers spread their reconnects, in milliseconds.
     spread_ms: u64,
-    /// Highest fence when this leader took over. The history of replicas up to that fence is
-    /// unknown.
+    /// The highest fence (replica number) when this leader took over. This leader does not know the
+    /// history of replicas up to that fence.
     inherited_fence: u64,
     /// [`NodeRecord::fence_at_start`] of the nodes that have one.
     fences_at_start: SortedMap<NodeId, u64>,
     /// Suspect nodes: they hold a lease, but their workers may be unable to get assignments or to
     /// report.
     suspect: SortedSet<NodeId>,
-    /// Nodes that have not reported since they became Suspect, each with the time of its return.
+    /// Nodes whose workers have not reported since the node became Suspect. Each has the time at
+    /// which it stopped being Suspect, or, while it still is, the time at which it became Suspect.
     stale: SortedMap<NodeId, MonoMs>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
     confirmed: SortedSet<NodeId>,
@@ -95,11 +100,11 @@ pub struct FleetState {
     pub(super) has_new_capacity: bool,
     /// Revision of the newest event that was processed.
     last_event: u64,
-    /// For each lost node, the `per_node` services that no longer count on it.
+    /// For each lost node, the `per_node` services that no longer expect to have a replica there.
     written_off: SortedMap<NodeId, SortedSet<ServiceId>>,
 }
 
-/// A hold on a volume, as the leader last observed it.
+/// A hold, which stops a volume's users while the volume is copied, as the leader last observed it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ObservedHold {
     pub(super) hold: Hold,
@@ -210,7 +215,8 @@ impl FleetState {
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
         let has_new_capacity = std::mem::take(&mut self.has_new_capacity);
-        // The volumes that workers have reported before get their identities now.
+        // Once all servers support volume identities, reconcile every service, so that the volumes
+        // which workers have already reported get their identities.
         let all = self.identifies && !identified;
         let mut touched = Touched { all, has_new_capacity, ..Touched::default() };
         for node in self.reachability.expire_grace_periods(now) {
@@ -229,8 +235,8 @@ impl FleetState {
                 self.follow_event(state, event, now, &mut touched);
             }
         }
-        // The first or last non-loopback node changes the warnings about replicas on loopback
-        // addresses.
+        // The warnings about replicas on loopback addresses depend on whether any node has a
+        // non-loopback address, so reconcile everything when that changes.
         touched.all |= was_spread != self.reachability.is_spread();
         touched
     }
@@ -324,7 +330,8 @@ impl FleetState {
         } else {
             self.view.keep_serving.remove(&id);
         }
-        // A lost connection stops no replica: only the end of the lease puts them in doubt.
+        // A lost connection stops no replica. A node's replicas become uncertain only when its
+        // lease ends.
         if matches!(record.liveness, Liveness::Unreachable | Liveness::Left) {
             self.view.not_ready.insert(id);
             if !self.view.lost.contains_key(&id) {
@@ -475,8 +482,8 @@ impl FleetState {
             let observed = self.view.replicas.entry(replica.fence);
             let observed = observed.or_insert(Observed { placed: now, stage });
             let is_stalled = self.stalls.stalled.contains_key(&replica.grant.node);
-            // A replica that a stalled worker has not started is tried elsewhere. Other replicas
-            // wait for that worker.
+            // If a stalled worker has not started a replica, blame the node, so that the replica is
+            // tried elsewhere. The deadlines of that worker's other replicas are paused.
             if is_missed {
                 self.view.causes.insert(replica.fence, Cause::Node);
             }

@@ -10,16 +10,17 @@ use zlayer_core::time::MonoMs;
 
 use super::fleet_state::FleetState;
 
-/// Minimum time between two comparisons of the reports with the log, in milliseconds. Each is a
-/// pass over all copies.
+/// Minimum time between two comparisons of the reported volume copies with the log's records, in
+/// milliseconds. Each comparison is a pass over all copies.
 const ROUND_MS: u64 = 200;
 
 /// Number of nodes and copies at which a command is full.
 const ITEMS_PER_COMMAND_MAX: usize = 250;
 
 impl FleetState {
-    /// Return the command that records found data that is missing from the log. A lost command is
-    /// returned again later.
+    /// Return the command that records the found data (volume copies that belong to no volume
+    /// record) which the log does not have yet. If the command is lost, a later call returns it
+    /// again.
     pub(super) fn take_disk_notes(&mut self, state: &State, now: MonoMs) -> Option<Command> {
         if self.disks.is_recorded
             || now < self.disks.next_round

@@ -16,7 +16,8 @@ use zlayer_core::time::MonoMs;
 /// Minimum time between two rounds of commands, in milliseconds.
 const ROUND_MS: u64 = 1_000;
 
-/// Maximum number of commands per round. Applying one is a pass over the events of its class.
+/// Maximum number of commands per round. Applying each command costs a pass over all events of the
+/// same class.
 const COMMANDS_MAX: usize = 32;
 
 /// Minimum time between two events of one kind about one node, milliseconds. A guard that keeps

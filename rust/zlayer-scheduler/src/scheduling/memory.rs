@@ -20,13 +20,15 @@ pub struct ServiceMemory {
     pub failures: Failures,
     /// The newest failure of a replica of that version, as human-readable text.
     pub last_failure: Option<String>,
-    /// A decision is in flight.
+    /// A decision about the service has been proposed, and its outcome is not known yet.
     pub in_flight: bool,
     /// A request had to wait for a decision in flight, and is expected to retry before this time.
     pub(super) request_retry_until: MonoMs,
-    /// Steps from the service's needs, for the entry that is being decided.
+    /// The steps that result from evaluating the service's `needs`, to be written with the log
+    /// entry that is being decided.
     pub(super) needs: Vec<NeedsStep>,
-    /// Starts that are placed, and wait for the next entries.
+    /// Starts that already have a node, but did not fit into the last log entry, and wait for the
+    /// next ones.
     pub(super) later: Vec<NewReplica>,
     /// A replica has failed since the starts in `later` were placed, so they may not be wanted any
     /// more.
@@ -35,22 +37,23 @@ pub struct ServiceMemory {
     pub pending: usize,
     /// The numbers of those slots.
     pub pending_slots: Vec<u32>,
-    /// A job's active runs, each with the number of lanes for which it found no capacity.
+    /// A job's active runs, each with the number of lanes (replicas that run its tasks) that no
+    /// node has capacity for.
     pub runs: Vec<(u64, u32)>,
-    /// Workers' remarks on lanes that do not run as declared: the run number, the node, and the
-    /// text.
+    /// Workers' remarks on job replicas that do not run as declared: the run number, the node, and
+    /// the text.
     pub remarks: Vec<(u64, NodeId, String)>,
-    /// Workers' reports of the files that the job's lanes have left, by fence, until they are
-    /// recorded.
+    /// Workers' reports of the files that the job's tasks have left on their nodes, by the
+    /// replica's fence. They are kept until the log records them.
     pub(super) left: SortedMap<u64, LeftFiles>,
     /// The nodes that get no more tasks, by run.
     pub avoided: SortedMap<u64, Vec<NodeId>>,
     /// The job's schedule starts no runs, because its version is outdated.
     pub is_suspended: bool,
-    /// The job has lanes, or had at the last decision.
+    /// The job has lanes (replicas that run its tasks), or had some at the last decision.
     pub(super) has_lanes: bool,
-    /// The job as the fleet accounts for it, while a decision that starts or forgets lanes is in
-    /// flight.
+    /// The state of the job that matches the resources held in the fleet. It is set while a
+    /// decision that starts or forgets replicas is proposed but not yet committed.
     pub(super) unsettled: Option<Box<Unsettled>>,
     /// The conditions that the service is waiting for.
     pub waits: Vec<Wait>,
@@ -60,12 +63,13 @@ pub struct ServiceMemory {
     pub(super) pause_ms: u64,
     /// Earliest time of the next report-triggered reconciliation.
     pub(super) pause_until: MonoMs,
-    /// Counter that increases with every change to the service or its replicas.
+    /// Counter that increases with every change to the service or its replicas, so that caches can
+    /// detect changes.
     pub stamp: u64,
 }
 
-/// A job's record before a decision, and the lanes that the decision starts, each with its run
-/// number.
+/// A job's record before an uncommitted decision, and the replicas that the decision starts, each
+/// with its run number.
 #[derive(Debug, Clone)]
 pub(super) struct Unsettled {
     pub(super) service: ServiceRecord,

@@ -1,12 +1,13 @@
-//! Evaluates a need that is limited to some tasks of a run.
+//! Evaluates an entry of `needs` that depends on only some tasks of a run.
 
 use zlayer_core::job::{IndexSet, NeededEnd};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::workload::needs::NeedsState::{self, Failed, Met, Waiting};
 
-/// Return the state of a need on these tasks of a run; none if the whole run decides, because it
-/// is a gang or no longer kept.
+/// Return whether a dependency on these tasks of a run is met, has failed or still waits. Return
+/// `None` if the state of the whole run applies instead, because the run is a gang or is no longer
+/// kept.
 pub(super) fn task_needs_state(
     needed: &ServiceRecord,
     number: u64,

@@ -1,4 +1,5 @@
-//! Evaluates the needs of a service or job, and decides which addresses it gets.
+//! Evaluates the `needs` of a service or job (the services and jobs that it depends on), and
+//! decides which of their addresses it is given.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ pub(super) struct NeedsEvaluator<'a> {
 }
 
 impl NeedsEvaluator<'_> {
-    /// Decide the steps, and apply them to `service`.
+    /// Decide which [`NeedsStep`]s are due for `service`, and apply them to it.
     pub(super) fn decide(
         &self,
         service: &mut Arc<ServiceRecord>,
@@ -75,7 +76,8 @@ impl NeedsEvaluator<'_> {
         if let Some(name) = moved
             && service.job.is_none()
             && service.replicas().any(|(_, replica)| replica.version == target && !replica.stopping)
-            // A rollback can close a cycle, whose members would restart each other for ever.
+            // A rollback can create a cycle of dependencies, whose members would restart each other
+            // for ever.
             && self.state.cycle(service, |record| record.rollout.target()).is_none()
             && self.state.outdated(service, target).is_none()
         {
@@ -153,8 +155,8 @@ impl NeedsEvaluator<'_> {
             && counts.sum::<usize>() + held() > STATIC_OUTPUTS_MAX as usize
     }
 
-    /// Bind the needs that are not bound yet, and evaluate all of them. A failure takes precedence
-    /// over a wait.
+    /// Tie each entry of `needs` to a specific run or version, unless it is tied to one already,
+    /// and evaluate all entries. A failure takes precedence over a wait.
     fn evaluate(
         &self,
         service: &ServiceRecord,
@@ -164,7 +166,7 @@ impl NeedsEvaluator<'_> {
     ) -> Needs {
         let mut new = Needs { bound: old.bound.clone(), state: Met };
         let declared = service.needs_of(version);
-        // A release also binds the services that take a route over from this one.
+        // In a release, this service also waits for the services that take over one of its routes.
         let route_heirs = old.bound.keys().filter(|name| run.is_none() && !declared.contains(name));
         for name in declared.iter().chain(route_heirs) {
             let needed = self.state.needed(service, name);
@@ -340,7 +342,7 @@ pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<I
     names.into_iter().map(|name| sibling(&service.name, &name))
 }
 
-/// Return the needs of the versions that may get replicas.
+/// Return the names in the `needs` of all versions that may still get replicas.
 fn names_in_use(service: &ServiceRecord) -> SortedSet<String> {
     let of_runs = service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
     let service_versions = [service.rollout.target(), service.declared()];
@@ -348,7 +350,8 @@ fn names_in_use(service: &ServiceRecord) -> SortedSet<String> {
     versions.flat_map(|version| service.needs_of(version)).cloned().collect()
 }
 
-/// Choose the run or the version that is needed; none if a job has yet to get that run.
+/// Choose which run or version of `needed` to wait for; `None` if `needed` is a job that has yet to
+/// create that run.
 fn bind(service: &ServiceRecord, run: Option<&RunRecord>, needed: &ServiceRecord) -> Option<Bound> {
     let scheduled = run.and_then(|run| run.scheduled_ms);
     let number = match &needed.job {
@@ -363,9 +366,9 @@ fn bind(service: &ServiceRecord, run: Option<&RunRecord>, needed: &ServiceRecord
     Some(Bound { id: needed.id, number, is_met: false })
 }
 
-/// Whether the awaited run was cancelled, has a successor, and belongs to another owner. Then the
-/// successor is needed instead: another owner's schedule that replaces its own run must not cancel
-/// the waiting run.
+/// Whether the awaited run was cancelled, belongs to another owner, and is followed by a newer run.
+/// If so, the dependant waits for the newer run instead: another owner's schedule that replaces its
+/// own run must not cancel the waiting run.
 fn is_replaced_by_other(
     service: &ServiceRecord,
     run: Option<&RunRecord>,

@@ -24,15 +24,15 @@ pub(super) const PLACEMENT_RETRY_MS: u64 = 2_000;
 /// milliseconds.
 const SLOW_POLL_MS: u64 = 10_000;
 
-/// Minimum number of such reconciliations within `healthy_within_ms`. Each renews the time that a
-/// slot has to find a place.
+/// Minimum number of times that a waiting service is reconciled within `healthy_within_ms`. Each
+/// reconciliation renews the deadline by which a slot has to find a node.
 const SLOW_POLLS_MIN: u64 = 10;
 
-/// Number of replicas from which a service batches its reports between reconciliations. With
-/// fewer, one takes under 0.2 ms.
+/// Number of replicas from which a service batches its reports between reconciliations. With fewer
+/// replicas, a reconciliation takes under 0.2 ms.
 const BATCH_REPLICAS_MIN: usize = 200;
 
-/// Longest pause, milliseconds.
+/// Upper limit of the pause between two reconciliations that reports trigger, in milliseconds.
 const PAUSE_MS_MAX: u64 = 500;
 
 /// Return the minimum time between two report-triggered reconciliations of a service, in
@@ -63,7 +63,8 @@ pub(super) fn next_reconcile_at(
     };
     let interval_ms = |wait: &Wait| match wait.what {
         WaitFor::Node { .. } | WaitFor::Settled { .. } => Some(at_deadline(wait)),
-        // The worker's return and the node's loss are events.
+        // No frequent polling is needed: both the worker's return and the node's loss cause an
+        // event.
         WaitFor::Health { node, .. } | WaitFor::Stop { node, .. } if fleet.is_silent(node) => {
             Some(at_deadline(wait))
         }

@@ -43,7 +43,7 @@ impl<'a> Wanted<'a> {
 /// The reason why a replica can't be placed on one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Obstacle {
-    /// The node and its reason.
+    /// The node, and the reason why it can't take the replica.
     pub miss: Miss,
     /// Names of the services and jobs that hold the missing resource, the largest holder first.
     pub holders: Vec<String>,
@@ -54,7 +54,8 @@ pub struct Obstacle {
 /// Why a service or a run waits for room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shortage {
-    /// The obstacle of the node that comes closest; none if no single node is in the way.
+    /// The obstacle on the node that comes closest to fitting the replica; `None` if the cause is
+    /// not specific to a node.
     pub nearest: Option<Obstacle>,
     /// The reason, and the remedy if there is one.
     pub explanation: Explanation,
@@ -67,7 +68,8 @@ impl fmt::Display for Shortage {
 }
 
 impl FleetState {
-    /// Return the miss of each node, in order of their ids.
+    /// For each node, in order of ids, return why it does not take the replica, and how close it
+    /// comes.
     pub fn misses(&self, wanted: &Wanted<'_>) -> Vec<Miss> {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
         let is_pinned = spec.kind == Kind::Service && spec.is_pinned();
@@ -82,7 +84,8 @@ impl FleetState {
         misses
     }
 
-    /// Describe each miss. This costs one pass over the replicas of the services on those nodes.
+    /// Describe why each node in `misses` does not take the replica. This costs one pass over the
+    /// replicas of the services on those nodes.
     pub fn obstacles(&self, wanted: &Wanted<'_>, misses: Vec<Miss>) -> Vec<Obstacle> {
         let mut held = self.held(wanted, &misses);
         let describe = |miss: Miss| {
@@ -158,7 +161,8 @@ impl FleetState {
                 add(holder, node, amount_held(reason, &reserved.demand, &reserved.grant.ports));
             }
         }
-        // A service that is being submitted holds places that are in no record yet.
+        // A service that is being submitted already holds resources in the fleet that no record
+        // shows yet.
         let demand = &wanted.spec.place;
         let ports: Vec<u16> = demand.ports.iter().map(|port| port.port).collect();
         for (node, reason) in reasons {
@@ -177,8 +181,8 @@ impl FleetState {
         self.fleet.is_too_small_for(&spec.demand(), needed)
     }
 
-    /// Explain why a service or a run has no capacity. Return `None` if it has, and so waits for
-    /// something else.
+    /// Explain why a service or a run has no capacity. Return `None` if there is capacity, and it
+    /// therefore waits for something else.
     pub fn shortage(&self, wanted: &Wanted<'_>) -> Option<Shortage> {
         if let Some(explanation) = self.awaited_volume(wanted) {
             return Some(Shortage { nearest: None, explanation });
@@ -253,11 +257,11 @@ impl FleetState {
         ahead.find(|(node, _)| could_fit(node)).map(|(_, name)| name).or(for_quota)
     }
 
-    /// Place as many tasks of a gang as fit. Return a message prefix with that number, and the next
-    /// task's misses on the nodes that would take more if they were empty.
+    /// Place as many tasks of a gang as fit. Return a message prefix with that number, and the
+    /// reasons why the next task does not fit on the nodes that would take more tasks if they were
+    /// empty.
     ///
-    /// # Errors
-    /// Returns the complete message if the gang would not fit even on empty nodes.
+    /// # Errors Returns the complete message if the gang would not fit even on empty nodes.
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {
         let id = wanted.service.id;
         let demand = &*self.view.demand(wanted.service, wanted.spec);
@@ -292,7 +296,8 @@ fn is_own(wanted: &Wanted<'_>, name: &str) -> bool {
     wanted.service.name == name
 }
 
-/// Return the project of a service or job whose name the readers of this reason may not see.
+/// Return the project of the service or job `name` if its name must be hidden from the waiting
+/// project's users; otherwise `None`.
 fn foreign_project<'a>(wanted: &Wanted<'_>, name: &'a str) -> Option<&'a str> {
     let project = project_of(&wanted.service.name);
     Some(project_of(name)).filter(|other| project != DEFAULT && *other != project)

@@ -89,8 +89,8 @@ impl ServiceRequest {
     /// Remove the optional keys that a leader of this level does not know, because it would reject
     /// the whole request.
     pub fn downgrade_for_leader(&mut self, level: FeatureLevel) {
-        // `is_admin` matters only for work under a token's own account, which such a leader can't
-        // have.
+        // `is_admin` matters only for work that runs under a token's own account, which an older
+        // leader does not support.
         self.is_admin &= level >= OWNERS_LEVEL;
         self.submission.take_if(|_| level < SUBMISSIONS_LEVEL);
         if let ServiceVerb::Apply { spec, .. } = &mut self.verb

@@ -32,8 +32,8 @@ use super::shared_volumes::Announced;
 use crate::placement::Failures;
 use crate::reconcile::update_reserve;
 
-/// Number of names of removed services that may wait for [`Planner::take_changed`]. So many
-/// accumulate only while nobody calls it.
+/// Number of names of removed services that may wait for [`Planner::take_changed`]. The limit is
+/// reached only if nobody calls that method.
 const REMOVED_MAX: usize = 10_000;
 
 /// Decides where services run during one term of leadership.
@@ -46,10 +46,12 @@ pub struct Planner {
     growing: SortedSet<String>,
     /// Services with a scheduled time for their next reconciliation.
     timed: Agenda<MonoMs>,
-    /// Large services with new or outstanding reports, until their pause is over. Also jobs that
-    /// wait for a request to be retried.
+    /// Services and jobs whose reconciliation is postponed, each with the time at which it resumes.
+    /// A large service is postponed to batch its workers' reports, or to wait for missing ones. A
+    /// job is postponed so that a request that found it busy can be retried.
     paused: Agenda<MonoMs>,
-    /// Finished jobs, which only wait for their runs to expire, in the cluster's time.
+    /// Finished jobs that only wait for their runs to expire, each with the cluster time of its
+    /// next expiry.
     resting: Agenda<UnixMs>,
     early: EarlyReports,
     queue: Queue,
@@ -67,16 +69,17 @@ pub struct Planner {
     /// Services whose visible state may have changed since [`Planner::take_changed`].
     changed: SortedSet<String>,
     /// Everything must be reloaded from the control state: at the start, and whenever the fleet may
-    /// differ from the records. The reload waits for decisions in flight, because they hold places
-    /// that no record has. Nothing is decided until then.
+    /// differ from the records. The reload waits until all proposed decisions have an outcome,
+    /// because they hold resources that no record shows yet. Nothing is decided until then.
     must_load: bool,
     /// When the reservations have to be recomputed; `None` while there are no runs.
     reserve_at: Option<MonoMs>,
     /// A monotonic time, and the cluster time at that moment.
     time: (MonoMs, UnixMs),
-    /// The servers have yet to agree on that time.
+    /// The servers have yet to agree on the cluster time.
     is_time_unknown: bool,
-    /// The times of node losses from before this leadership have been determined.
+    /// Whether this leader has worked out for how long each lost node had been lost before it took
+    /// over.
     are_losses_dated: bool,
 }
 
@@ -194,7 +197,8 @@ impl Planner {
             for service in state.services_after("") {
                 self.reserve_for_update(service.id);
             }
-            // The reloaded fleet does not hold the places of deferred starts.
+            // The reloaded fleet does not hold the resources of starts that were deferred to later
+            // log entries, so drop those starts.
             self.services.values_mut().for_each(|memory| memory.later = Vec::new());
         }
         may_load
@@ -235,14 +239,15 @@ impl Planner {
         self.touch(keys.iter().flat_map(|key| state.users_of(key)).map(|user| user.name.clone()));
     }
 
-    /// Return the command that records found data, if the log lacks any. A lost command is returned
-    /// again later.
+    /// Return the command that records found data (volume copies that belong to no volume record),
+    /// if the log lacks any. If the command is lost, a later call returns it again.
     pub fn take_disk_notes(&mut self, state: &State, now: MonoMs) -> Option<Command> {
         self.fleet.take_disk_notes(state, now)
     }
 
-    /// Return the commands that record new stalls and deaths of guards as events. A lost command is
-    /// returned again later.
+    /// Return the commands that record as events which workers have stalled, and which guards (the
+    /// parent processes of replicas) have died. If a command is lost, a later call returns it
+    /// again.
     pub fn take_incidents(&mut self, state: &State, now: MonoMs) -> Vec<Command> {
         self.fleet.take_incidents(state, now)
     }
@@ -258,7 +263,8 @@ impl Planner {
         if view.causes.get(&fence) == Some(&Cause::Passing) {
             return memory.failures.record_collision(node, now);
         }
-        // A node is tried again only when no other one is left.
+        // A node is tried again only when no other one is left, so a second failure on this node
+        // means that all nodes were tried.
         let has_failed_everywhere = || {
             memory.failures.has_failed(node)
                 && service.replicas().all(|(_, other)| {
@@ -271,14 +277,14 @@ impl Planner {
             view.causes.remove(&fence);
         }
         if service.job.is_some() && !view.causes.contains_key(&fence) {
-            // This failure costs a task an attempt, so the retries end by themselves, without
-            // excluding the node.
+            // This failure uses up one of a task's attempts, so the retries come to an end even if
+            // the node is never excluded.
             return memory.failures.put_last(node, now);
         }
         memory.failures.record(node, now);
     }
 
-    /// Plant a bug.
+    /// Enable a deliberate bug, to test that the simulator detects it.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, bug: Option<crate::reconcile::PlanBug>) {
         self.fleet.view.planted.bug = bug;
@@ -327,7 +333,8 @@ impl Planner {
             None => self.fleet.view.quotas.forget(&service.name),
         }
         self.reserve_for_update(service.id);
-        // Two new services may have been decided on with one id.
+        // Two new services that were decided concurrently may have been given the same provisional
+        // id.
         match state.service(&service.name).filter(|_| *is_new) {
             Some(known) if known.id == service.id => {}
             // Move the grants to the real id. A full reload would make each new service cost as
@@ -352,7 +359,8 @@ impl Planner {
         self.clear_in_flight(&decision.service.name);
     }
 
-    /// Reserve the capacity that a service needs for its update, as it was last committed.
+    /// Reserve the capacity that a service needs for its update, based on its last committed
+    /// record.
     fn reserve_for_update(&mut self, id: ServiceId) {
         let FleetState { fleet, view, records, .. } = &mut self.fleet;
         let Some(service) = records.get(&id) else {

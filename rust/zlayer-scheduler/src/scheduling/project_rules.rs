@@ -43,7 +43,8 @@ pub(super) fn check(
         || check_recorded_volumes(state, request, before, after).map_err(owner_refusal);
     let Some(before) = before else { return check_recorded() };
     check_version(state, request, before, after)?;
-    // The next version's account would become the owner of all data in the volumes.
+    // Protect the volumes of other members: the account of the next version would become the owner
+    // of all their data.
     if matches!(request.verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove) && !request.is_admin
     {
         let action = "replace or remove it, because it has volumes";

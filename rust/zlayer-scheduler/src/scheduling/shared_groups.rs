@@ -17,17 +17,17 @@ use super::fleet_state::FleetState;
 /// one by one.
 const TRIED_MAX: usize = 16;
 
-/// Maximum number of users that a message names; the rest are only counted.
+/// Maximum number of services and jobs that a message names; the rest are only counted.
 const NAMED_MAX: usize = 5;
 
-/// A declaration that names shared volumes.
+/// A service or job that uses shared volumes, with one of its declarations.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct User<'a> {
-    /// 0 for a declaration that is not stored yet.
+    /// Id of the service or job; 0 if it is not stored yet.
     pub(super) id: ServiceId,
     pub(super) name: &'a str,
     pub(super) spec: &'a Spec,
-    /// 0 for a job.
+    /// Number of replicas; 0 for a job.
     pub(super) replicas: u32,
 }
 
@@ -97,7 +97,7 @@ impl<'a> Group<'a> {
         group
     }
 
-    /// List the group's users for a message.
+    /// List the names of the group's services and jobs for a message.
     pub(super) fn names(&self) -> String {
         let names: SortedSet<&str> = self.users.iter().map(|user| local_name(user.name)).collect();
         let first = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
@@ -266,16 +266,17 @@ pub(super) fn conflict(user: User<'_>, other: User<'_>) -> Option<String> {
     })
 }
 
-/// Whether a worker changes the volume's owner to `user`'s account at each start, so that `other`
-/// could not use it.
+/// Whether the service or job `other` would be locked out of a shared volume, because the worker
+/// changes the volume's owner to the account of `user` at each start.
 fn locks_out(user: User<'_>, other: User<'_>) -> bool {
     account(user).is_some()
         && user.spec.user != other.spec.user
         && (account(other).is_some() || other.spec.image.is_some())
 }
 
-/// Return the account that a worker makes the volume's owner at each start. The owner is left
-/// unchanged for the users of images, and for root.
+/// Return the account to which a worker changes the volume's owner each time that this service or
+/// job starts. Return `None` if the owner is left unchanged: without a `user`, for root, and for a
+/// container image in the project `default`.
 fn account(User { name, spec, .. }: User<'_>) -> Option<&str> {
     let is_given = spec.image.is_none() || project_of(name) != zlayer_core::project::DEFAULT;
     spec.user.as_deref().filter(|user| is_given && *user != "root")

@@ -22,8 +22,8 @@ pub struct Move {
 }
 
 impl FleetState {
-    /// Plan the move of a slot's volumes to `to`, or else to the best node. None if no shared
-    /// volume is concerned.
+    /// Plan the move of a slot's volumes to `to`, or else to the best node. Return `None` if the
+    /// move involves no shared volume.
     pub fn shared_move(
         &self,
         state: &State,

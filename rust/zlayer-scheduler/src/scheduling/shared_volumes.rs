@@ -20,8 +20,8 @@ use crate::reconcile::SharedView;
 use super::fleet_state::FleetState;
 use super::shared_groups::{Group, User, conflict, crowding_error, users};
 
-/// Time for which the nodes that suit the announced users of a new volume are preferred,
-/// milliseconds. Their artifacts are uploaded meanwhile.
+/// How long a new shared volume prefers the nodes that suit all services and jobs which were
+/// announced as its users, in milliseconds. Their artifacts are uploaded during this time.
 const PREFERRED_MS: u64 = 600_000;
 
 /// Maximum number of new volumes that the leader keeps hints for. Forgetting one loses only a
@@ -50,7 +50,8 @@ pub(super) struct Choice {
     keys: SortedSet<String>,
     /// Candidate nodes, the best first.
     nodes: Vec<NodeId>,
-    /// Names of all users, if only the other users prevent the placement.
+    /// Names of all services and jobs that use the volumes, if a node suits this one but no node
+    /// suits them all.
     users: Option<String>,
 }
 
@@ -76,8 +77,8 @@ impl FleetState {
         crowding_error(user).map_or(Ok(()), |reason| Err(refusal(first, reason)))?;
         for name in spec.shared_volumes() {
             let mut others = users(state, &shared_key(&service.name, name));
-            // Skip outdated users: such a user has to be applied again too, and then gets its
-            // project's new account.
+            // Skip the services and jobs whose declarations are outdated by a change of their
+            // project. Each has to be applied again too, and then gets the project's new account.
             others.retain(|other| {
                 state.service(other.name).is_some_and(|record| {
                     record.name != service.name
@@ -199,7 +200,7 @@ impl FleetState {
         }
         for Choice { names, keys, nodes, users } in choices {
             let keys_of = || names.iter().map(|name| shared_key(&service.name, name));
-            // Their data may be on some node already.
+            // Do not create these volumes if their data may be on some node already.
             let may_exist = |key: String| !self.found_copies(&key).is_empty();
             if !self.identifies || self.is_early(now) || keys_of().any(may_exist) {
                 continue;
@@ -247,7 +248,8 @@ impl FleetState {
                 (record.node, VolumeIdentity { id, made: made || is_reported })
             } else {
                 let Some(node) = start.map(|new| new.grant.node) else { continue };
-                // Another user may be decided on before this entry is committed.
+                // Another service or job that uses this volume may be decided on before this entry
+                // is committed, so make it prefer the same node.
                 if let Some(now) = now {
                     self.prefer(key.clone(), [node].into(), now);
                 }

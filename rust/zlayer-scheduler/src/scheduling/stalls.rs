@@ -26,11 +26,13 @@ const COUNTED_MS_MAX: u64 = 3_000;
 /// The stalled workers, and those that are behind their assignments.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stalls {
-    /// Shared with API readers, which must not wait for the planner.
+    /// The stalled workers. The map is shared with API readers, which must not wait for the
+    /// planner.
     pub(super) stalled: Arc<SortedMap<NodeId, Stall>>,
     /// Nodes that have stalled or recovered since this was last emptied.
     pub(super) changed: SortedSet<NodeId>,
-    /// Workers that may be behind, and for how long they have made no progress, milliseconds.
+    /// Workers that may be behind their assignments, and for how long each has made no progress, in
+    /// milliseconds.
     behind: SortedMap<NodeId, u64>,
     /// The time of the last check, and the index of the log then.
     checked: Option<(MonoMs, u64)>,
@@ -80,7 +82,7 @@ impl Stalls {
             |node| is_behind(state, node, reported_revisions.get(&node).copied().unwrap_or(0));
         self.behind.retain(|node, _| lags(*node));
         // A worker that has lost its server stays Ready while it waits for its turn to reconnect.
-        // Time counts in whole checks.
+        // Allow for that wait, rounded down to a multiple of `CHECK_MS`.
         let limit_ms = STALL_MS + reconnect_spread_ms(state) / CHECK_MS * CHECK_MS;
         let mut overdue = Vec::new();
         for (node, waited_ms) in &mut self.behind {
@@ -122,7 +124,8 @@ impl Stalls {
 /// Return the longest time over which the workers of a lost server spread their reconnects,
 /// milliseconds.
 pub(super) fn reconnect_spread_ms(state: &State) -> u64 {
-    // No fewer than a majority of the servers were up.
+    // Assume that the workers were spread over at least a majority of the servers, since that many
+    // were up.
     let majority = state.servers().filter(|server| !server.removed).count() / 2 + 1;
     LivenessLimits::default().reconnect_spread_ms((state.node_count() / majority) as u64, u64::MAX)
 }

@@ -6,8 +6,8 @@
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 
-/// Sorted fences, by node, of the replicas of services that count as healthy, and whose last status
-/// was [`super::ReplicaStatus::healthy`]. That status is not stored.
+/// For each node, the sorted fences of its steady replicas: service replicas that count as healthy,
+/// and whose last status was [`super::ReplicaStatus::healthy`]. That status is not stored for them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Steady(SortedMap<NodeId, Vec<u64>>);
 

@@ -3,8 +3,8 @@
 
 use zlayer_core::job::{TaskEnd, TaskOutcome};
 
-/// Turn the last success of a lane that has ended into an interruption, unless it was reported
-/// before, while the lane ran.
+/// For a job replica that has ended, count its last successful task as interrupted, unless that
+/// success was already reported while the replica ran.
 ///
 /// The task may have finished just before its signal. Running it again is safer than calling
 /// unfinished work done.

@@ -1,8 +1,8 @@
 //! Keeps a slow apply from overwriting a change that was submitted after it.
 //!
-//! An apply may wait minutes for a registry or an upload before it reaches the leader. It carries
-//! its age, so the leader can place its submission on its own monotonic clock, and compare that
-//! with the submissions of the changes that it has accepted.
+//! An apply may wait minutes for a registry or an upload before it reaches the leader. The request
+//! says how long ago it was submitted. From that the leader computes the submission time on its own
+//! monotonic clock, and compares it with the submission times of the changes that it has accepted.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -22,8 +22,8 @@ use zlayer_core::time::{MonoMs, UnixMs};
 /// Level from which a leader reads the field `submission` of a request.
 pub(super) const SUBMISSIONS_LEVEL: FeatureLevel = 8;
 
-/// Maximum number of accepted changes that a leader remembers. It finds earlier ones in the
-/// events.
+/// Maximum number of accepted changes that a leader remembers. It looks up earlier changes in the
+/// event log.
 const REMEMBERED_MAX: usize = 10_000;
 
 /// The apply that a request belongs to.
@@ -66,18 +66,18 @@ enum Subject {
     Application(String),
 }
 
-/// The subjects that one request sets.
+/// The objects (see `Subject`) that one request sets.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// Each subject that it sets, and whether that differs from the state before.
+    /// Each object that the request sets, and whether the request changes its value.
     subjects: SortedMap<Subject, bool>,
     /// Name of the action, for a refusal's message.
     action: &'static str,
 }
 
 impl Effects {
-    /// Return the effects of a verb that leads from `before` to `after`; none if an apply can't
-    /// undo it.
+    /// Return the effects of a verb that leads from `before` to `after`; they are empty if a late
+    /// apply could not undo the verb.
     pub fn of_service(
         verb: &ServiceVerb,
         before: Option<&ServiceRecord>,
@@ -163,7 +163,7 @@ struct Accepted {
 /// The changes that one leadership has accepted.
 #[derive(Debug)]
 pub struct SubmissionOrder {
-    /// The oldest first.
+    /// The accepted changes, the oldest first.
     accepted: VecDeque<Accepted>,
     /// The time since which `accepted` has every change.
     complete_since: MonoMs,
@@ -212,7 +212,8 @@ impl SubmissionOrder {
     /// Record an accepted request. A request that changed nothing also counts, since it confirms
     /// the current declaration.
     pub fn record(&mut self, effects: Effects, arrival: Arrival, now: MonoMs) {
-        // Callers read the clock before they wait for their turn, and `check` relies on the order.
+        // Keep `accepted` sorted by time, which `check` relies on. `now` may be out of order,
+        // because callers read the clock before they wait for their turn.
         let decided_at = self.accepted.back().map_or(now, |last| now.max(last.decided_at));
         for subject in effects.subjects.into_keys() {
             self.accepted.push_back(Accepted {
@@ -229,10 +230,11 @@ impl SubmissionOrder {
     }
 }
 
-/// Return a subject that `effects` change, and that the log has changed at one of these cluster
-/// times.
+/// Return an object that `effects` would change, and that the log has already changed at a cluster
+/// time within `times`.
 ///
-/// The log does not have the time of submission, so every such change counts as the later one.
+/// The log does not record when a change was submitted, so every such change counts as submitted
+/// after the request.
 fn changed_during(
     state: &State,
     effects: &Effects,

@@ -132,7 +132,7 @@ impl FleetState {
                 return Some(format!("volume {shown} is being copied").into());
             }
             let copies = Self::blocking_copies(&copies, spec, (slot, name));
-            // A copy left behind by a move is the last choice.
+            // If there are several copies, one that a move has left behind is suggested last.
             let best = copies.iter().min_by_key(|(node, copy)| {
                 (copy.superseded_at.is_some(), copy.is_staged, self.view.not_ready.contains(node))
             });

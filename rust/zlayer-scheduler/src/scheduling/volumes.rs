@@ -22,7 +22,8 @@ use super::obstacles::Wanted;
 const RESTORED_MS: u64 = 15_000;
 
 impl FleetState {
-    /// Return the copies of a service's volumes that no record names.
+    /// Return the copies of a service's volumes that are on workers' disks, but belong to no volume
+    /// record.
     pub fn found_copies(&self, service: &str) -> Vec<(NodeId, &DiskVolume)> {
         let mut copies = self.disks.of_service(service);
         copies.retain(|(node, copy)| !self.view.volumes.names(*node, copy));
@@ -44,14 +45,16 @@ impl FleetState {
         is_known.then(|| self.disks.on(record.node).iter().any(is_volume))
     }
 
-    /// Return the found copies that keep a slot from creating this volume empty.
+    /// Return those of `copies` that may hold this volume's data, and so keep the slot from
+    /// creating the volume empty.
     pub(super) fn blocking_copies<'a>(
         copies: &[(NodeId, &'a DiskVolume)],
         spec: &Spec,
         (slot, name): (u32, &str),
     ) -> Vec<(NodeId, &'a DiskVolume)> {
         let concerns = |(node, copy): &(NodeId, &DiskVolume)| {
-            // A node that enrols again has another id, and so another slot.
+            // A node that enrols again gets a new id. A `per_node` service numbers its slots by
+            // node id, so the copy then has the old slot number.
             let is_of_slot =
                 copy.slot == slot || spec.kind == Kind::PerNode && *node == NodeId::from(slot);
             is_of_slot && copy.name == name
@@ -59,8 +62,8 @@ impl FleetState {
         copies.iter().copied().filter(concerns).collect()
     }
 
-    /// Return found data of a volume that a healthy replica of the service runs on: the replica may
-    /// have the wrong copy.
+    /// Return a copy that belongs to no volume record, but has the name of a volume that a healthy
+    /// replica of the service uses. That replica may be running on the wrong data.
     pub(crate) fn conflicting_copy(
         &self,
         service: &ServiceRecord,
@@ -89,7 +92,8 @@ impl FleetState {
         self.view.withheld = self.withheld(service, now);
     }
 
-    /// Return the slots of a service or of a shared volume whose holds have been renewed recently.
+    /// Return the slots of a service or shared volume that must stay stopped while their volumes
+    /// are copied. Such a hold counts only if it was renewed recently.
     pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> SortedSet<u32> {
         let before = self.holds.remove(key).unwrap_or_default();
         let holds: SortedMap<u32, ObservedHold> = (self.view.volumes.slots_of(key))
@@ -133,7 +137,7 @@ impl FleetState {
         let copies = self.found_copies(&service.name);
         let is_per_node = spec.kind == Kind::PerNode;
         let unknown: SortedSet<u32> = if is_per_node {
-            // Only its own node can have the data of such a slot.
+            // The data of a `per_node` slot can be only on that slot's own node.
             self.unreported().filter_map(|node| u32::try_from(node).ok()).collect()
         } else {
             (0..if self.is_early(now) { service.wanted } else { 0 }).collect()

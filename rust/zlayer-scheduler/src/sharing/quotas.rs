@@ -32,8 +32,8 @@ impl Quotas {
         }
     }
 
-    /// Set a service's usage to its replicas plus these starts. For a job, `lanes` has one entry
-    /// per start.
+    /// Set a service's usage to its replicas plus these starts. For a job, `lanes` says which run
+    /// each start belongs to.
     pub(crate) fn set<'a>(
         &mut self,
         service: &ServiceRecord,
@@ -78,8 +78,8 @@ impl Quotas {
         }
     }
 
-    /// Return the allowance of a service's project, if the service held its replicas and these
-    /// starts.
+    /// Return the remaining quota of a service's project, assuming that the service holds its
+    /// current replicas plus `starts`.
     pub(crate) fn beside(
         &self,
         service: &ServiceRecord,

@@ -1,5 +1,6 @@
-//! Fair share: the next lane goes to the project with the lowest recent dominant usage for its
-//! weight, and within that project to the owner with the lowest.
+//! Fair share: the next lane (a replica that runs a job's tasks) goes to the project with the
+//! lowest recent dominant usage relative to its weight. Within that project, it goes to the owner
+//! with the lowest dominant usage.
 //!
 //! Usage is counted in fractions of the fleet's capacity, and the dominant usage is the largest
 //! fraction over all resources. Each lane that an owner gets is charged some time in advance. So
@@ -13,16 +14,18 @@ use zlayer_core::usage::{Account, MEMORY_UNIT, ResourceTime};
 /// A run's creation time, job id and number. It breaks ties between equal usages.
 pub(crate) type Age = (UnixMs, ServiceId, u64);
 
-/// Sort key of a project or owner: the bits of its score, which sort as the score does, its age,
-/// and its index.
+/// Sort key of a project or owner: the bit pattern of its score (which sorts like the score
+/// itself), the age of its waiting run, and its index.
 type Rank = (u64, Age, usize);
 
-/// The usage of a project or an owner, in milliseconds of the whole fleet.
+/// The usage of a project or an owner. One unit is the use of the fleet's whole capacity for one
+/// millisecond.
 #[derive(Default)]
 struct Score {
-    /// By resource.
+    /// The usage of each resource: each kind of device, then cpu, then memory.
     used: Vec<f64>,
-    /// The advance for the largest run that was passed over.
+    /// The usage that is charged in advance for the largest run that was skipped because it did not
+    /// fit.
     passed_over: f64,
 }
 
@@ -36,8 +39,8 @@ impl Score {
         }
     }
 
-    /// Return the score minus a bonus. The bonus never brings it to zero, so a newcomer is always
-    /// first.
+    /// Return the score minus a bonus. The bonus never brings it to zero, so an owner without any
+    /// usage always comes first.
     fn minus_bonus(&self, bonus: f64) -> f64 {
         let score = dominant(self.used.iter().copied()) + self.passed_over;
         score - bonus.min(score / 2.0)
@@ -59,7 +62,7 @@ struct Owner {
     bonus: f64,
 }
 
-/// Decides which owner gets the next lane.
+/// Decides which owner gets the capacity for the next job replica.
 #[derive(Default)]
 pub(crate) struct Turns<'a> {
     capacity: Amounts,
@@ -72,7 +75,8 @@ pub(crate) struct Turns<'a> {
 }
 
 impl<'a> Turns<'a> {
-    /// Start without any usage. Each lane is charged `advance_ms`.
+    /// Start without any usage. Each job replica that an owner gets is charged as `advance_ms` of
+    /// run time.
     pub(crate) fn new(capacity: Amounts, advance_ms: u64) -> Self {
         Self { capacity, advance_ms: advance_ms as f64, ..Self::default() }
     }
@@ -109,7 +113,9 @@ impl<'a> Turns<'a> {
         }
     }
 
-    /// Charge an owner for lanes that it gets. The owner must not be waiting for a turn.
+    /// Add `count` job replicas with this demand to an owner's usage, as if each ran for
+    /// `advance_ms`. The owner must not be queued by [`Self::enter`] at this time, because its sort
+    /// key would go stale.
     pub(crate) fn charge(&mut self, owner: usize, demand: &Demand, count: u32) {
         let project = self.owners[owner].project;
         for score in [&mut self.owners[owner].score, &mut self.projects[project].score] {
@@ -133,8 +139,8 @@ impl<'a> Turns<'a> {
         }
     }
 
-    /// Queue an owner for a turn. An owner that wants to keep a lane with the demand `keeps` gets a
-    /// bonus, because handing capacity over takes time.
+    /// Queue an owner for a turn. An owner that wants to keep a running replica, whose demand is
+    /// `keeps`, gets a bonus, because handing capacity over to another owner takes time.
     pub(crate) fn enter(&mut self, id: usize, age: Age, keeps: Option<&Demand>) {
         let part = keeps.map_or(0.0, |demand| dominant(parts_of(&self.capacity, demand)));
         let owner = &mut self.owners[id];
@@ -176,7 +182,7 @@ fn dominant(parts: impl Iterator<Item = f64>) -> f64 {
     parts.fold(0.0, f64::max)
 }
 
-/// Return amounts as parts of the capacity, one for each of its resources.
+/// Return each amount as a fraction of the fleet's capacity, for every resource that the fleet has.
 fn parts(
     capacity: &Amounts,
     cpu: u64,

@@ -87,7 +87,7 @@ pub fn judge_application(application: &ApplicationRecord, members: &[MemberFacts
     if verdict.health == HealthState::Ok && services.peek().is_some() && services.all(is_stopped) {
         return Verdict::notice(Stopped, "all of its services were stopped");
     }
-    // For the other members, a stopped service is the same as one that is down.
+    // To the application's other services, a stopped service is as bad as one that is down.
     let health_of = |member: &MemberFacts| match member.verdict.health {
         Stopped if is_released(&member) && !is_job(member) => Degraded,
         Stopped => HealthState::Ok,

@@ -16,7 +16,7 @@ const OVERDUE_MS: u64 = 60_000;
 /// What blocks tasks that already have a node. Later variants are worse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HoldUp {
-    /// A lane waits because of its machine, as on a mount that hangs.
+    /// A task waits because of a fault of its machine, such as a mount that hangs.
     NodeFault,
     /// A task has ended, and its outputs can't be stored.
     OutputsWait,
@@ -27,7 +27,7 @@ pub enum HoldUp {
 }
 
 impl HoldUp {
-    /// Return the worst hold-up of a run, with the fence of an affected lane.
+    /// Return the worst problem that blocks a run's tasks, with the fence of an affected replica.
     pub fn worst(planner: &Planner, service: &ServiceRecord, run: u64) -> Option<(Self, u64)> {
         let lanes = service.lanes_of(run).filter(|(.., lane)| !lane.tasks.is_empty());
         let held = lanes.filter_map(|(_, replica, _)| {

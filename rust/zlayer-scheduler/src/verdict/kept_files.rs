@@ -10,8 +10,8 @@ use zlayer_core::state::State;
 use super::cluster::ClusterHealth;
 
 impl ClusterHealth {
-    /// Extend the finding of each `full` node with the job that keeps the most files there, and how
-    /// to delete them.
+    /// For each node in `full`, add to its finding which job keeps the most files on that node, and
+    /// how to delete them.
     pub fn name_kept_files(&mut self, state: &State, scope: &Scope, full: &SortedSet<NodeId>) {
         if full.is_empty() {
             return;

@@ -11,13 +11,13 @@ use super::health::{Verdict, counted};
 /// Facts about a node that are not in its record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeFacts {
-    /// Whether the leader has a session with it; none if the leader was not asked.
+    /// Whether the leader has a session with the node; `None` if the leader was not asked.
     pub connected: Option<bool>,
-    /// Its disk; none if it has not reported that.
+    /// The node's disk; `None` if the node has not reported it.
     pub disk: Option<Disk>,
-    /// Why its worker is stalled; none if it is not.
+    /// Why the node's worker is stalled; `None` if it is not.
     pub stall: Option<Stall>,
-    /// Number of replicas that are assigned to it.
+    /// Number of replicas that are assigned to the node.
     pub replicas: usize,
 }
 

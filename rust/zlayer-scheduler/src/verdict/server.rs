@@ -32,21 +32,21 @@ pub enum Contact {
 pub struct ServerFacts {
     /// Id of the server.
     pub id: NodeId,
-    /// Its name; may be empty.
+    /// The server's name; may be empty.
     pub name: String,
-    /// Whether it votes.
+    /// Whether the server votes.
     pub is_voter: bool,
     /// The leader's contact with the server.
     pub contact: Contact,
-    /// Number of log entries by which it lags.
+    /// Number of log entries by which the server lags behind the leader.
     pub lag: u64,
-    /// Its wall clock differs from the cluster's time.
+    /// The server's wall clock differs from the cluster's time.
     pub is_clock_wrong: bool,
     /// The server refuses changes, because it can't save a snapshot.
     pub is_log_full: bool,
-    /// Its disk; none if it has not reported that.
+    /// The server's disk; `None` if the server has not reported it.
     pub disk: Option<Disk>,
-    /// Ids of the servers that can't reach it.
+    /// Ids of the servers that can't reach this one.
     pub unreached_by: Vec<NodeId>,
 }
 

@@ -11,8 +11,8 @@ use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown, Updat
 use super::health::{HealthState, Verdict};
 use crate::scheduling::{FleetState, Planner, ReplicaCause};
 
-/// Time for which a replica has to be healthy outside an update, milliseconds. Most programs that
-/// can't start fail within it.
+/// Time for which a replica has to be healthy before a rollout that is not an update counts as
+/// done, in milliseconds. Most programs that can't start fail within this time.
 const FIRST_RUN_MS: u64 = 2_000;
 
 /// Time for which a replica has to be healthy after it was restarted, in milliseconds.
@@ -40,7 +40,8 @@ pub struct ServiceFacts {
     pub paused: bool,
     /// The version that is being or has been rolled back.
     pub abandoned: Option<u64>,
-    /// The version that waits for its needs, and whether it is the first.
+    /// The version that waits for the services and jobs in its `needs`, and whether it is the
+    /// service's first version.
     pub waiting: Option<(Box<WaitingVersion>, bool)>,
     /// Number of slots that an update may stop at a time.
     pub parallel: usize,
@@ -51,19 +52,21 @@ pub struct ServiceFacts {
     /// Slots beyond the wanted ones that serve: after scaling down, they stay until a wanted slot
     /// serves.
     pub surplus: usize,
-    /// Other slots with a replica whose worker is out of contact.
+    /// Wanted slots that do not serve as far as is known, and have a replica whose worker is out of
+    /// contact.
     pub unsure: usize,
-    /// Other slots whose very first replica is starting, and has neither failed nor run out of
-    /// time.
+    /// Wanted slots that do not serve yet because their very first replica is starting, and has
+    /// neither failed nor run out of time.
     pub fresh: usize,
-    /// Other slots whose replica has failed, or is on a lost node.
+    /// Wanted slots that do not serve because their replica has failed, or is on a lost node.
     pub broken: usize,
     /// Slots for which no node has room.
     pub pending: usize,
     /// The nodes would have no room for all slots even if they were empty; see
     /// [`ServiceFacts::check_fit`].
     pub never_fits: bool,
-    /// A node with found data of a volume that a replica runs on.
+    /// A node that has an unrecorded copy of a volume which a replica uses, so the replica may have
+    /// the wrong data.
     pub other_data_on: Option<NodeId>,
     /// Replicas that have not ended.
     pub running: usize,
@@ -71,14 +74,14 @@ pub struct ServiceFacts {
     pub failing: Option<ReplicaRef>,
     /// A healthy replica whose tunnel or published port does not work.
     pub cut_off: Option<ReplicaRef>,
-    /// The replica of an unsure slot.
+    /// The replica of one of the slots that are counted in `unsure`.
     pub unheard: Option<ReplicaRef>,
     /// Time until the rollout is done if nothing else happens, in milliseconds; `None` if it waits
     /// for an event.
     pub done_in_ms: Option<u64>,
 }
 
-/// What a replica contributes to its slot. Best first.
+/// The state of a replica, for deciding how its slot is counted. The best state comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     Serving,
@@ -156,8 +159,8 @@ impl ServiceFacts {
             && !fleet.fleet.could_ever_hold(&fleet.view.demand(service, spec), needed);
     }
 
-    /// Count the wanted slots by the best standing of their replicas. `start_ms` is the time that a
-    /// start may take.
+    /// Count each wanted slot by the best [`Standing`] among its replicas. `start_ms` is the time
+    /// that a start may take.
     fn count_slots(
         &mut self,
         fleet: &FleetState,
@@ -206,7 +209,8 @@ impl ServiceFacts {
                 Standing::Starting | Standing::Absent => {}
             }
         }
-        // The starts of a large service take several entries.
+        // A large service is started over several log entries, so slots that have never had a
+        // replica count as starting.
         if self.pending == 0 && service.former.len() < FORMER_KEPT {
             let is_emptied = |slot: &u32| is_wanted(*slot) && !service.slots.contains_key(slot);
             let emptied =
@@ -257,8 +261,8 @@ impl ServiceFacts {
             }
             ready += usize::from(is_ready);
         }
-        // Without waits, all replicas have been healthy for `update.healthy_for`, however short
-        // that is.
+        // If the rollout waits for nothing, all replicas have already been healthy for
+        // `update.healthy_for`, however short that is, so no time remains.
         (ready >= self.wanted).then_some(if has_waits { left_ms } else { 0 })
     }
 

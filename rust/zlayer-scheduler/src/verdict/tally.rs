@@ -9,7 +9,8 @@ use zlayer_core::time::MonoMs;
 use super::service::ServiceFacts;
 use crate::scheduling::{FleetState, Planner};
 
-/// The cache is pruned once it has this many more entries than twice the number of services.
+/// The cache is pruned once its number of entries exceeds twice the number of services by this
+/// much.
 const REMOVED_MAX: usize = 100;
 
 /// The replica counts of a service that a listing needs.
@@ -68,8 +69,8 @@ fn stage(fleet: &FleetState, replica: &ReplicaRecord) -> Stage {
     fleet.view.replicas.get(&replica.fence).map_or(Stage::Starting, |observed| observed.stage)
 }
 
-/// The tallies of one planner, each with the revision of its service and the stamp of the planner's
-/// memory.
+/// The cached [`Tally`] of each service. It is valid while the service's revision and the planner's
+/// change counter for that service (`stamp`) stay the same.
 #[derive(Debug, Default)]
 pub struct Tallies(SortedMap<String, ((u64, u64), Tally)>);
 

@@ -1,4 +1,5 @@
-//! Lanes and tasks of a run whose tasks are independent of each other.
+//! Plans an array run, whose tasks are independent of each other: which lanes start and stop, and
+//! which tasks each gets. A lane is a replica of a job that runs tasks one after another.
 
 use zlayer_collections::SortedSet;
 use zlayer_core::job::{AttemptHistory, JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Tasks};
@@ -12,26 +13,26 @@ use crate::reconcile::planted_bug::PlanBug;
 use super::lanes::RunPlan;
 use super::ready::{Alternatives, Ready};
 
-/// Amount of work that is prefetched to a lane, in microseconds. This covers several reports of the
-/// worker, yet is cheap to recall.
+/// Run time of the tasks that a lane (a replica that runs tasks) is given in advance, in
+/// microseconds. This lasts for several reports of the worker, yet is cheap to take back.
 const PREFETCH_MICROS: u64 = 500_000;
 
-/// Minimum time between two replacements of a busy lane for a retry, in milliseconds per former
-/// lane of the run. The interval grows because a run can locate the logs of only a limited number
-/// of lanes.
+/// Minimum time between two replacements of a busy lane (a replica that runs tasks) to make way for
+/// a retry. It is in milliseconds, and is multiplied by the number of lanes that the run has had
+/// before, because a run can locate the logs of only a limited number of lanes.
 const REPLACE_EVERY_MS: u64 = 1_000;
 
 /// Maximum number of failed placement searches for retries in one decision.
 const SEARCHES_MAX: usize = 16;
 
-/// A lane that may get more tasks.
+/// A lane (a replica that runs a job's tasks one after another) that may get more tasks.
 struct OpenLane<'a> {
     slot: u32,
     node: NodeId,
-    /// None for a lane that this change starts.
+    /// The lane's replica; `None` if this change is only now starting it.
     replica: Option<&'a ReplicaRecord>,
     tasks: u32,
-    /// Number of prefetched tasks that an idle lane could take over.
+    /// Number of tasks that were assigned here in advance, and that an idle lane could take over.
     movable: u32,
     can_recall: bool,
 }
@@ -45,7 +46,8 @@ impl OpenLane<'_> {
 }
 
 impl<'a> RunPlan<'a> {
-    /// Plan the run's lanes and tasks. Return the number of lanes for which there is no capacity.
+    /// Decide which lanes (replicas that run tasks) the run has, and which tasks each gets. Return
+    /// the number of lanes for which there is no capacity.
     pub(super) fn plan_array(&mut self, spec: &JobSpec) -> u32 {
         let no_history = AttemptHistory::default();
         let alternatives = self.alternatives();
@@ -99,8 +101,8 @@ impl<'a> RunPlan<'a> {
             && !self.fleet.is_passed_over(node, self.demand)
     }
 
-    /// Wind down the lanes that must get no further task. Return the lanes that stay open, and the
-    /// number of closing lanes that still have tasks.
+    /// Wind down the lanes (replicas that run tasks) that must get no further task. Return the
+    /// lanes that stay open, and the number of closing lanes that still have tasks.
     fn close_unwanted_lanes(
         &mut self,
         alternatives: &Alternatives,
@@ -135,8 +137,9 @@ impl<'a> RunPlan<'a> {
         (open, closing)
     }
 
-    /// Whether a lane has yet to start its first task. Such a lane must not yield: owners whose
-    /// lanes are slow to prepare would pass the capacity back and forth without running anything.
+    /// Whether a lane (a replica that runs tasks) has yet to start its first task. Such a lane must
+    /// not give up its capacity to a waiting run: owners whose lanes are slow to prepare would pass
+    /// the capacity back and forth without running anything.
     fn is_unused(&self, replica: &ReplicaRecord, lane: &Lane) -> bool {
         let view = self.around.view;
         lane.tasks.first().is_some_and(|range| range.seq == 0)
@@ -148,7 +151,8 @@ impl<'a> RunPlan<'a> {
             && !view.planted.is(PlanBug::UnusedLanesYield)
     }
 
-    /// Stop a lane if it is idle; otherwise recall the tasks that it has not started.
+    /// Stop a lane (a replica that runs tasks) if it is idle; otherwise take back the tasks that it
+    /// has not started.
     fn close(&mut self, lane: &OpenLane<'_>) {
         match lane.replica {
             Some(replica) if lane.tasks == 0 => self.stop_idle(replica),
@@ -180,8 +184,8 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Start a lane for each retry, up to `limit` open lanes, if possible on a node on which it has
-    /// not failed.
+    /// Start a lane (a replica that runs tasks) for each task to retry, until `limit` lanes are
+    /// open. Prefer nodes on which the task has not failed.
     fn start_for_retries(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &mut Ready, limit: u32) {
         let mut position = 0;
         let mut without_room = SortedSet::new();
@@ -213,8 +217,9 @@ impl<'a> RunPlan<'a> {
         ready.retries.retain(|retry| retry.tasks.count > 0);
     }
 
-    /// Close one lane if no open lane may run a retry, so that a lane with a higher fence can
-    /// replace it. Return whether a place has to stay free for the new lane.
+    /// If no open lane (a replica that runs tasks) may run some retry, close one lane so that a
+    /// newer one can replace it: a retry needs a higher fence than its previous attempt had. Return
+    /// whether a place has to stay free for the new lane.
     fn replace_busy_lane(
         &mut self,
         open: &mut Vec<OpenLane<'a>>,
@@ -242,8 +247,8 @@ impl<'a> RunPlan<'a> {
         match allowed.min_by_key(|(_, lane)| (lane.tasks > 0, lane.node_and_fence().1)) {
             Some((position, _)) if age_ms >= former * REPLACE_EVERY_MS => {
                 let mut lane = open.remove(position);
-                // A slow worker would give back its only task before starting it, and the idle lane
-                // would get that task again.
+                // Do not take back a lane's only task. A slow worker would return that task before
+                // starting it, and the lane, now idle, would be given the same task again.
                 lane.can_recall &= lane.tasks > 1;
                 self.close(&lane);
                 true
@@ -252,8 +257,9 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Stop the idle lanes that could run a retry except that their fence is too low; return their
-    /// number.
+    /// Stop the idle lanes that could run a retry if their fence were higher than that of the
+    /// task's previous attempt, so that newer lanes can replace them. Return the number of stopped
+    /// lanes.
     fn replace_idle_lanes(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &Ready) -> u32 {
         let retry_count = ready.retry_count();
         let mut stopped = 0;
@@ -270,17 +276,18 @@ impl<'a> RunPlan<'a> {
         stopped
     }
 
-    /// Refill the lanes that have used half of their tasks. No lane gets more than an even share of
-    /// the remaining tasks.
+    /// Give more tasks to each lane (a replica that runs tasks) that has worked through half of its
+    /// supply. No lane gets more than an even share of the remaining tasks.
     fn prefetch_tasks(&mut self, open: &mut [OpenLane<'_>], ready: &mut Ready) {
         let prefetch_count = self.run.mean_micros().map_or(1, |mean| PREFETCH_MICROS / mean.max(1));
         let full = 1 + prefetch_count.clamp(1, u64::from(LANE_TASKS_MAX - 1)) as u32;
         let remaining = ready.retry_count() + ready.other_count();
         let share = remaining.checked_div(open.len() as u32).unwrap_or(0);
-        // If an entry is written anyway, fill up all lanes.
+        // If this change writes a log entry anyway, give all lanes a full supply of tasks.
         let writes_entry = !self.step.outcomes.is_empty();
-        // A node on which everything fails immediately would otherwise take most tasks before it
-        // can be blamed.
+        // Give no tasks in advance to nodes with failures, if the run has other nodes. A node on
+        // which everything fails immediately would otherwise take most tasks before it is found to
+        // be broken.
         let history = self.history();
         let has_trouble =
             |node| history.is_some_and(|history| history.troubles.contains_key(&node));
@@ -297,8 +304,8 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Recall unstarted tasks from other lanes for the idle lanes, and stop the idle lanes for
-    /// which there is no work.
+    /// Take unstarted tasks back from busy lanes (replicas that run tasks), so that idle lanes can
+    /// get them. Stop the idle lanes for which there is no work.
     fn balance(&mut self, open: &[OpenLane<'_>]) {
         let idle = open.iter().filter(|lane| lane.tasks == 0);
         if idle.clone().next().is_none() {

@@ -11,7 +11,8 @@ use super::lanes::Surroundings;
 /// Return the nodes that are to blame for the failures of a run; none if the run can't continue
 /// without them.
 ///
-/// `service` is the job before this change, so its lanes match the fleet's grants.
+/// `service` is the job before this change, so its replicas are the ones whose resources `fleet`
+/// holds.
 pub(super) fn avoided_nodes(
     service: &ServiceRecord,
     (number, run): (u64, &RunRecord),
@@ -46,7 +47,7 @@ pub(super) fn avoided_nodes(
         }
         if grants.len() < missing as usize {
             // A node on which nothing starts is always free, and would quickly fail a whole queue.
-            // So busy nodes also count as alternatives to it.
+            // So such a node is avoided even if all other nodes are busy for now.
             broken.retain(|node| history.troubles[node].is_unstarted());
             let is_untried = |node| !broken.contains(&node) && is_open(fleet, node);
             let service_demand = |id| {
@@ -61,8 +62,8 @@ pub(super) fn avoided_nodes(
     broken.into_iter().collect()
 }
 
-/// Whether a run can count on a node. A worker that restarts is Suspect for a moment, in which a
-/// broken node could fail all remaining tasks.
+/// Whether a run can count on a node. That includes Suspect nodes: a worker that restarts is
+/// Suspect for a moment, and in that moment a broken node could otherwise fail all remaining tasks.
 fn is_open(fleet: &Fleet, node: NodeId) -> bool {
     matches!(
         fleet.availability(node),

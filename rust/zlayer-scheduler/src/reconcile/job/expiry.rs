@@ -10,8 +10,8 @@ use zlayer_core::names::qualified::{DEFAULT, project_of};
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::UnixMs;
 
-/// Maximum number of owners, the most recent first, whose last run is kept whatever its age. This
-/// bounds a job that is run by ever more tokens.
+/// Maximum number of owners whose last run is kept whatever its age; the most recent owners are
+/// chosen. This limits the size of a job that more and more different tokens run.
 const OWNERS_MAX: usize = 100;
 
 /// Counts of one owner's runs that are newer than the run being examined.
@@ -56,7 +56,7 @@ pub(super) fn expire<'a>(
         let newer = owners.entry(if has_owners { service.owner_of(run) } else { "" }).or_default();
         let is_last = newer.all == 0;
         let has_failed = run.state() == RunState::Failed;
-        // Only newer failures push a failed run out.
+        // For a failed run, only newer failed runs count towards `keep_runs`.
         let newer_count = if has_failed { newer.failed } else { newer.all };
         newer.all += 1;
         newer.failed += u32::from(has_failed);

@@ -1,4 +1,5 @@
-//! Plans the lanes of a gang, which start all together or not at all.
+//! Plans a gang: a run whose tasks start all together or not at all, each in a replica of its own
+//! (a lane).
 
 use std::net::IpAddr;
 
@@ -12,8 +13,9 @@ use crate::reconcile::planted_bug::PlanBug;
 use super::lanes::RunPlan;
 
 impl RunPlan<'_> {
-    /// Plan the gang's lanes, and return the number of lanes that it waits for. Between two
-    /// attempts the gang keeps its claim to those lanes.
+    /// Decide which of the gang's lanes (one replica per task) start or stop, and return the number
+    /// of lanes that the gang waits for. Between two attempts the gang keeps its claim to that
+    /// capacity.
     pub(super) fn plan_gang(&mut self) -> u32 {
         let service = self.service;
         let run = self.run;
@@ -58,8 +60,8 @@ impl RunPlan<'_> {
         0
     }
 
-    /// Start all members. Those on one node get consecutive ranks, and a node with a loopback
-    /// address gets the last ones.
+    /// Start all members of the gang. Members on the same node get consecutive ranks, and those on
+    /// a node with a loopback address get the highest ranks.
     fn start_members(&mut self, mut grants: Vec<Allocation>) {
         let is_loopback =
             |node| (self.around.address_of)(node).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());

@@ -1,4 +1,5 @@
-//! Starts and stops the lanes of one run.
+//! Starts and stops the lanes of one run. A lane is a replica of a job that runs tasks one after
+//! another.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::reconcile::reservations::QueuePosition;
 /// What a decision about a job needs besides the job and the fleet.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
-    /// The observed state of nodes and lanes.
+    /// The observed state of nodes and replicas.
     pub view: &'a View,
     /// The leader's monotonic time.
     pub now: MonoMs,
@@ -33,13 +34,13 @@ pub struct Surroundings<'a> {
     pub records: &'a SortedMap<ServiceId, Arc<ServiceRecord>>,
     /// Returns the IP address of a node.
     pub address_of: &'a dyn Fn(NodeId) -> String,
-    /// Returns the worker's latest detail for the lane with a fence.
+    /// Returns the detail text that a worker last reported for the replica with the given fence.
     pub detail_of: &'a dyn Fn(u64) -> String,
 }
 
 /// The state of planning one active run.
 pub(super) struct RunPlan<'a> {
-    /// The job, with the outcomes of this change recorded and its ended lanes forgotten.
+    /// The job, with this change's task outcomes recorded and its ended replicas removed.
     pub(super) service: &'a ServiceRecord,
     pub(super) number: u64,
     pub(super) run: &'a RunRecord,
@@ -53,7 +54,8 @@ pub(super) struct RunPlan<'a> {
 }
 
 impl<'a> RunPlan<'a> {
-    /// Return the history of the run, if the step may act on it.
+    /// Return the run's history of attempts; `None` unless the step keeps histories, which all
+    /// servers have to support.
     pub(super) fn history(&self) -> Option<&'a History> {
         self.run.history.as_ref().filter(|_| self.step.keeps_history)
     }
@@ -99,8 +101,8 @@ impl<'a> RunPlan<'a> {
         grants
     }
 
-    /// Return how many more lanes this change may start on each node that is reserved for a waiter
-    /// ahead in the queue.
+    /// For each node that is reserved for a run or service ahead in the queue, return how many more
+    /// lanes (replicas that run tasks) this change may start there.
     fn shares_left(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares = self.around.view.reservations.free_shares(position);
         let started = self.step.lanes.iter().zip(&self.change.start);
@@ -110,8 +112,8 @@ impl<'a> RunPlan<'a> {
         shares
     }
 
-    /// Return how many more lanes the quota allows. With `obeys_queue`, the run's claim in the
-    /// queue limits that number too.
+    /// Return how many more lanes (replicas that run tasks) the quota allows. With `obeys_queue`,
+    /// the number is also limited to what the queue has reserved for this run.
     fn allowance(&self, position: QueuePosition, obeys_queue: bool) -> u32 {
         let View { quotas, reservations, .. } = self.around.view;
         let name = &self.service.name;
@@ -128,7 +130,8 @@ impl<'a> RunPlan<'a> {
         allowed.min(claimed.saturating_sub(started as u32))
     }
 
-    /// Start a lane in the lowest free slot, and return the slot.
+    /// Start a lane (a replica that runs tasks) under the lowest unused slot number, and return
+    /// that number.
     pub(super) fn start(&mut self, grant: Allocation, gang: Option<GangMember>) -> u32 {
         let from = self.change.start.last().map_or(0, |last| last.slot + 1);
         let slot = (from..u32::MAX).find(|slot| !self.service.slots.contains_key(slot));
@@ -138,20 +141,22 @@ impl<'a> RunPlan<'a> {
         slot
     }
 
-    /// Stop a lane, unless it was already told to stop.
+    /// Stop one of the run's replicas, unless it was already told to stop.
     pub(super) fn stop(&mut self, replica: &ReplicaRecord, cause: StopCause) {
         if !replica.stopping {
             self.change.add_stop(replica.fence, cause);
         }
     }
 
-    /// Stop a lane that has no tasks. A worker that shuts down may have interrupted the last one.
+    /// Stop a replica that has no tasks. If its worker is shutting down, record that as the cause,
+    /// because the shutdown may have interrupted the replica's last task.
     pub(super) fn stop_idle(&mut self, replica: &ReplicaRecord) {
         let shuts_down = self.around.view.shutting_down.contains(&replica.grant.node);
         self.stop(replica, if shuts_down { StopCause::WorkerShutdown } else { StopCause::Idle });
     }
 
-    /// Return why a lane has to stop without finishing its task; none if it need not.
+    /// Return why one of the run's replicas has to stop without finishing its task; `None` if it
+    /// may finish.
     pub(super) fn interruption(&self, replica: &ReplicaRecord) -> Option<StopCause> {
         let view = self.around.view;
         let node = replica.grant.node;

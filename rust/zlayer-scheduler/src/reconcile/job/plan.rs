@@ -16,8 +16,8 @@ use super::lanes::{RunPlan, Surroundings};
 use super::ready::wait_deadline;
 use super::{calendar, expiry};
 
-/// Number of outcomes at which the remaining lanes wait for the next change, so that a log entry
-/// stays below a megabyte.
+/// Once a change has this many task outcomes, the outcomes of the job's remaining replicas wait for
+/// the next change, so that a log entry stays below a megabyte.
 const OUTCOMES_MAX: usize = 2_000;
 
 /// Decide the next change of a job. The steps run on a copy, in the order in which
@@ -102,7 +102,8 @@ pub fn reconcile_job(
     change
 }
 
-/// Return the nodes that each run avoids, and excuse their failures.
+/// Return the broken nodes that each run avoids. Failures on those nodes are excused: they do not
+/// use up the tasks' retries.
 fn blame_nodes(
     service: &ServiceRecord,
     after: &mut ServiceRecord,
@@ -125,7 +126,8 @@ fn blame_nodes(
     avoided
 }
 
-/// Record the outcomes that workers have reported, and forget the lanes that are gone.
+/// Record the task outcomes that workers have reported, and forget the job's replicas that are
+/// gone.
 fn collect_outcomes(
     service: &ServiceRecord,
     after: &mut ServiceRecord,
@@ -136,8 +138,8 @@ fn collect_outcomes(
     let view = around.view;
     let given_up: SortedSet<u64> = std::mem::take(&mut change.give_up).into_iter().collect();
     let mut lanes: Vec<_> = service.lanes().collect();
-    // The members of a gang start together. Of those that are reported together, the member that
-    // ran the shortest has failed first.
+    // The members of a gang start together. So if the ends of several members are reported
+    // together, the member with the shortest run time failed first.
     lanes.sort_by_key(|(_, replica, lane)| {
         lane.gang.as_ref().and_then(|_| Some(view.outcomes.get(&replica.fence)?.first()?.busy_ms))
     });
@@ -177,7 +179,7 @@ fn collect_outcomes(
         }
     }
     for fence in &change.give_up {
-        // The lane was just listed, so this cannot fail.
+        // The replica was just found in the job's record, so this cannot fail.
         let _ = after.ended(*fence);
     }
 }
@@ -186,8 +188,8 @@ fn lane_in(service: &ServiceRecord, slot: u32) -> Option<&Lane> {
     service.slots.get(&slot)?.replicas.last()?.lane.as_deref()
 }
 
-/// Return the outcome of the first unfinished task of a lane that has exited. Return `None` if the
-/// node is to blame: then the lane's tasks count as lost.
+/// Return the outcome of the first unfinished task of a lane (a replica that runs tasks) that has
+/// exited. Return `None` if the node is to blame: then the lane's tasks count as lost.
 fn final_outcome(
     replica: &ReplicaRecord,
     lane: &Lane,

@@ -1,4 +1,5 @@
-//! The tasks of a run that may be handed out now, and which lanes each may go to.
+//! The tasks of a run that may be handed out now, and which lanes (replicas that run tasks) each
+//! task may go to.
 
 use std::collections::VecDeque;
 
@@ -7,19 +8,21 @@ use zlayer_core::job::{AttemptHistory, Lane, Past, Pending, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
 
-/// Time after its back-off for which a failed task waits for the run's lanes on other nodes, in
-/// milliseconds. The wait is short because those lanes may be busy for hours.
+/// How long a failed task, once its back-off is over, waits for one of the run's replicas on
+/// another node, in milliseconds. The wait is short because those replicas may be busy for hours.
 const WAIT_FOR_OTHERS_MS: u64 = 15_000;
 
 /// Tasks that were started before.
 pub(super) struct Retry {
     pub(super) tasks: Tasks,
-    /// Fence of their last attempt.
+    /// Fence of the replica that last ran these tasks. The next attempt needs a higher one.
     fence: u64,
     pub(super) failed_on: Vec<NodeId>,
-    /// The tasks are still within the time in which they wait for a lane on another node.
+    /// The tasks' [`WAIT_FOR_OTHERS_MS`] has not passed yet, so they would wait for another node if
+    /// the run had a replica there.
     pub(super) would_wait: bool,
-    /// The run has a lane on another node, so the tasks do not go to the nodes in `failed_on` yet.
+    /// The run has a replica on another node, so the tasks do not go to the nodes in `failed_on`
+    /// yet.
     pub(super) waits_for_others: bool,
 }
 
@@ -28,7 +31,7 @@ impl Retry {
         !self.waits_for_others || !self.failed_on.contains(&node)
     }
 
-    /// Whether the tasks may go to the lane with this node and fence.
+    /// Whether the tasks may go to the replica with this node and fence.
     pub(super) fn fits(&self, (node, fence): (NodeId, u64)) -> bool {
         fence > self.fence && self.allows(node)
     }
@@ -37,9 +40,10 @@ impl Retry {
 /// The inputs for deciding whether a failed task should wait for another node.
 pub(super) struct Alternatives {
     pub(super) time: UnixMs,
-    /// Usable nodes on which the run has lanes.
+    /// Usable nodes on which the run has replicas.
     pub(super) nodes: SortedSet<NodeId>,
-    /// Whether this decision forgets lanes. Their capacity is free only in the next decision.
+    /// Whether this decision forgets replicas of the job. Their capacity becomes free only in the
+    /// next decision.
     pub(super) frees_room: bool,
 }
 
@@ -49,7 +53,8 @@ impl Alternatives {
         self.time < wait_deadline(past) && (self.frees_room || self.nodes.iter().any(is_untried))
     }
 
-    /// Return how many of the tasks prefetched by a lane could go to any new lane.
+    /// Return how many of the tasks that `lane` was given in advance could move to a new replica on
+    /// any node.
     pub(super) fn movable(&self, lane: &Lane, pasts: &AttemptHistory) -> u32 {
         let running = lane.tasks.first().map(|range| range.first);
         let ranges = lane.tasks.iter().flat_map(|range| pasts.split(range.tasks()));
@@ -67,7 +72,7 @@ pub(super) fn wait_deadline(past: &Past) -> UnixMs {
 #[derive(Default)]
 pub(super) struct Ready {
     pub(super) retries: VecDeque<Retry>,
-    /// Tasks that any lane may get.
+    /// Tasks that are not retries, and so may go to any of the run's replicas.
     others: VecDeque<Tasks>,
 }
 
@@ -94,7 +99,8 @@ impl Ready {
         ready
     }
 
-    /// Record that the run has a new lane on this node.
+    /// Record that the run has a new replica on this node, which retries from other nodes can wait
+    /// for.
     pub(super) fn record_new_lane(&mut self, node: NodeId) {
         for retry in self.retries.iter_mut().filter(|retry| !retry.waits_for_others) {
             retry.waits_for_others = retry.would_wait && !retry.failed_on.contains(&node);
@@ -109,7 +115,7 @@ impl Ready {
         self.others.iter().map(|tasks| tasks.count).sum()
     }
 
-    /// Take up to `max_count` consecutive retries for the lane with this node and fence.
+    /// Take up to `max_count` consecutive retries for the replica with this node and fence.
     pub(super) fn take_retries(&mut self, lane: (NodeId, u64), max_count: u32) -> Option<Tasks> {
         let position = self.retries.iter().position(|retry| retry.fits(lane))?;
         let taken = self.retries[position].tasks.take(max_count);

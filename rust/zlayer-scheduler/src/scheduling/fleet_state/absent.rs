@@ -1,4 +1,4 @@
-//! Tracks the lost nodes that a `per_node` service no longer counts on.
+//! Tracks the lost nodes on which a `per_node` service no longer expects to have a replica.
 
 use zlayer_core::service::{Kind, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;

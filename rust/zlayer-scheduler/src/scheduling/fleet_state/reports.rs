@@ -18,7 +18,8 @@ use crate::scheduling::report::{NodeReport, ReplicaState, ReplicaStatus};
 use crate::scheduling::stopped_tasks::distrust_last_success;
 
 impl FleetState {
-    /// Mark a node as confirmed if its report shows no replica from before a restore.
+    /// Mark a node as confirmed, meaning that singletons need not wait for it after a restore, if
+    /// its report shows no replica from before the restore.
     fn confirm(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         if self.view.first_service_since_restore == 0 || self.confirmed.contains(&node) {
             return;
@@ -29,7 +30,8 @@ impl FleetState {
         let is_stray = |status: &ReplicaStatus| {
             status.state != ReplicaState::Ended && !fences.contains(&status.fence)
         };
-        // With any other revision the worker may still start what the lost servers assigned.
+        // If the worker reports any other revision, it may still start replicas that were assigned
+        // before the restore.
         let is_current = report.revision == assigned.map_or(0, |assigned| assigned.revision());
         if is_current
             && !report.replicas.iter().any(is_stray)
@@ -97,7 +99,8 @@ impl FleetState {
             let has_ended = match status.map(|status| status.state) {
                 // A replica that is missing from an up-to-date report has ended.
                 None => is_current,
-                // The worker has to know that it must not start a singleton again.
+                // A stopping singleton counts as ended only once its worker has seen the stop,
+                // because the worker could otherwise start it again.
                 Some(ReplicaState::Ended) => {
                     is_current || !item.stopping || !is_singleton(state, item)
                 }
@@ -157,7 +160,8 @@ impl FleetState {
         }
     }
 
-    /// Check that no replica counts as steady although a report could change its state.
+    /// Check that no replica counts as steady (its healthy reports are skipped) although such a
+    /// report could change its state.
     pub(in crate::scheduling) fn check_steady(&self) -> Result<(), String> {
         let is_wrong = |fence| !self.may_be_steady(fence) || self.statuses.contains_key(&fence);
         self.steady.all().find(|(_, fence)| is_wrong(*fence)).map_or(Ok(()), |(node, fence)| {
@@ -168,8 +172,8 @@ impl FleetState {
         })
     }
 
-    /// Add reported outcomes to those that are known. A report that comes late must not remove any:
-    /// the task would run again.
+    /// Add reported task outcomes to those that are already known. A report that arrives late must
+    /// not remove a known outcome, because its task would run again.
     fn record_outcomes(
         &mut self,
         fence: u64,
@@ -196,7 +200,7 @@ impl FleetState {
         has_ended: bool,
     ) {
         let cause = match status {
-            // The replica died with its guard or its machine.
+            // The replica died with its machine, or with the guard (its parent process).
             None if has_ended => Cause::Node,
             Some(status) if status.cause.is_some() || !status.detail.is_empty() => {
                 spec_of(state, item).map_or(Cause::Version, |spec| cause_of(status, &spec.place))
@@ -223,7 +227,8 @@ impl FleetState {
         let new = match self.statuses.get(&item.fence) {
             Some(before) => exit_count(status).saturating_sub(exit_count(before)),
             None if status.state == ReplicaState::Healthy => 0,
-            // A new leader does not know when the exits happened, so it waits for one more.
+            // A new leader does not know when the earlier exits happened, so it counts at most two,
+            // and waits for one more.
             None => exit_count(status).min(2),
         };
         if new == 0 || item.lane.is_some() {
@@ -276,7 +281,7 @@ impl FleetState {
             None => self.view.successors.remove(&status.fence),
         };
         if let Some(before) = self.statuses.insert(status.fence, status.clone()) {
-            // A machine that was restarted counts from 0 again.
+            // After a reboot, the worker counts a replica's restarts from 0 again.
             let has_rebooted =
                 before.state == ReplicaState::Healthy && observed.stage == Stage::Starting;
             let restarts = status.restarts.saturating_sub(before.restarts);

@@ -76,8 +76,8 @@ impl FleetState {
     }
 
     /// Whether a replica's worker has reconnected, and has not reported since. Stops wait for that
-    /// report, because they can't be undone. The wait is limited: the report may have overtaken the
-    /// entry that made the node Suspect.
+    /// report, because they can't be undone. The wait has a time limit, because the report may
+    /// already have arrived before the log entry that made the node Suspect was applied.
     pub(super) fn has_just_returned(&self, replica: &ReplicaRecord, now: MonoMs) -> bool {
         let node = &replica.grant.node;
         !self.suspect.contains(node)

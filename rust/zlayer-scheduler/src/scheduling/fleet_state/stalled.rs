@@ -22,8 +22,8 @@ impl FleetState {
         self.is_silent(node) || self.stalled().contains_key(&node)
     }
 
-    /// Read the recorded incidents. To a new leader, a recorded stall lasts until a report shows
-    /// its end.
+    /// Read the incidents that the event log records. A new leader treats a recorded stall as
+    /// ongoing until the worker's report shows that it has ended.
     pub(super) fn load_incidents(&mut self, state: &State, is_new_leader: bool) {
         state.incidents().for_each(|event| self.incidents.follow(event));
         if is_new_leader {

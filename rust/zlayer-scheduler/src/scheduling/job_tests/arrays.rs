@@ -161,8 +161,8 @@ fn a_worker_that_is_too_old_gets_no_task() {
 fn retries_end_on_a_worker_that_is_slower_than_the_leader() {
     let mut rig = Rig::new(&[1], 0);
     let mut spec = job(1, JobSpec { retries: 2, ..array(6) });
-    // All tasks fail in the first lane. The second must then close for some retries, while it could
-    // still run others.
+    // All tasks fail in the run's first replica. The second replica must then close so that some
+    // retries can run, although it could still run other retries.
     spec.restart.delay_ms = 2_000;
     rig.program = Box::new(|start| match start.attempt {
         1 => (0, TaskEnd::Exit(1)),

@@ -84,7 +84,7 @@ fn preview_lists_exactly_the_replicas_that_go_down() {
 
 #[test]
 fn nodes_that_are_drained_together_share_the_room_that_is_left() {
-    // The singleton is on node 1000. It keeps the free node if it is the first to ask.
+    // The singleton is on node 1000. It gets the free node only if its own node is drained first.
     for (nodes, down) in [([1_000, 1_001], &[][..]), ([1_001, 1_000], &["single.0"])] {
         let mut rig = Rig::at_level(7, &[1, 1], 0);
         rig.roll_out("single", 1, singleton());

@@ -51,8 +51,8 @@ fn a_stream_of_small_jobs_does_not_starve_a_gang() {
     rig.finish("small-29", 10_000);
 }
 
-/// Make a node of four cores whose lanes are slow to stop, with a large run that waits among small
-/// ones.
+/// Make a node of four cores whose job replicas are slow to stop, with a large run that waits among
+/// small ones.
 fn crowded(stop_ms: u64, large: &Spec) -> Rig {
     let mut rig = Rig::new(&[4], 300);
     rig.workers.values_mut().for_each(|worker| worker.stop_ms = stop_ms);

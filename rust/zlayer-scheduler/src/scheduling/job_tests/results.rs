@@ -14,7 +14,7 @@ use crate::verdict::{ClusterFacts, Disk, HealthState, JobFacts, NodeFacts, Surve
 const PLAIN_MS: u64 = 2_000;
 const RESULTS_MS: u64 = 10_000;
 
-/// The job of `zlayerd run`.
+/// Declare a temporary job like the one that `zlayerd run` creates.
 fn command() -> Spec {
     let keep_for_ms = PLAIN_MS;
     let keep_results_for_ms = Some(RESULTS_MS);

@@ -1,4 +1,4 @@
-//! Tests of the lifecycle of runs: verbs, schedules, retention and restores.
+//! Tests of the lifecycle of runs: user requests, schedules, retention and restores.
 
 use zlayer_core::events::record::EventKind;
 use zlayer_core::job::{COUNT_MAX, JobSpec, JobVerb, RunState, TaskEnd};
@@ -228,7 +228,7 @@ fn a_restored_cluster_repeats_no_scheduled_time_and_no_number_of_a_run() {
     rig.pass(1_500);
     assert_eq!((rig.job("cron").last_run, rig.run("cron").scheduled_ms), (1, Some(UnixMs(2_000))));
     rig.fail_over(false);
-    // The lost cluster went on for two more instants.
+    // The cluster that was lost kept running for two more scheduled times after the backup.
     rig.now = 4_500;
     rig.state = rig.state.clone().resumed(1, UnixMs(rig.now)).unwrap();
     rig.entries = rig.state.applied_index();

@@ -13,7 +13,7 @@ use crate::reconcile::STARTS_MAX;
 use crate::scheduling::{Decision, NodeReport, ReplicaState, ReplicaStatus};
 
 const NODES: usize = 20;
-/// Two full entries and half of a third.
+/// A number of replicas whose starts fill two log entries and half of a third.
 const LARGE: usize = STARTS_MAX * 5 / 2;
 
 fn declare(rig: &mut Rig, program: &str, replicas: usize) {
@@ -21,7 +21,8 @@ fn declare(rig: &mut Rig, program: &str, replicas: usize) {
     rig.request("web", ServiceVerb::Apply { replicas: Some(replicas as u32), spec }).unwrap();
 }
 
-/// Make a cluster that has committed the first entry of a large service.
+/// Make a cluster with a service so large that its starts take several log entries, of which only
+/// the first is committed.
 fn begun() -> Rig {
     let mut rig = Rig::new(&[1; NODES], 0);
     rig.tick();

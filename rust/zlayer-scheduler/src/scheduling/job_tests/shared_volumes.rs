@@ -42,7 +42,7 @@ fn apply(replicas: u32, spec: Spec) -> ServiceVerb {
     ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) }
 }
 
-/// Return the node of each replica and lane, once things have settled.
+/// Return the node of each replica of a service or job, once things have settled.
 fn settled(rig: &mut Rig) -> Vec<NodeId> {
     rig.pass(3_000);
     let replicas = rig.state.services_after("").flat_map(|service| service.replicas());

@@ -1,4 +1,5 @@
-//! Tests of cancelling, requeuing and needing single tasks, and of their restart counts.
+//! Tests of single tasks of a run: cancelling them, requeuing them, depending on them through
+//! `needs`, and their restart counts.
 
 use proptest::prelude::*;
 use zlayer_core::command::Command;

@@ -44,7 +44,7 @@ fn assert_begin_with(warnings: &[String], beginnings: &[&str]) {
 
 #[test]
 fn a_declaration_names_every_volume_that_it_leaves_unused() {
-    /// Replicas and volumes.
+    /// The number of replicas and the volume names of a declaration.
     type Declared = (u32, &'static [&'static str]);
     let cases: [(Declared, Declared, &[&str]); 9] = [
         ((1, &["data"]), (1, &["data"]), &[]),

@@ -127,7 +127,8 @@ proptest! {
         for (action, number, ticks) in steps {
             let node = nodes[number as usize];
             match action {
-                // A service that is being removed refuses.
+                // The request may be refused, because the service may be in the middle of its
+                // removal.
                 0 | 1 => drop(rig.request("db", apply(&ticks.to_string(), number + 1))),
                 2 => drop(rig.request("db", ServiceVerb::Remove)),
                 3 => drop(rig.request("db", ServiceVerb::Rebalance { max_moves: 3 })),

@@ -1,4 +1,4 @@
-//! A model worker that runs lanes according to the protocol.
+//! A model worker that runs the tasks of job replicas according to the protocol.
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::assignment::Assignment;
@@ -42,16 +42,16 @@ struct RunningLane {
 #[derive(Default)]
 pub(super) struct Worker {
     lanes: SortedMap<u64, RunningLane>,
-    /// If set, no lane starts, and each is reported with this status.
+    /// If set, no job replica starts, and each is reported with this status.
     pub(super) refusal: Option<ReplicaStatus>,
-    /// Whether it reports a stopped task as succeeded.
+    /// Whether the worker reports a stopped task as succeeded.
     pub(super) takes_stop_for_success: bool,
-    /// Whether it reports the outputs and the checkpoint of each attempt. Their hash is the lane's
-    /// fence, and their size the task's index.
+    /// Whether the worker reports the outputs and the checkpoint of each attempt. Their hash is the
+    /// replica's fence, and their size is the task's index.
     pub(super) stores: bool,
-    /// Time that a lane takes to stop.
+    /// Time that a job replica takes to stop.
     pub(super) stop_ms: u64,
-    /// The volumes that it reports.
+    /// The volumes that the worker reports.
     pub(super) volumes: Vec<DiskVolume>,
 }
 

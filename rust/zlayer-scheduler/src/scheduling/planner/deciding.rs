@@ -73,7 +73,7 @@ impl Planner {
         }
         let if_revision = known.map_or(0, |known| known.revision);
         // Older CLIs assume that their run is the job's first, so they must not reuse a name. They
-        // do not set this key.
+        // can be recognized because they do not ask for results to be kept.
         let reuses_name = matches!(verb, ServiceVerb::Apply { spec, .. } if spec.keeps_results())
             && known.is_some_and(|known| known.is_kept_only_for_results(self.time(now)));
         let is_met = |wanted| wanted == if_revision || wanted == 0 && reuses_name;
@@ -222,7 +222,8 @@ impl Planner {
         // These sets apply only to this service.
         self.fleet.view.held.clear();
         self.fleet.view.withheld.clear();
-        // Abandoning a phase resets its failure count, so detect that case separately.
+        // The failure count is reset when a rollout gives up, so an increase of that count would
+        // miss this case. Detect it separately.
         let gave_up = change.rollout.phase != service.rollout.phase
             && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
             || change.rollout.target() != service.rollout.target();
@@ -256,7 +257,8 @@ impl Planner {
             memory.pending = change.pending.len();
             memory.pending_slots.clone_from(&change.pending);
             memory.waits.clone_from(&change.waits);
-            // A new service has a wait for each replica.
+            // A new service has one wait per replica, so release that memory when the list has
+            // shrunk.
             memory.waits.shrink_to_fit();
             memory.pause_ms = pause_ms(&service, change.waits.len());
             // Only an update fails at these deadlines; other waits continue.
@@ -282,8 +284,8 @@ impl Planner {
         if_revision: u64,
         request: Option<ServiceRequest>,
     ) -> Option<Decision> {
-        // Ids are compared only between copies of one volume, and no two such copies are created in
-        // the same millisecond.
+        // The volume id is derived from the time. That suffices because ids are compared only
+        // between copies of one volume, and no two such copies are created in the same millisecond.
         let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
         let mut volumes = self.fleet.volume_notes(&service, &change.start, new_id);
         let now =

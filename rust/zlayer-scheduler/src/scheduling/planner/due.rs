@@ -17,7 +17,8 @@ use crate::scheduling::decision::Draft;
 use crate::scheduling::needs::watched;
 use crate::scheduling::next_reconcile::pause_ms;
 
-/// The scan for workers that have yet to report costs about one reconciliation divided by this.
+/// Checking which of a service's workers have yet to report costs about as much as one
+/// reconciliation of the service, divided by this number.
 const SCAN_SHARE: usize = 10;
 
 impl Planner {
@@ -29,8 +30,8 @@ impl Planner {
         }
     }
 
-    /// Record that reports have changed something for these services. A large service is reconciled
-    /// once its pause is over.
+    /// Mark these services as changed by workers' reports. A small service is due at once. A large
+    /// one batches its reports, and is due when its pause between reconciliations is over.
     pub(super) fn touch_by_report(&mut self, names: SortedSet<String>) {
         for name in names {
             self.mark_changed(&name);
@@ -103,7 +104,8 @@ impl Planner {
         drafts
     }
 
-    /// Add the draft of a service, or keep the service for later; return the weight of the work.
+    /// Add the service's draft to `drafts`, or postpone the service. Return the cost of the work,
+    /// in the unit of `ServiceRecord::weight`.
     fn draft_or_defer(
         &mut self,
         state: &State,
@@ -124,8 +126,9 @@ impl Planner {
             self.resting.set(&name, None);
             return 0;
         };
-        // A job can change after every commit for hours, so it pauses to let a request in. A
-        // service does not pause, because others would take the capacity that it has freed.
+        // A job can change after every commit for hours, so its reconciliation pauses to let a
+        // waiting request through. A service does not pause, because others would take the capacity
+        // that it has freed.
         let request_retry_until = self.services.get(&name).map(|memory| memory.request_retry_until);
         if service.job.is_some() && request_retry_until > Some(now) {
             self.paused.set(&name, request_retry_until);
@@ -142,7 +145,7 @@ impl Planner {
             return service.weight() / SCAN_SHARE;
         }
         watched(state, service).for_each(|needed| self.dependants.add(state, &needed, service));
-        // Only a request can be refused.
+        // This cannot fail here: only a user's request can be refused.
         drafts.extend(self.with_needs(state, Arc::clone(service), None, now));
         service.weight()
     }
@@ -150,7 +153,8 @@ impl Planner {
     /// Return the next time at which a service must be reconciled even if nothing changes.
     pub fn next_reconcile_at(&self) -> Option<MonoMs> {
         let at_once = (!self.backlog.is_empty()).then_some(MonoMs(0));
-        // These cannot run during a pending reload, which waits for a commit.
+        // These three timers are ignored while a reload is pending, because nothing is decided
+        // until the reload, which waits for a commit.
         let held_up = [at_once, self.paused.next(), self.reserve_at];
         let held_up = held_up.into_iter().flatten().filter(|_| !self.must_load);
         held_up.chain(self.timed.next()).chain(self.next_expiry()).min()

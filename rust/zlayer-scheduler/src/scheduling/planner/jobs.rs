@@ -25,8 +25,8 @@ const AVOIDING_POLL_MS: u64 = 10_000;
 /// Number of remarks retained per job: one for each of the runs that are retained by default.
 const REMARKS_MAX: usize = 10;
 
-/// Maximum number of reports of left files per entry. Even with the most outcomes, the entry stays
-/// below a megabyte.
+/// Maximum number of reports on files that tasks have left, per log entry. The entry then stays
+/// below a megabyte even if it also has the maximum number of task outcomes.
 const LEFT_MAX: usize = 200;
 
 const PREEMPTED: &str = "a task was preempted by a run with a higher priority; that costs no retry";
@@ -62,8 +62,8 @@ impl Planner {
         self.resting.next().map(|at| now.plus(at.0.saturating_sub(time.0).min(SCHEDULE_POLL_MS)))
     }
 
-    /// Keep a worker's remarks on its healthy lanes, such as a limit that is not enforced. A lane
-    /// may exit before a user asks.
+    /// Keep a worker's remarks on its healthy job replicas, such as a limit that is not enforced.
+    /// They are stored because the replica may exit before a user asks.
     pub(super) fn record_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         let healthy = report.replicas.iter().filter(|status| status.state == ReplicaState::Healthy);
         // These causes are transient, and are shown as the run's message while they last.
@@ -93,7 +93,8 @@ impl Planner {
         }
     }
 
-    /// Keep a worker's report of its lanes' files for the next decisions about their jobs.
+    /// Keep a worker's report of the files that tasks have left on its node, for the next decisions
+    /// about their jobs.
     pub(super) fn record_left_files(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         if report.left.is_empty() || !keeps_results(state) {
             return;
@@ -147,13 +148,15 @@ impl Planner {
         if let Some(job) = change.job.as_mut().filter(|_| !memory.left.is_empty()) {
             job.step.left = memory.left.values().take(LEFT_MAX).cloned().collect();
             job.has_effect = true;
-            // These files may be a reason to keep a run: that is judged once they are recorded.
+            // These files may be a reason to keep a run, so let no run expire until they are
+            // recorded.
             job.step.expire = Vec::new();
             job.step.remove = false;
         }
         let job = change.job.as_ref()?;
         memory.has_lanes = !service.slots.is_empty() || !change.start.is_empty();
-        // A new run is not in the control state either.
+        // The queue has to see this decision before it is committed. That includes a new run, which
+        // is not in the control state yet.
         if !change.start.is_empty() || !change.give_up.is_empty() || memory.runs != job.missing {
             let runs = job.step.lanes.iter().map(|lane| lane.run);
             let start = runs.zip(change.start.iter().cloned()).collect();
@@ -181,12 +184,13 @@ impl Planner {
             let calendar = calendar.map(|ms| now.plus(ms.clamp(1, SCHEDULE_POLL_MS)));
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);
             let clock_poll = is_time_unknown.then(|| now.plus(POLL_MS));
-            // No event reports that a hold has expired, or that a new volume may be created now.
+            // Poll, because no event reports that a volume's hold for copying has expired, or that
+            // a new volume may be created now.
             let awaits_volume = !view.shared.held.is_empty() || !view.shared.new.is_empty();
             let volume_poll =
                 (awaits_volume && !memory.runs.is_empty()).then(|| now.plus(PLACEMENT_RETRY_MS));
-            // Nor is a job woken when the busy node that it waits for is lost, drained or filled by
-            // a service.
+            // Also poll if a run waits for a busy node: no event wakes the job when that node is
+            // lost, drained or filled by a service.
             let avoids = |run| job.avoided.get(run).is_some_and(|nodes| !nodes.is_empty());
             let awaits_node = job.missing.iter().any(|(run, lanes)| *lanes > 0 && avoids(run));
             let node_poll = awaits_node.then(|| now.plus(AVOIDING_POLL_MS));

@@ -179,8 +179,8 @@ impl Planner {
                     continue;
                 }
             };
-            // Keep the service's last failure in the reason: a new service is removed, and its
-            // error would be lost.
+            // Keep the service's last failure in the reason: a failed release removes the services
+            // that it created, and their errors would be lost.
             let started = service.filter(|service| service.waiting.is_none());
             let failure =
                 started.and_then(|member| self.memory(&member.name)?.last_failure.as_ref());
@@ -261,8 +261,8 @@ fn check_rollback(
     for member in after.members(app).filter(|member| member.revision == after.applied_index()) {
         let name = local_name(&member.name);
         let member_request = request.for_member(name, ServiceVerb::RollBack { to: None });
-        // A recreated member was not applied by this caller either, and may run as another member's
-        // account.
+        // A service that the rollback recreates was not applied by this caller either, and may run
+        // under the account of another project member, so it is checked too.
         let known = if state.service(&member.name).is_some() { state } else { after };
         let checked = project_rules::check(known, &member_request, member)
             .and_then(|()| fleet.check_shared(after, member, &member_request.verb));

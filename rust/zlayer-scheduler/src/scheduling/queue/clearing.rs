@@ -1,8 +1,9 @@
 //! Keeps later runs out of the capacity that has been freed for a large run.
 //!
-//! A later run may have a reservation on the same node, for the capacity of a lane that has yet to
-//! exit. If that run started immediately, it would use the large run's capacity meanwhile. With a
-//! stream of such runs, the large run would never find all of its capacity free together.
+//! A later run may have a reservation on the same node, for the capacity of a lane (a replica that
+//! runs a job's tasks) that has yet to exit. If that run started immediately, it would use the
+//! large run's capacity meanwhile. With a stream of such runs, the large run would never find all
+//! of its capacity free together.
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::resources::{Allocation, Demand};
@@ -12,11 +13,11 @@ use super::round::{HeldLane, Round, Waiter};
 use crate::placement::Fleet;
 use crate::reconcile::{QueuePosition, Reservations};
 
-/// Longest time for which later runs wait for a stopping lane, milliseconds. A lane that hangs
-/// must not idle the node.
+/// Longest time for which later runs wait for a job's stopping replica, in milliseconds. A replica
+/// that hangs must not keep the node idle.
 const CLEARING_MS: u64 = 30_000;
 
-/// The room that is reserved for one lane or replica.
+/// The capacity that is reserved for one replica of a job or service.
 pub(super) struct Place<'a> {
     pub(super) position: QueuePosition,
     pub(super) demand: &'a Demand,
@@ -24,8 +25,8 @@ pub(super) struct Place<'a> {
 }
 
 impl Round<'_> {
-    /// Mark the places that `leaving` lanes still occupy. `fleet` holds all places, and the lanes
-    /// that stay.
+    /// Mark the reservations whose capacity is still in use by the job replicas in `leaving`.
+    /// `fleet` must hold all reservations, and the replicas that stay.
     pub(super) fn mark_occupied<'a>(
         self,
         mut fleet: Fleet,
@@ -51,8 +52,8 @@ impl Round<'_> {
         for Place { position, demand, grant } in &places {
             fleet.release(position.service, demand, grant);
         }
-        // The large run has to wait anyway for leaving lanes that do not fit next to its
-        // reservation.
+        // Count only the leaving replicas that fit next to the large run's reservation. The large
+        // run has to wait for the others anyway.
         for HeldLane { service, spec, grant, .. } in leaving {
             fleet.hold_if_free(service.id, &spec.place, grant.node);
         }
@@ -65,14 +66,15 @@ impl Round<'_> {
         }
     }
 
-    /// Whether later runs have to wait for the end of a lane, on a node that is reserved for
-    /// `first`.
+    /// Whether later runs have to wait until the job replica `lane` has ended, on a node that is
+    /// reserved for `first`.
     fn keeps_room(self, lane: &HeldLane<'_>, first: &Waiter<'_>) -> bool {
         if first.queued.needed == 1 && lane.spec.place.covers(&first.queued.demand) {
             return false;
         }
         if !lane.stopping {
-            // A later run sees free room, so it would wait for this lane instead of preempting it.
+            // Do not hold later runs back for a replica that `first` can preempt. A later run sees
+            // free capacity, so it would wait for this replica instead of preempting it.
             let is_above = |low| first.position.priority().is_none_or(|priority| priority > low);
             return !lane.preemptible_above().is_some_and(is_above);
         }

@@ -21,10 +21,11 @@ pub(super) type Priority = Option<Reverse<i32>>;
 #[derive(Debug, Clone, Default)]
 pub(in crate::scheduling) struct Queue {
     pub(super) levels: SortedMap<Priority, SortedMap<Account, Line>>,
-    /// Names of the jobs that have lanes, also of runs that have ended.
+    /// Names of the jobs that have lanes (replicas that run tasks), including lanes of runs that
+    /// have ended.
     pub(super) with_lanes: SortedSet<String>,
     keys: SortedMap<Arc<str>, Vec<(Priority, Account, Key)>>,
-    /// Number of entries that lack room.
+    /// Number of queue entries that wait for capacity.
     lacking: usize,
 }
 
@@ -53,8 +54,9 @@ impl Queue {
             } else if memory.pending > 0 || spec.place.has_resources() && !service.slots.is_empty()
             {
                 let is_free = spec.kind == Kind::Service && !spec.is_pinned();
-                // Reserving a second place for these replicas could cost a gang all the capacity
-                // that it has gathered.
+                // Do not count the replicas that will take over their predecessors' resources.
+                // Reserving capacity for them elsewhere too could cost a gang all the capacity that
+                // it has gathered.
                 let at_home = if is_free { change.awaited_homes.len() } else { 0 };
                 let missing = memory.pending.saturating_sub(at_home);
                 (service.replicas().count(), missing as u32, is_free && missing > 0)
@@ -116,7 +118,7 @@ impl Queue {
         self.levels.keys().any(Option::is_some)
     }
 
-    /// Whether replicas or lanes wait for room.
+    /// Whether any service or run waits for capacity.
     pub(in crate::scheduling) fn lacks_room(&self) -> bool {
         self.lacking > 0
     }

@@ -1,5 +1,5 @@
-//! The entries of one account at one priority. Entries with the same demand are grouped, so that a
-//! pass can skip them together.
+//! A line: the queue entries of one account at one priority. Entries with the same demand are
+//! grouped, so that a pass can skip them together.
 
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::sharing::Age;
 /// further demands are visited one by one.
 const GROUPS_MAX: usize = 64;
 
-/// Two new jobs may have the same id until they are committed, so the name is part of the key.
+/// Sort key of a queue entry. Two new jobs may have the same id until they are committed, so the
+/// name is part of the key.
 pub(super) type Key = (Age, Arc<str>);
 
 /// The entries of a line that have not been visited yet.
@@ -30,29 +31,30 @@ pub struct Queued {
     pub run: u64,
     /// Resources of one task or replica.
     pub demand: Demand,
-    /// Lanes or replicas that it has.
+    /// Number of replicas that this run or service has.
     pub held: u32,
-    /// Lanes or replicas that it has no room for.
+    /// Number of further replicas that this run or service wants, but has no capacity for.
     pub missing: u32,
-    /// Minimum number of lanes that it needs to start.
+    /// Minimum number of replicas that must fit at once for this run or service to start.
     pub(super) needed: u32,
     pub(super) age: Age,
     pub(super) account: Account,
     pub(super) is_gang: bool,
     /// Whether capacity can be reserved for this entry.
     pub(super) has_turn: bool,
-    /// Nodes on which its replicas will take the room of their predecessors. They reserve none.
+    /// Nodes on which this service's new replicas will take over their predecessors' resources. No
+    /// capacity is reserved for those replicas.
     pub(super) awaited_homes: Vec<NodeId>,
 }
 
 impl Queued {
-    /// Whether it waits for its first lane or replica.
+    /// Whether this run or service waits for its first replica.
     pub(super) fn is_unstarted(&self) -> bool {
         self.held == 0 && self.missing > 0
     }
 }
 
-/// Unstarted entries with the same demand.
+/// Queue entries that have the same demand, and wait for their first replica.
 #[derive(Debug, Clone)]
 struct Group {
     demand: Demand,
@@ -64,7 +66,8 @@ struct Group {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Line {
     entries: SortedMap<Key, Queued>,
-    /// Each entry that has a turn is in one of these, or in `ungrouped`.
+    /// Each entry for which capacity can be reserved (`has_turn`) is in one of these groups, or in
+    /// `ungrouped`.
     groups: Vec<Group>,
     ungrouped: SortedSet<Key>,
 }
@@ -119,8 +122,9 @@ impl Line {
         2 * self.groups.len()
     }
 
-    /// Skip the entries after a key that have no turn, or are in a hopeless group. Return the rest,
-    /// and one skipped entry of each group.
+    /// Skip the entries that follow `after` and can reserve no capacity, or whose group can't fit
+    /// according to `is_hopeless`. Return the remaining entries, and one skipped entry of each
+    /// group.
     pub(super) fn skip(
         &self,
         after: &Key,

@@ -11,14 +11,14 @@ use zlayer_core::usage::Account;
 use super::line::Queued;
 use super::round::Round;
 
-/// An entry of the queue, with its place.
+/// An entry of the queue, with its position.
 #[derive(Debug, Clone, Copy)]
 pub struct Listed<'a> {
     /// The account that owns the entry.
     pub account: &'a Account,
     /// The run or service.
     pub queued: &'a Queued,
-    /// Its place among those that wait for room, from 1.
+    /// The entry's position among those that wait for capacity, counted from 1.
     pub position: Option<usize>,
 }
 

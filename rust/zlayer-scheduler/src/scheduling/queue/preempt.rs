@@ -1,9 +1,9 @@
 //! Decides which tasks are stopped for runs with a higher priority.
 //!
 //! In a copy of the fleet, a waiting run first takes the room that is free or about to be. Then
-//! preemptible lanes are taken out, the lowest priority and the youngest first, until it fits.
-//! Lanes that still fit afterwards keep running. If the run does not fit at all, no lane is
-//! stopped.
+//! preemptible lanes (replicas that run a job's tasks) are taken out, the lowest priority and the
+//! youngest first, until it fits. Lanes that still fit afterwards keep running. If the run does not
+//! fit at all, no lane is stopped.
 //!
 //! Priorities only fall along a chain of preemptions, and the freed capacity is reserved for the
 //! preempting run. So preemption terminates.
@@ -19,37 +19,38 @@ use crate::placement::{Avoid, Fleet};
 use crate::reconcile::{PlanBug, Reservations};
 use crate::sharing::Allowances;
 
-/// Time for which a lane runs before it can be preempted, milliseconds. A program has set up its
-/// signal handlers by then.
+/// Time for which a job's replica runs before it can be preempted, in milliseconds. A program has
+/// set up its signal handlers by then.
 pub const MIN_RUN_MS: u64 = 10_000;
 
-/// Maximum number of waiting runs for which one round searches for victims. Each search may cost a
-/// pass over all victims.
+/// Maximum number of waiting runs for which one round searches for replicas to preempt. Each search
+/// may cost a pass over all preemptible replicas.
 const SEARCHES_MAX: usize = 64;
 
-/// A lane of an array, or all lanes of a gang, and their priority.
+/// A priority, and the replicas that are preempted together: one replica of an array job, or all
+/// replicas of a gang.
 type Victim<'a> = (i32, Vec<&'a HeldLane<'a>>);
 
-/// The fleet and the quotas once the lanes that are stopped have ended.
+/// A copy of the fleet and the quotas, as they will be once the stopped job replicas have ended.
 struct Trial {
     fleet: Fleet,
     quotas: Allowances,
 }
 
-/// The places that one waiting run gets in a trial.
+/// The capacity that one waiting run gets in a [`Trial`].
 struct Attempt<'a> {
     waiter: &'a Waiter<'a>,
     wanted: usize,
     avoid: SortedMap<NodeId, Avoid>,
-    /// The number of lanes that the run may still start on each node that is reserved for a waiter
-    /// ahead of it.
+    /// For each node that is reserved for work ahead of this run in the queue, the number of
+    /// replicas that the run may still start there.
     shares: SortedMap<NodeId, u32>,
     grants: Vec<Allocation>,
 }
 
 impl Round<'_> {
-    /// Add the lanes to stop to the reservations, and move the waiters' reservations to those
-    /// lanes' nodes. Return the names of their jobs.
+    /// Choose the job replicas to preempt, record them in `reservations`, and move the waiting
+    /// runs' reservations to those replicas' nodes. Return the names of the affected jobs.
     pub(super) fn preempt(
         self,
         lanes: &[HeldLane<'_>],
@@ -65,8 +66,8 @@ impl Round<'_> {
                 .priority()
                 .is_some_and(|priority| priority > low || is_lax && priority == low)
         };
-        // The room of lanes that earlier rounds have preempted stays reserved until all of them
-        // have ended.
+        // The capacity of replicas that earlier rounds have preempted stays reserved until all of
+        // those replicas have ended.
         let stopping = lanes.iter().filter(|lane| lane.stopping);
         let ending = stopping.filter_map(HeldLane::preemptible_above).min();
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
@@ -108,8 +109,8 @@ impl Round<'_> {
         concerned
     }
 
-    /// Begin a trial. Services take back the room that they have just freed, and the lanes that are
-    /// stopping end.
+    /// Create the copy of the fleet on which preemptions are tried. In it, services take back the
+    /// capacity that they have just freed, and stopping job replicas have ended.
     fn trial(self, lanes: &[HeldLane<'_>]) -> Trial {
         let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
         for (account, queued) in self.queue.entries().take_while(|(_, queued)| queued.run == 0) {
@@ -126,7 +127,7 @@ impl Round<'_> {
         trial
     }
 
-    /// Return the possible victims, in the order in which they are preempted.
+    /// Return the job replicas that may be preempted, in the order in which they are chosen.
     fn victims<'a>(self, lanes: &'a [HeldLane<'a>]) -> Vec<Victim<'a>> {
         let mut groups: SortedMap<_, Victim<'a>> = SortedMap::new();
         for lane in lanes.iter().filter(|lane| !lane.stopping) {
@@ -162,8 +163,8 @@ impl Trial {
         }
     }
 
-    /// Restore a victim's lanes, unless the attempt needs the resources of one of them. Return
-    /// whether they were restored.
+    /// Put the replicas of a preemption candidate back into the trial, unless `attempt` needs the
+    /// resources of one of them. Return whether they were put back.
     fn put_back(&mut self, lanes: &[&HeldLane<'_>], attempt: &Attempt<'_>) -> bool {
         let Waiter { queued, .. } = attempt.waiter;
         for (index, HeldLane { service, spec, holder, grant, .. }) in lanes.iter().enumerate() {

@@ -1,10 +1,10 @@
 //! Decides for which work capacity and quota are reserved.
 //!
-//! A copy of the fleet and of the quotas is emptied of all lanes, and filled again lane by lane, in
-//! queue order. The capacity that a waiting run gets in the copy is reserved for it, and a lane
-//! that no longer fits has to close after its task. So later runs use only the capacity that
-//! earlier runs leave, and a gang does not starve. A run that would not fit even then reserves
-//! nothing.
+//! A copy of the fleet and of the quotas is emptied of all lanes (replicas that run a job's tasks),
+//! and filled again lane by lane, in queue order. The capacity that a waiting run gets in the copy
+//! is reserved for it, and a lane that no longer fits has to close after its task. So later runs
+//! use only the capacity that earlier runs leave, and a gang does not starve. A run that would not
+//! fit even then reserves nothing.
 //!
 //! A reservation stays on its node for as long as it fits there. If it followed the best node, any
 //! change of a service could move it, and the lanes that closed for it would get their capacity
@@ -23,31 +23,35 @@ use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
 use crate::sharing::{Allowances, Turns};
 
-/// Maximum number of demands remembered as not fitting, and of waiting runs for which lanes may
-/// close. Each is compared with many others.
+/// Maximum number of demands remembered as not fitting, and of waiting runs for which other runs'
+/// replicas may be closed. Both lists are short because each item is compared with many others.
 const COMPARED_MAX: usize = 16;
 
-/// Mean run time below which it does not matter which lane makes room, microseconds.
+/// If a run's mean task time is below this, in microseconds, it does not matter which of its
+/// replicas makes room for a waiting run.
 const SHORT_TASK_MICROS: u64 = 300_000;
 
-/// A run's step grows by one lane per turn for every this many lanes that it has been granted.
-/// Larger steps save searches, each of which passes over the run's nodes.
+/// At each turn, a run is granted one extra lane (a replica that runs tasks) for every this many
+/// lanes that it has been granted so far. Larger steps save searches, each of which passes over the
+/// run's nodes.
 const LANES_PER_STEP: u32 = 16;
 
-/// The entry that an account's next turn goes to.
+/// The run or service that an account's next turn in the queue goes to.
 struct Current<'a> {
     waiter: Waiter<'a>,
-    /// Its lanes that have yet to get their turn, the last first.
+    /// This run's existing replicas that have yet to get their turn, in reverse order for `pop`.
     lanes: Vec<HeldLane<'a>>,
-    /// The nodes of its last reservation, the last first.
+    /// The nodes that the previous round reserved for this run or service, in reverse order for
+    /// `pop`.
     kept: Vec<NodeId>,
-    /// Number of new lanes granted so far.
+    /// Number of new replicas for which this round has reserved capacity or quota so far.
     granted: u32,
-    /// Number of those new lanes that have to wait for quota.
+    /// Number of the `granted` replicas that have to wait for quota.
     over_quota: u32,
 }
 
-/// The resource that a run lacks for its first lane. This determines whose lanes could make room.
+/// The resource that a run lacks for its first replica. This determines whose replicas could make
+/// room.
 #[derive(Clone, Copy)]
 enum Lack {
     Node,
@@ -61,18 +65,18 @@ struct Filling<'a> {
     turns: Turns<'a>,
     fleet: Fleet,
     quotas: Allowances,
-    /// The actual quota usage plus the reservations so far, without lanes that are stopping or that
-    /// this priority can preempt.
+    /// The actual quota usage plus the reservations so far, without the job replicas that are
+    /// stopping, or that runs of the current priority can preempt.
     unused: Allowances,
     /// Entries that did not fit. A long queue mostly repeats the same demands.
     hopeless: Vec<&'a Queued>,
     /// The entries that have a reservation, in queue order.
     waiters: Vec<Waiter<'a>>,
-    /// The indexes of the waiters that wait for their first lane, and what they lack.
+    /// For each entry of `waiters` that waits for its first replica: its index, and what it lacks.
     newcomers: Vec<(usize, Lack)>,
-    /// The places reserved for the waiters, in their order.
+    /// The capacity that is reserved for the entries of `waiters`, in the same order.
     places: Vec<Place<'a>>,
-    /// Lanes whose room has gone to a waiter.
+    /// Job replicas whose capacity has been reserved for a waiting run or service.
     displaced: Vec<HeldLane<'a>>,
     reservations: Reservations,
     concerned: SortedSet<String>,
@@ -165,7 +169,7 @@ impl<'a> Filling<'a> {
         self.turns.enter(owner, waiter.queued.age, lanes.last().map(|lane| &lane.spec.place));
     }
 
-    /// Find the next entry of a line that can use a turn.
+    /// Find the next entry in an account's queue that can use a turn.
     fn open_next(
         &mut self,
         owner: usize,
@@ -183,7 +187,8 @@ impl<'a> Filling<'a> {
                 let (after, skipped) = line.skip(key, |queued| self.is_hopeless(queued));
                 *rest = after;
                 visits = 0;
-                // Only the largest skipped run is charged, so one entry represents its group.
+                // An owner is charged only for its largest skipped run, so one entry can stand for
+                // each group of equal demands.
                 for queued in skipped {
                     self.pass_over(owner, queued);
                 }
@@ -191,7 +196,7 @@ impl<'a> Filling<'a> {
         }
     }
 
-    /// Look up an entry, unless it can't use a turn.
+    /// Gather what a queue entry needs for its turns; `None` if it can't use a turn.
     fn open(&mut self, owner: usize, queued: &'a Queued) -> Option<Current<'a>> {
         if !queued.has_turn {
             return None;
@@ -201,7 +206,8 @@ impl<'a> Filling<'a> {
             return None;
         }
         let (service, memory) = self.round.find(&queued.name)?;
-        // A gang that starts again needs no room beside its old lanes.
+        // A gang that starts again replaces its old replicas, so it needs no capacity in addition
+        // to theirs.
         let stays = |lane: &HeldLane<'_>| {
             lane.run == queued.run && !lane.stopping && (!queued.is_gang || queued.missing == 0)
         };
@@ -227,8 +233,8 @@ impl<'a> Filling<'a> {
         }
     }
 
-    /// Keep one of an entry's lanes, or else reserve new ones. Return whether it wants another
-    /// turn.
+    /// Use one turn of a queue entry: keep one of its existing replicas, or else reserve capacity
+    /// for new ones. Return whether the entry wants another turn.
     fn take_turn(&mut self, owner: usize, current: &mut Current<'a>) -> bool {
         let queued = current.waiter.queued;
         if let Some(lane) = current.lanes.pop() {
@@ -264,7 +270,8 @@ impl<'a> Filling<'a> {
         granted == wanted && current.granted < queued.missing
     }
 
-    /// Put a lane back where it is; return whether room and quota are left for it.
+    /// Put a job's replica back on its node in the copy of the fleet; return whether capacity and
+    /// quota are left for it.
     fn keep(&mut self, lane: &HeldLane<'a>) -> bool {
         let HeldLane { service, spec, holder, grant, .. } = lane;
         if !self.reservations.holders.contains_key(&grant.node) {
@@ -278,8 +285,9 @@ impl<'a> Filling<'a> {
         is_allowed
     }
 
-    /// Whether a run that is ahead of a lane could start in its place. It is unknown which task
-    /// ends next, so all such lanes get no further task until that run has started.
+    /// Whether a waiting run that is ahead in the queue could start with the resources of this job
+    /// replica. It is unknown which task ends next, so all such replicas get no further task until
+    /// that run has started.
     fn could_make_room(
         &self,
         HeldLane { service, spec, run, holder, grant, .. }: &HeldLane<'_>,
@@ -299,10 +307,10 @@ impl<'a> Filling<'a> {
         mean.is_none_or(|mean| mean >= SHORT_TASK_MICROS) && self.newcomers.iter().any(could_start)
     }
 
-    /// Reserve up to `wanted` more lanes, and return their number.
+    /// Reserve capacity for up to `wanted` more replicas, and return their number.
     ///
-    /// Lanes that have to wait for quota reserve only quota. They may wait for hours, and other
-    /// projects can use the nodes.
+    /// Replicas that have to wait for quota reserve only quota, and no node. They may wait for
+    /// hours, and other projects can use the nodes meanwhile.
     fn grant(&mut self, current: &mut Current<'a>, wanted: u32) -> u32 {
         let Waiter { queued, service, position, ref avoid } = current.waiter;
         let id = service.id;

@@ -16,9 +16,10 @@ use crate::reconcile::{PlanBug, QueuePosition, View};
 use crate::scheduling::memory::ServiceMemory;
 use crate::sharing::Turns;
 
-/// Minimum and maximum time that a lane is charged in advance, in milliseconds. Within these
-/// bounds, the charge is the longest mean task time of any run. A lane changes owners about that
-/// often, and the upper limit keeps the shares within a few percent.
+/// Minimum and maximum run time that an owner is charged in advance for each job replica, in
+/// milliseconds. Within these bounds, the charge is the longest mean task time of any run. Capacity
+/// passes from one owner to another about that often, and the upper limit keeps the owners' shares
+/// fair to within a few percent.
 const ADVANCE_MS: (u64, u64) = (5_000, 300_000);
 
 /// The queue at one moment, with all that its decisions depend on.
@@ -33,7 +34,8 @@ pub(in crate::scheduling) struct Round<'a> {
     pub(in crate::scheduling) time: UnixMs,
 }
 
-/// A lane for which the fleet holds room.
+/// A lane (a replica that runs a job's tasks one after another) whose resources are held in the
+/// fleet.
 #[derive(Clone)]
 pub(super) struct HeldLane<'a> {
     pub(super) service: &'a ServiceRecord,
@@ -41,13 +43,14 @@ pub(super) struct HeldLane<'a> {
     pub(super) run: u64,
     pub(super) holder: Holder<'a>,
     pub(super) grant: &'a Allocation,
-    /// `None` while the lane's start is in flight.
+    /// The replica's fence; `None` while its start is proposed but not yet committed.
     pub(super) fence: Option<u64>,
     pub(super) stopping: bool,
 }
 
 impl HeldLane<'_> {
-    /// Return the lane's priority, if it is preemptible.
+    /// Return the priority of this replica's job, if the job is preemptible. Only a higher priority
+    /// can preempt it.
     pub(super) fn preemptible_above(&self) -> Option<i32> {
         self.spec.job.as_ref().filter(|job| job.preemptible).map(|job| job.priority)
     }
@@ -63,7 +66,8 @@ pub(super) struct Waiter<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// Return the record of a service that matches the fleet's grants, and its in-memory state.
+    /// Return the record of a service or job that matches the resources held in the fleet, and the
+    /// leader's in-memory state of that service or job.
     pub(super) fn find(self, name: &str) -> Option<(&'a ServiceRecord, &'a ServiceMemory)> {
         let memory = self.memories.get(name)?;
         match &memory.unsettled {
@@ -76,12 +80,13 @@ impl<'a> Round<'a> {
         self.queue.with_lanes.iter().filter_map(move |name| self.find(name))
     }
 
-    /// Return the lanes of all jobs.
+    /// Return the lanes (replicas that run tasks) of all jobs.
     pub(super) fn lanes(self) -> Vec<HeldLane<'a>> {
         self.jobs_with_lanes().flat_map(|(job, memory)| held_lanes(job, memory)).collect()
     }
 
-    /// Return the fair-share turns based on recent usage, before any lane is charged.
+    /// Return the fair-share order of owners based on their recent usage, before they are charged
+    /// for any current replica.
     pub(super) fn turns(self) -> Turns<'a> {
         let jobs = self.jobs_with_lanes().filter_map(|(service, _)| service.job.as_ref());
         let means = jobs.flat_map(JobRecord::unfinished).filter_map(|(_, run)| run.mean_micros());
@@ -99,7 +104,8 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Return the lanes of a job, including those whose start is in flight.
+/// Return the lanes (replicas that run tasks) of a job, including those whose start is proposed but
+/// not yet committed.
 pub(super) fn held_lanes<'a>(
     service: &'a ServiceRecord,
     memory: &'a ServiceMemory,
