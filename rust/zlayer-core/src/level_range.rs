@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Number of a feature level.
+/// Number of a feature level: a version of the data that the cluster stores and exchanges.
 pub type FeatureLevel = u32;
 
 /// Lowest level that this version supports, and the level of a new cluster.
@@ -11,10 +11,11 @@ pub const MIN: FeatureLevel = 1;
 /// Highest level that this version supports.
 pub const MAX: FeatureLevel = 8;
 
-/// Level of a worker that announces none.
+/// Feature level that is assumed for a worker that does not announce one.
 pub const UNANNOUNCED_WORKER: FeatureLevel = 3;
 
-/// Active level from which all servers read a worker's level, and the causes in its reports.
+/// The cluster's feature level from which all servers read the level that a worker announces, and
+/// the failure causes in its reports.
 pub const ANNOUNCED_FROM: FeatureLevel = 4;
 
 /// The feature levels that a server supports, both ends included.

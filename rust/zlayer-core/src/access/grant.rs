@@ -14,7 +14,8 @@ pub const GRANTS_MAX: usize = 32;
 /// Maximum length of a grant's prefix in bytes, the same as that of a key.
 const PREFIX_BYTES_MAX: usize = 256;
 
-/// Locks whose name begins with this are elections: `elect:` covers them, and `lock:` does not.
+/// A lock whose name begins with this prefix is an election. It needs an `elect:` grant; a `lock:`
+/// grant does not cover it.
 pub const ELECTION_PREFIX: &str = "elect/";
 
 /// The accepted grant formats, for error messages.

@@ -39,8 +39,8 @@ impl Scope {
     /// the scope.
     pub fn qualify(&self, name: &str) -> String {
         match self.project() {
-            // Unchanged, the name would refer to another project. With this prefix it matches
-            // nothing.
+            // Names in the project `default` have no prefix, so a name that contains the separator
+            // would refer to another project. Prefix it, so that it matches nothing.
             Some(DEFAULT) if name.contains(SEPARATOR) => format!("{DEFAULT}{SEPARATOR}{name}"),
             Some(project) => QualifiedName { project, name }.to_string(),
             None => name.to_owned(),

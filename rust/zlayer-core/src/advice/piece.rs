@@ -80,9 +80,9 @@ impl Advice {
         format!("`{}`", self.command.split(PROJECT_OPTION).next().unwrap_or_default())
     }
 
-    /// Extract the suggested commands from an error message, in order. Servers, including those of
-    /// earlier releases, exchange errors as text. Do not use this on text that may quote a
-    /// program's output, which could then pose as advice.
+    /// Extract the suggested commands from an error message, in order. This is needed because
+    /// servers, including those of earlier releases, exchange errors as text. Do not use this on
+    /// text that may quote a program's output: that output could then pose as advice.
     pub fn quoted_in(message: &str) -> Vec<Self> {
         // Text after the last backtick is either not a command or a truncated one.
         let closed = message.rsplit_once('`').map_or("", |(before, _)| before);

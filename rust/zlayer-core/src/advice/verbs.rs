@@ -99,7 +99,7 @@ verbs! {
     VolumeDiscardFound => Volume, Member, "volume rm {subject} --node {argument}";
     /// Restore a volume whose data is lost from an exported archive.
     VolumeImport => Volume, Member, "volume import {subject} --node NODE --file ARCHIVE";
-    /// Move a volume to the node of another.
+    /// Move a volume to the node that holds another volume.
     VolumeMove => Volume, Member, "volume move {subject} --to {argument}";
     /// Move the replicas and the volumes off a node.
     NodeMoveVolumes => Cluster, Admin, "node drain {subject} --move-volumes";

@@ -26,7 +26,7 @@ pub enum ApplicationChange {
         /// Members to remove once the release has succeeded.
         prune: Vec<String>,
     },
-    /// End the newest release as a success, and prune.
+    /// End the newest release as a success, and remove the members that are in its `prune` list.
     Succeed,
     /// Mark the newest release as failed, and roll it back if an earlier release has succeeded.
     Fail {

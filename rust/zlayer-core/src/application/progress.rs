@@ -16,8 +16,8 @@ pub enum Progress {
 }
 
 impl Part {
-    /// Whether the release waits for this part. A job counts only through the services that need
-    /// it.
+    /// Whether the release's outcome depends on this part, which is true for a service that the
+    /// release changed. A job affects the outcome only through the services that depend on the job.
     pub fn decides(&self) -> bool {
         self.is_changed && !self.spec.is_job()
     }
@@ -34,8 +34,8 @@ impl Part {
         service.intent == Intent::Stop || service.wanted == 0 && self.replicas > Some(0)
     }
 
-    /// Return the progress of this part's service. This reads the record alone, so a new leader
-    /// comes to the same result at any later time.
+    /// Return the rollout progress of the service that this part declares. The result depends only
+    /// on the service's record, so a new leader comes to the same result at any later time.
     pub fn progress(&self, service: Option<&ServiceRecord>) -> Progress {
         let Some(service) = service.filter(|service| service.intent != Intent::Remove) else {
             return Progress::Failed("was removed".to_owned());

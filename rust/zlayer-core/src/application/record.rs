@@ -20,8 +20,8 @@ pub const APPLICATIONS_MAX: usize = 1_000;
 /// Maximum number of services and jobs in one release, which is a single log entry.
 pub const PARTS_MAX: usize = 100;
 
-/// Maximum number of members of an application: those of one release, plus as many that its files
-/// no longer declare.
+/// Maximum number of members (services and jobs) of an application: as many as one release may
+/// declare, plus as many again that are left over from earlier releases.
 pub const MEMBERS_MAX: usize = 2 * PARTS_MAX;
 
 /// Number of releases that are retained. They always include the newest successful release and the
@@ -49,11 +49,11 @@ pub struct ApplicationRecord {
     pub members: SortedMap<String, ServiceId>,
     /// The kept releases, oldest first. There is at least one.
     pub releases: Vec<Arc<Release>>,
-    /// Previous state of each member that the current release, or a release that it superseded, has
-    /// changed; none for a member that they created.
+    /// The previous state of each member that the release in progress, or an unfinished release
+    /// that it superseded, has changed. `None` marks a member that one of those releases created.
     pub before: SortedMap<String, Option<Before>>,
-    /// Highest number that a release may have had before a restore; 0 without one. Requires feature
-    /// level 7.
+    /// Highest release number that may have been used before a restore from a backup; 0 if there
+    /// was no restore. Requires feature level 7.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lost_up_to: u64,
 }
@@ -226,7 +226,8 @@ impl ApplicationRecord {
     }
 
     /// Return the newest successful release that differs from the current release and is older than
-    /// it. If the current release is a rollback, its target counts instead.
+    /// it. If the current release is a rollback, the result must be older than the release that was
+    /// rolled back to.
     fn former(&self) -> Option<&Release> {
         let current = self.current()?;
         let origin = |release: &Release| release.rollback_of.unwrap_or(release.number);
@@ -250,8 +251,8 @@ impl ApplicationRecord {
                 format!("release {to} of {name} did not succeed, or is not kept"),
             ),
             (None, ReleaseState::Rolling) => return Ok(current),
-            // The caller means to undo the failed release. Going further back would drop a good
-            // one.
+            // The caller wants to undo the failed release, which means returning to the current
+            // one. Going further back would discard a release that works.
             (None, ReleaseState::Failed(failure)) => (
                 Some(current).filter(|_| !failure.stayed.is_empty()),
                 format!(

@@ -17,7 +17,7 @@ pub struct Desired {
 /// The replicas that a worker stops and starts next. All stops come before any start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Fences of replicas to stop.
+    /// Replicas to stop, each identified by its fence (its unique number).
     pub stop: Vec<u64>,
     /// Replicas to start, in order of their fences.
     pub start: Vec<Assignment>,
@@ -52,7 +52,8 @@ impl Desired {
         Ok(())
     }
 
-    /// Return what to stop and start, given the fences of the replicas that still have a process.
+    /// Return what to stop and start. `running` identifies the replicas that still have a process,
+    /// by their fences.
     pub fn plan(&self, running: &SortedSet<u64>) -> Plan {
         let runs = |fence: &u64| self.items.get(fence).is_some_and(|item| !item.stopping);
         let stop = running.iter().copied().filter(|fence| !runs(fence)).collect();

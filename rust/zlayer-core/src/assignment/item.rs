@@ -29,7 +29,7 @@ pub struct Assignment {
     /// advance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<u64>,
-    /// The replica's tasks, if it belongs to a job.
+    /// The tasks that the replica has to run one after another, if it belongs to a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lane: Option<Box<Lane>>,
 }

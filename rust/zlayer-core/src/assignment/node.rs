@@ -11,8 +11,8 @@ use super::update::Update;
 /// larger.
 pub const HISTORY_MAX: usize = 256;
 
-/// A full vector grows by its length divided by this. Doubling would leave a third of a server's
-/// largest table unused.
+/// When `items` is full, its capacity grows by its length divided by this number. Doubling the
+/// capacity would leave a third of a server's largest table unused.
 const GROWTH_SHARE: usize = 8;
 
 /// Replicas that one node has to run, with their history.
@@ -21,12 +21,14 @@ pub struct NodeAssignments {
     /// Sorted by fence. A new replica has the highest fence, so a vector is as fast as a tree, in
     /// half the memory.
     items: Vec<Assignment>,
-    /// The fences of `items`: each report is compared with them.
+    /// The fence (unique number) of each of `items`, in the same order. Each report of the node's
+    /// worker is compared with this list.
     fences: Vec<u64>,
-    /// Number of `items` that have a lane.
+    /// Number of `items` that belong to a job, and so have a `lane` of tasks.
     lanes: usize,
     revision: u64,
-    /// Revision and fence of each change after `compacted`.
+    /// The changes after the revision `compacted`: for each, its revision and the fence of the
+    /// replica that changed.
     history: VecDeque<(u64, u64)>,
     compacted: u64,
 }
@@ -134,7 +136,7 @@ impl NodeAssignments {
         self.items.get(self.fences.binary_search(&fence).ok()?)
     }
 
-    /// Whether any replica is a lane of a job.
+    /// Whether any of the node's replicas belongs to a job.
     pub fn has_lanes(&self) -> bool {
         self.lanes > 0
     }

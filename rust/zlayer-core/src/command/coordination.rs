@@ -29,13 +29,14 @@ pub struct Write {
     pub binding: Option<Binding>,
 }
 
-/// A lock's name, and the fence with which it was or will be granted.
+/// Identifies one acquisition of a lock: the lock's name, and the fencing token with which the lock
+/// was or will be granted.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HeldLock {
     /// Name of the lock.
     pub name: String,
-    /// Fence with which it was granted.
+    /// Fencing token of the acquisition: a number that rises with each new holder of the lock.
     pub fence: u64,
 }

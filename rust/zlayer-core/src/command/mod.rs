@@ -33,8 +33,9 @@ pub use refusal::Refusal;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// The leader's timestamp, in cluster time. Applying the entry clamps it, so that time
-    /// decreases only through [`Command::CorrectClock`].
+    /// The leader's timestamp, in cluster time. When the entry is applied, a timestamp below the
+    /// previous entry's is raised to it, so that time decreases only through
+    /// [`Command::CorrectClock`].
     pub stamp_ms: UnixMs,
     /// The command.
     pub command: Command,
@@ -142,7 +143,8 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
     },
-    /// Records that the mass-expiry brake is delaying lease expiry. Returns `Done`.
+    /// Records that expiry is being delayed because too many leases ran out at once (the
+    /// mass-expiry brake). Returns `Done`.
     HoldExpiry {
         /// Number of leases that are due.
         due: u64,
@@ -298,8 +300,8 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         queue: bool,
     },
-    /// Releases locks that are still held under these fences, and takes waiters with these fences
-    /// out of their queues. Returns `Released`.
+    /// Releases locks, or gives up places in their queues. Each item affects only the holder or
+    /// waiter that has its fencing token. Returns `Released`.
     ReleaseLocks {
         /// The locks.
         items: Vec<HeldLock>,
@@ -436,8 +438,8 @@ pub enum Command {
         /// The encrypted values, by name of the secret.
         values: zlayer_collections::SortedMap<String, SealedSecret>,
     },
-    /// Atomically switches the volumes of several held slots to their copies on one node. Returns
-    /// `Done`, also for a retry. Requires feature level 6.
+    /// Atomically switches the volumes of several slots, which are kept stopped for the move, to
+    /// their copies on one node. Returns `Done`, also for a retry. Requires feature level 6.
     SwitchVolumes {
         /// The node that has the copies.
         node_id: NodeId,

@@ -77,7 +77,7 @@ pub enum Outcome {
     },
     /// Outcome of `AcquireLock` for a lock that another holder has: the caller is in the queue.
     Queued {
-        /// Fence under which the lock will be held.
+        /// Fencing token that the caller will have once it holds the lock.
         fence: u64,
         /// Number of waiters ahead in the queue.
         ahead: u64,

@@ -122,7 +122,7 @@ pub enum Refusal {
         name: String,
         /// Description of the holder.
         owner: String,
-        /// Fence under which it is held.
+        /// Fencing token of the current holder.
         fence: u64,
     },
     /// The command requires a feature level above the active level.

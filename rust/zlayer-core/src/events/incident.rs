@@ -12,8 +12,8 @@ use crate::level_range::FeatureLevel;
 /// incidents.
 pub const INCIDENTS_LEVEL: FeatureLevel = 7;
 
-/// Level from which a leader reads that a daemon's event loop is stalled, and which deletions it
-/// has deferred.
+/// Feature level from which a leader reads two more facts in workers' reports: that the daemon's
+/// event loop is stalled, and which deletions the daemon has deferred.
 pub const DAEMON_REPORTS_LEVEL: FeatureLevel = 8;
 
 /// Maximum number of deferred deletions per report. Tasks that each leave a mount must not

@@ -70,8 +70,8 @@ pub enum EventKind {
     TokenCreated,
     /// A token was revoked. `node_id` is 0.
     TokenRevoked,
-    /// More than the configured share of leases came due at the same time, so expiry is delayed.
-    /// `node_id` is 0.
+    /// More than the configured share of leases ran out at the same time, so their expiry is
+    /// delayed. `node_id` is 0.
     ExpiryHeld,
     /// A server enrolled, or was recorded.
     ServerJoined,

@@ -27,8 +27,9 @@ impl Command {
         Self::Transition { items }
     }
 
-    /// Return the lowest active level at which the command may enter the log. A new command gets
-    /// the next version's level here; the match has no wildcard, so that none is forgotten.
+    /// Return the lowest feature level that the cluster must have before the command may enter the
+    /// log. Give a new command the next version's level in `type_and_level`, whose match has no
+    /// wildcard, so that no command is forgotten.
     pub fn min_level(&self) -> FeatureLevel {
         self.type_and_level().1
     }

@@ -44,7 +44,7 @@ use crate::workload::stop_cause::STOP_CAUSES_LEVEL;
 /// Feature level that introduced services.
 pub(super) const FIRST: FeatureLevel = 2;
 
-/// Return the highest of these levels; [`FIRST`] if there are none.
+/// Return the highest of these feature levels, and at least [`FIRST`].
 pub(super) fn highest(levels: impl IntoIterator<Item = FeatureLevel>) -> FeatureLevel {
     levels.into_iter().fold(FIRST, FeatureLevel::max)
 }
@@ -71,7 +71,8 @@ impl Spec {
             || self.needs.len() > NEEDS_MAX
     }
 
-    /// Return the level of the spec as workers get it: see [`Spec::for_workers`].
+    /// Return the feature level that a worker needs to run the spec. It ignores the keys that
+    /// [`Spec::for_workers`] removes.
     pub(super) fn worker_level(&self) -> FeatureLevel {
         let Self {
             kind,
@@ -118,7 +119,8 @@ impl Spec {
                 Kind::Job => 4,
             },
             if project.is_empty() { FIRST } else { 5 },
-            // An older worker would hand the folders and files of one account to the next.
+            // An older worker ignores `owner`, and would hand the folders and files of one owner's
+            // account to the next owner.
             if owner.is_empty() { FIRST } else { 6 },
             job.as_deref().map_or(FIRST, JobSpec::min_level),
             match run {

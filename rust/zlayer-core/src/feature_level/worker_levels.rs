@@ -26,7 +26,8 @@ pub(super) const CONTAINERS_FROM: FeatureLevel = 5;
 pub(super) const GPU_MODEL_FROM: FeatureLevel = 6;
 
 impl Inventory {
-    /// Return the inventory as a log at this active level can record it.
+    /// Return the inventory without the fields that a log at the feature level `active` can't
+    /// record.
     #[must_use]
     pub fn at_level(&self, active: FeatureLevel) -> Self {
         let address_in_doubt = self.address_in_doubt && active >= ADDRESS_DOUBT_FROM;
@@ -47,8 +48,8 @@ impl Spec {
     /// Return what a node must have to get a new replica: [`Spec::place`], and a worker that knows
     /// every key.
     ///
-    /// Whether a slot stays with its node is decided by `place` alone: a pinned slot waits for the
-    /// upgrade of its worker.
+    /// Whether a slot is tied to its node is decided by `place` alone, not by the worker's feature
+    /// level. So a pinned slot on a worker that is too old waits for that worker's upgrade.
     pub fn demand(&self) -> Cow<'_, Demand> {
         let variables_level = if self.uses_address() { ADDRESS_FROM } else { UNANNOUNCED_WORKER };
         match self.worker_level().max(variables_level) {

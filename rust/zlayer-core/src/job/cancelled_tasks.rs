@@ -5,8 +5,8 @@ use super::outcome::TaskEnd;
 use super::run::RunRecord;
 
 impl RunRecord {
-    /// Whether a cancelled task is pending. A task that was in a lane returns to pending first,
-    /// unless it finishes in time.
+    /// Whether a cancelled task is among the pending tasks. A cancelled task that was assigned to a
+    /// replica becomes pending again before it ends, unless it finishes before it is stopped.
     pub(crate) fn has_cancelled_pending(&self) -> bool {
         !self.cancelled.is_empty()
             && self.pending.all().any(|tasks| self.cancelled.overlaps(tasks.first, tasks.last()))

@@ -56,7 +56,8 @@ pub struct Trouble {
     tasks: Vec<u32>,
     /// How the latest failed task ended.
     end: TaskEnd,
-    /// The node was avoided after its last failure, so its failures have cost no retry.
+    /// Whether the run has been told to avoid the node since the last failure there. The failures
+    /// on the node then use up none of the tasks' retries.
     pub is_excused: bool,
 }
 
@@ -134,7 +135,8 @@ impl History {
         true
     }
 
-    /// Record that tasks may have started under a fence, without a result.
+    /// Record that tasks may have started in the replica with this fence, and ended without a
+    /// result.
     pub(super) fn add_interruption(&mut self, tasks: Tasks, fence: u64) {
         for (part, mut past) in self.pasts.copies(tasks) {
             past.fence = fence;
@@ -173,8 +175,9 @@ impl History {
             .collect()
     }
 
-    /// Reset the failure counts, and return the highest number of excused failures of any task.
-    /// Start failures are forgotten, because the program may have been installed since.
+    /// Reset the failure counts for a retry of the run. Return the highest number of excused
+    /// failures (those that used no retry) of any task. Failures to start are forgotten, because
+    /// the program may have been installed since.
     pub(super) fn reopen(&mut self, at_ms: UnixMs) -> u32 {
         self.troubles.retain(|_, trouble| !trouble.is_unstarted());
         let excused = self.pasts.all().map(|past| past.excused).max().unwrap_or(0);

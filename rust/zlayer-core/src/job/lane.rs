@@ -10,7 +10,7 @@ use super::pending::Tasks;
 /// quarter of a second of work for the shortest programs.
 pub const LANE_TASKS_MAX: u32 = 257;
 
-/// The tasks that one replica of a job has to run.
+/// The queue of tasks that one replica of a job runs, one after another.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -21,7 +21,8 @@ pub struct Lane {
     pub tasks: Vec<TaskRange>,
     /// Sequence number of the next task that is assigned to the lane.
     pub next_seq: u64,
-    /// Tasks with a lower sequence number are returned to the run unless they have started.
+    /// Tasks with a sequence number below this are recalled: the worker returns them to the run
+    /// unless they have started.
     pub recall_below: u64,
     /// The lane's position in its gang, if the job is a gang.
     pub gang: Option<GangMember>,
@@ -92,8 +93,9 @@ impl TaskRange {
         })
     }
 
-    /// Return the tasks that an outcome is about. After a network partition in mode `static`, a
-    /// worker may have had other tasks under the same numbers.
+    /// Return the tasks of this range that `outcome` reports on. Both the sequence numbers and the
+    /// task indexes must match: after a network partition in mode `static`, a worker may have had
+    /// other tasks under the same sequence numbers.
     fn covered_by(self, outcome: &TaskOutcome) -> Option<Self> {
         let end = outcome.seq.saturating_add(outcome.count.into());
         let part = self.part(self.seq.max(outcome.seq), self.end().min(end))?;
@@ -108,7 +110,7 @@ impl Lane {
         self.tasks.iter().map(|range| range.count).sum()
     }
 
-    /// Whether the lane has tasks that have not been recalled yet.
+    /// Whether the lane has tasks that its worker has not yet been asked to return to the run.
     pub fn can_recall(&self) -> bool {
         self.tasks.last().is_some_and(|last| last.end() > self.recall_below)
     }

@@ -80,8 +80,8 @@ impl RunRecord {
         self.history = Some(History { outputs, ..History::default() });
     }
 
-    /// Adopt the lanes of an earlier run, so that their logs and files are retained as long as this
-    /// run.
+    /// Take over an earlier run's records of its lanes (the replicas that ran its tasks), so that
+    /// their logs and files are retained as long as this run.
     pub fn adopt_lanes(&mut self, earlier: &Self) {
         self.traces.clone_from(&earlier.traces);
         self.results.clone_from(&earlier.results);

@@ -25,7 +25,7 @@ pub enum TaskEnd {
     NoOutput(String),
     /// The task was stopped from outside. This costs no retry.
     Interrupted,
-    /// The lane returned the task without starting it.
+    /// The replica gave the task back without starting it.
     Returned,
     /// Only this task was cancelled, not its run. Workers never report this. Requires feature
     /// level 7.
@@ -62,15 +62,15 @@ impl fmt::Display for TaskEnd {
     }
 }
 
-/// Tasks of one lane that ended in the same way. Their sequence numbers and their indexes are both
-/// consecutive.
+/// The outcome of tasks that ran in one lane (one replica of a job) and ended in the same way.
+/// Their sequence numbers and their indexes are both consecutive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TaskOutcome {
-    /// Fence of the lane.
+    /// Fence (unique number) of the replica that had the tasks.
     pub fence: u64,
-    /// Sequence number of the first task in its lane.
+    /// Sequence number of the first task in that replica's queue.
     pub seq: u64,
     /// Index of the first task.
     pub first: u32,

@@ -15,13 +15,13 @@ const FAILED_ON_MAX: usize = 8;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Past {
-    /// Fence of the last attempt; the next one needs a lane with a higher fence. 0 once the task
-    /// has failed permanently.
+    /// Fence (unique, rising number) of the replica that ran the last attempt; the next attempt
+    /// must run in a replica with a higher fence. 0 once the task has failed permanently.
     pub fence: u64,
     /// When the back-off after the task's last failure ends.
     pub ready_ms: UnixMs,
-    /// Nodes on which the task has failed, the latest last. Each has the number of failures that
-    /// can still be excused.
+    /// Nodes on which the task has failed, the latest last. Each comes with the number of failures
+    /// there whose retries are refunded if the node turns out to be at fault.
     pub(super) failed_on: Vec<(NodeId, u32)>,
     /// Failures that cost no retry.
     pub(super) excused: u32,

@@ -1,12 +1,12 @@
-//! The pending tasks of a run: those that are in no lane and have no final outcome.
+//! The pending tasks of a run: those that are not assigned to a replica and have no final outcome.
 
 use serde::{Deserialize, Serialize};
 
 use super::index_set::IndexSet;
 use crate::time::UnixMs;
 
-/// Number of waiting ranges at which no fresh task is started until some are retried. This bounds
-/// the record of a run in which every other task fails.
+/// Once `Pending::waiting` has this many ranges, no task gets its first start until some of the
+/// waiting ones are retried. This bounds the record of a run in which every other task fails.
 const WAITING_MAX: usize = 2_000;
 
 /// Consecutive tasks in the same attempt.
@@ -42,14 +42,14 @@ impl Tasks {
     }
 }
 
-/// The tasks of a run that wait for a lane.
+/// The tasks of a run that wait to be assigned to a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pending {
-    /// Tasks that were never assigned to a lane. They are the last tasks of the run.
+    /// Tasks that were never assigned to a replica. They are the last tasks of the run.
     fresh: Option<Tasks>,
-    /// Tasks that came back from a lane or precede a cancelled task, by index, each with the end of
-    /// its back-off.
+    /// All other pending tasks, sorted by index, each range with the end of its back-off. They came
+    /// back from a replica, or were split off from `fresh` when a later task was cancelled.
     waiting: Vec<(Tasks, UnixMs)>,
 }
 

@@ -127,7 +127,8 @@ impl JobRecord {
         }
     }
 
-    /// Return the tasks of a lost lane, which had this fence, to their run.
+    /// Put the tasks of a lost replica back into their run. `lane` has the replica's tasks, and
+    /// `fence` identifies the replica.
     pub fn take_back(&mut self, lane: &Lane, fence: u64) {
         for range in &lane.tasks {
             if let Some(run) = self.run_mut(lane.run) {
@@ -137,7 +138,8 @@ impl JobRecord {
         }
     }
 
-    /// End the cancelled tasks that have come back from their lanes; return whether there were any.
+    /// End the cancelled tasks that have come back from their replicas; return whether there were
+    /// any.
     pub(crate) fn end_cancelled_tasks(&mut self) -> bool {
         let mut has_any = false;
         for run in self.runs.values_mut().filter(|run| run.has_cancelled_pending()) {
@@ -169,8 +171,8 @@ impl JobRecord {
         }
     }
 
-    /// Advance the schedule, and add the run of this version that is due. The new run replaces none
-    /// of the runs in `spared`.
+    /// Advance the schedule, and add a run of `version` if one is due. If the schedule replaces
+    /// unfinished runs, those in `spared` are not cancelled.
     pub fn fire(
         &mut self,
         firing: Firing,

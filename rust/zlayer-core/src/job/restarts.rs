@@ -32,8 +32,8 @@ impl RunRecord {
         let busy_ms = outcome.busy_ms / u64::from(outcome.count);
         for index in tasks.first..=tasks.last() {
             let Some(timeline) = &mut self.timeline else { return };
-            // The next task of a stopped lane is recorded as interrupted too, but without a run
-            // time.
+            // When a replica is stopped, the next task in its queue is reported as interrupted too.
+            // That task has no run time, and must not count as started.
             if outcome.end.has_run() || busy_ms > 0 {
                 timeline.begin(index, node, at_ms);
             }
@@ -43,8 +43,8 @@ impl RunRecord {
         }
     }
 
-    /// Record that the lane of these tasks was lost. Only the task that was running counts as
-    /// restarted.
+    /// Record that the replica that had these tasks was lost. Only the task that was running counts
+    /// as restarted.
     pub(super) fn record_loss(&mut self, tasks: Tasks) {
         if self.timeline.as_mut().is_some_and(|timeline| timeline.end(tasks.first, None, 0)) {
             self.count_restart(tasks.first);
@@ -61,8 +61,8 @@ impl RunRecord {
         }
     }
 
-    /// Requeue tasks whose exit code requests it. The back-off keeps a program that always asks
-    /// from flooding the log.
+    /// Requeue tasks whose exit code requests it. They get a back-off, so that a program that
+    /// always exits with that code does not flood the log.
     pub(crate) fn requeue(
         &mut self,
         tasks: Tasks,
@@ -104,7 +104,8 @@ impl RunRecord {
         self.count <= TIMED_TASKS_MAX || self.gang.is_some()
     }
 
-    /// The restart of a gang is counted once all its members have ended.
+    /// Count a restart of a task that will run again. Members of a gang are skipped here: the
+    /// gang's restart is counted once all its members have ended.
     fn count_restart(&mut self, index: u32) {
         let is_restarted =
             self.gang.is_none() && self.halt.is_none() && !self.cancelled.contains(index);

@@ -14,29 +14,29 @@ pub const RESULTS_LEVEL: FeatureLevel = 6;
 /// Maximum number of names in [`LeftFiles`], and maximum length of a name in bytes.
 pub const LEFT_NAMES_MAX: (usize, usize) = (3, 200);
 
-/// A worker's report of the files that the tasks of one lane have left, other than their stored
-/// outputs.
+/// A worker's report of the files that the tasks of one job replica (a lane) have left on the node,
+/// other than their stored outputs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LeftFiles {
     /// Name of the job.
     pub job: String,
-    /// Fence of the lane.
+    /// Fence (unique number) of the replica.
     pub fence: u64,
     /// Number of files that remain on the node.
     pub files: u32,
     /// Total size of the files, in bytes.
     pub bytes: u64,
-    /// Index of a task whose folder has the files of `names`.
+    /// Index of the task whose folder holds the files that `names` lists.
     pub task: u32,
     /// The largest files in that folder; may be empty.
     pub names: Vec<String>,
-    /// Whether the worker has deleted files of the lane to free disk space.
+    /// Whether the worker has deleted some of the replica's files to free disk space.
     pub deleted: bool,
 }
 
-/// The files of one lane.
+/// Totals of the files that one replica of a job has left on its node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LaneFiles {
@@ -53,7 +53,7 @@ pub struct LaneFiles {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileSample {
-    /// Fence of the task's lane.
+    /// Fence (unique number) of the replica that ran the task.
     pub fence: u64,
     /// Index of the task.
     pub task: u32,
@@ -65,9 +65,10 @@ pub struct FileSample {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Results {
-    /// The lanes that have left files, by fence. Only lanes in the run's `traces` are included.
+    /// The files that each replica has left, by the replica's fence. Only replicas in the run's
+    /// `traces` are included.
     pub lanes: SortedMap<u64, LaneFiles>,
-    /// Sample from the newest lane that reported file names.
+    /// Some file names, from the newest replica that reported any.
     pub sample: Option<FileSample>,
     /// When all outputs were first fetched, after the run had ended.
     pub fetched_ms: Option<UnixMs>,

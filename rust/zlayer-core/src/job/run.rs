@@ -26,11 +26,12 @@ const UNSTARTED_MAX: u32 = 20;
 /// Separate ranges of failed tasks at which a run gives up. This bounds the size of the record.
 const FAILED_RANGES_MAX: usize = 10_000;
 
-/// Maximum number of lanes that a run records, so that their output can be found.
+/// Maximum number of replicas that a run remembers in `traces`, so that their output can be found.
 const TRACES_MAX: usize = 1_000;
 
-/// Number of ranges in a history at which permanently failed tasks are no longer recorded: first
-/// for tasks whose node may still be blamed, then for all others.
+/// Limits on the number of task ranges in a run's attempt history, beyond which permanently failed
+/// tasks are no longer recorded there. The first limit applies to tasks whose node may still be
+/// blamed for the failure, and the second to all other tasks.
 const PASTS_MAX: (usize, usize) = (5_000, 100);
 
 /// One run of a job.
@@ -47,16 +48,16 @@ pub struct RunRecord {
     pub scheduled_ms: Option<UnixMs>,
     /// When the run was created or reopened. This determines its age in the queue.
     pub created_ms: UnixMs,
-    /// When the first task was assigned to a lane.
+    /// When the first task was assigned to a replica.
     pub started_ms: Option<UnixMs>,
     /// When the run ended.
     pub ended_ms: Option<UnixMs>,
     /// Why no further task is assigned.
     pub halt: Option<Halt>,
-    /// Tasks that wait for a lane.
+    /// Tasks that wait to be assigned to a replica.
     pub pending: Pending,
     /// Number of tasks that succeeded. Their indexes are not stored: they are the tasks that are
-    /// not pending, in a lane or failed.
+    /// not pending, assigned to a replica or failed.
     pub succeeded: u32,
     /// Tasks that failed permanently.
     pub failures: Vec<FailureGroup>,
@@ -70,7 +71,7 @@ pub struct RunRecord {
     pub unstarted: u32,
     /// The gang's current attempt.
     pub gang: Option<GangAttempt>,
-    /// The latest lanes, by fence.
+    /// The latest replicas that had tasks of the run, sorted by fence, and so oldest first.
     pub traces: Vec<LaneTrace>,
     /// Where the run's attempts have failed and succeeded; none below [`super::HISTORY_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,15 +83,16 @@ pub struct RunRecord {
     /// read them.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     pub needed_outputs: SortedMap<String, Arc<SortedMap<u32, Arc<Output>>>>,
-    /// Left files and fetch status; none if nothing is known, or below [`super::RESULTS_LEVEL`].
+    /// The files that tasks left on their nodes, and whether the outputs were fetched; none if
+    /// nothing is known, or below [`super::RESULTS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Box<Results>>,
-    /// The run was retried, so dependent runs that were cancelled because of it are revived. This
-    /// field needs [`crate::workload::needs::REVIVAL_LEVEL`].
+    /// Whether the run was retried, so that the runs that were cancelled because they depend on it
+    /// are reopened (revived) too. This field needs [`crate::workload::needs::REVIVAL_LEVEL`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revives: bool,
-    /// The run was revived by the retry of a dependency, and has not been retried itself since.
-    /// Such a run also has `revives`.
+    /// Whether the run was reopened because a run that it depends on was retried, and has not been
+    /// retried itself since. Such a run also has `revives` set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revived: bool,
     /// The times and restarts of the tasks. This field and the next two need
@@ -100,19 +102,21 @@ pub struct RunRecord {
     /// Tasks that are never assigned again, and are stopped if they are running.
     #[serde(default, skip_serializing_if = "IndexSet::is_empty")]
     pub cancelled: IndexSet,
-    /// Fences of the lanes that are stopped so that their tasks start again.
+    /// Fences (unique numbers) of the replicas that are being stopped because a user has requeued
+    /// their tasks.
     #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
     pub requeued: SortedSet<u64>,
 }
 
-/// The lane that an outcome comes from.
+/// The lane that an outcome comes from. A lane is a replica of a job, which runs tasks one after
+/// another.
 #[derive(Debug, Clone, Copy)]
 pub struct LanePlace {
-    /// Id of the lane's node.
+    /// Id of the node that the replica runs on.
     pub node: NodeId,
-    /// Fence of the lane.
+    /// Fence (unique number) of the replica.
     pub fence: u64,
-    /// Whether the lane was told to stop.
+    /// Whether the replica was told to stop.
     pub is_stopping: bool,
 }
 
@@ -166,20 +170,20 @@ pub struct GangAttempt {
     pub ready_ms: Option<UnixMs>,
 }
 
-/// A lane that has or had tasks of a run.
+/// A run's record of one lane: a replica of the job that has or had tasks of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LaneTrace {
-    /// Fence under which the lane ran.
+    /// Fence (unique number) of the replica.
     pub fence: u64,
-    /// Slot of the lane in its job.
+    /// The replica's slot: its numbered position in the job.
     pub slot: u32,
-    /// Id of the node that the lane ran on.
+    /// Id of the node that the replica ran on.
     pub node: NodeId,
-    /// The lowest and the highest task index that the lane was assigned.
+    /// The lowest and the highest task index that the replica was assigned.
     pub span: (u32, u32),
-    /// Why the lane was stopped or abandoned; none if it ran out of tasks. Requires feature level
-    /// 7.
+    /// Why the replica was stopped or abandoned; none if it ran out of tasks. Requires feature
+    /// level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }
@@ -245,7 +249,9 @@ impl RunRecord {
     pub fn state(&self) -> RunState {
         let is_cancelled = self.halt == Some(Halt::Cancelled);
         match (self.started_ms, self.ended_ms) {
-            // Without a history the run ended under the rules of level 4, and was counted by them.
+            // A run without a history ended under the rules of feature level 4, and the job's
+            // totals counted it by those rules: if all its tasks succeeded, it counts as succeeded
+            // even if it was cancelled.
             (_, Some(_)) if is_cancelled && self.history.is_some() => RunState::Cancelled,
             (_, Some(_)) if self.succeeded == self.count => RunState::Succeeded,
             (_, Some(_)) if is_cancelled => RunState::Cancelled,
@@ -285,7 +291,7 @@ impl RunRecord {
         self.measured.1.saturating_mul(1_000).checked_div(self.measured.0)
     }
 
-    /// Record how tasks ended in a lane.
+    /// Record how tasks ended in one replica, and queue those that get another attempt.
     pub fn record(
         &mut self,
         tasks: Tasks,
@@ -302,7 +308,8 @@ impl RunRecord {
         });
         match (&mut self.gang, failure) {
             (Some(gang), None) if *end == TaskEnd::Succeeded => gang.finished += tasks.count,
-            // The member that requested a requeue was only reacting to this member's death.
+            // This member ran out of memory, and the member that requested a requeue was only
+            // reacting to that. So the attempt fails instead of being requeued.
             (Some(gang), Some(failure))
                 if gang.ready_ms.is_some() && *end == TaskEnd::OutOfMemory =>
             {
@@ -325,8 +332,8 @@ impl RunRecord {
         }
     }
 
-    /// Take back tasks that will get no outcome, without using a retry. They may have started under
-    /// this fence.
+    /// Take back tasks that will get no outcome, without using a retry. They may have started in
+    /// the replica that `fence` identifies.
     pub fn lose(&mut self, tasks: Tasks, fence: u64) {
         if let Some(gang) = &mut self.gang {
             gang.is_lost = true;
@@ -443,8 +450,8 @@ impl RunRecord {
         next
     }
 
-    /// Called once no lane has tasks of the run: end the attempt of a gang, and the run itself if
-    /// nothing is left to do.
+    /// End the current attempt of a gang, and end the run itself if nothing is left to do. Call
+    /// this once no replica has tasks of the run.
     pub fn conclude(&mut self, policy: &RetryPolicy, at_ms: UnixMs) {
         if let Some(GangAttempt { attempt, finished, failure, is_lost, ready_ms }) =
             self.gang.clone()
@@ -472,8 +479,9 @@ impl RunRecord {
             if let Some(timeline) = &mut self.timeline {
                 timeline.tasks.shrink_to_fit(); // Finished jobs are kept by the thousand.
             }
-            // A retry reads the same inputs as the earlier attempts. If no task succeeded, it
-            // starts from the newest runs of its dependencies.
+            // Keep the dependencies' outputs only if the run partly succeeded, so that a retry
+            // reads the same inputs as the earlier attempts. If no task succeeded, a retry starts
+            // from the newest runs of the dependencies.
             if self.succeeded == 0 || self.succeeded == self.count {
                 self.needed_outputs.clear();
             }
@@ -519,7 +527,7 @@ impl RunRecord {
         }
     }
 
-    /// Record that a lane was assigned tasks.
+    /// Record in `traces` that a replica was assigned tasks of the run.
     pub fn trace(&mut self, new: LaneTrace) {
         match self.traces.binary_search_by_key(&new.fence, |trace| trace.fence) {
             Ok(index) => {
@@ -532,8 +540,8 @@ impl RunRecord {
         self.traces.drain(..surplus);
     }
 
-    /// Whether the lane with this fence had tasks of the run, or is old enough to have been dropped
-    /// from `traces`.
+    /// Whether the replica with this fence had tasks of the run, or is old enough to have been
+    /// dropped from `traces`.
     pub fn may_have_lane(&self, fence: u64) -> bool {
         match self.traces.binary_search_by_key(&fence, |trace| trace.fence) {
             Ok(_) => true,
@@ -541,7 +549,7 @@ impl RunRecord {
         }
     }
 
-    /// Check that each task is in exactly one state. `assigned` are the tasks that are in lanes.
+    /// Check that each task is in exactly one state. `assigned` are the tasks that replicas have.
     ///
     /// # Errors
     /// A description of the violated invariant.

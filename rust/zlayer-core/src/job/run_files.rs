@@ -1,17 +1,18 @@
-//! A run's record of the files that its lanes have left on their nodes.
+//! A run's record of the files that its replicas have left on their nodes.
 
 use super::results::{FileSample, LaneFiles, LeftFiles};
 use super::run::RunRecord;
 use crate::record::NodeId;
 
 impl RunRecord {
-    /// Return the node of a lane, if the lane is in the run's `traces`.
+    /// Return the node of the job replica (lane) with this fence, if the replica is in the run's
+    /// `traces`.
     pub fn node_of_lane(&self, fence: u64) -> Option<NodeId> {
         let index = self.traces.binary_search_by_key(&fence, |trace| trace.fence).ok()?;
         Some(self.traces[index].node)
     }
 
-    /// Return the lanes that have left files, by fence.
+    /// Return the fence of each replica that has left files, with the totals of those files.
     pub fn left(&self) -> impl Iterator<Item = (u64, LaneFiles)> {
         self.results
             .iter()
@@ -24,14 +25,14 @@ impl RunRecord {
         self.left().any(|(_, lane)| lane.files > 0)
     }
 
-    /// Whether a report is about one of the run's lanes, and differs from what is recorded.
+    /// Whether a report is about one of the run's replicas, and differs from what is recorded.
     pub fn is_changed_by(&self, left: &LeftFiles) -> bool {
         let recorded = self.results.as_ref().and_then(|results| results.lanes.get(&left.fence));
         self.node_of_lane(left.fence).is_some()
             && recorded.copied().unwrap_or_default() != left.totals()
     }
 
-    /// Record a report about one of the run's lanes.
+    /// Record a report of the files that one of the run's replicas has left.
     pub fn record_left(&mut self, left: &LeftFiles) {
         let fence = left.fence;
         let task = left.task;

@@ -19,8 +19,8 @@ use crate::workload::needs::JOB_NEEDS_MAX;
 /// Maximum number of tasks of a run.
 pub const COUNT_MAX: u32 = 10_000_000;
 
-/// Maximum number of tasks of a run at a time. Every entry about a job copies the record with all
-/// its lanes.
+/// Maximum number of tasks of a run that execute at the same time. Each needs a replica, and every
+/// log entry about a job copies the job's record with all its replicas.
 pub const PARALLEL_MAX: u32 = 2_000;
 
 /// Maximum number of tasks of a run with outputs or checkpoints: its record has a hash for each.
@@ -286,7 +286,8 @@ impl JobSpec {
         u32::from(!self.outputs.is_empty()) + u32::from(!self.checkpoint.is_empty())
     }
 
-    /// Return the number of lanes without which a run can't start.
+    /// Return the minimum number of replicas (lanes) that a run needs to start: one for each task
+    /// of a gang, and otherwise one.
     pub fn lanes_needed(&self) -> u32 {
         if self.gang { self.count } else { 1 }
     }

@@ -1,4 +1,4 @@
-//! A log entry's effect on a job, besides starting and stopping its lanes.
+//! A log entry's effect on a job, besides starting and stopping the job's replicas.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +15,8 @@ use crate::time::UnixMs;
 /// entry is applied.
 pub const OWNERS_LEVEL: FeatureLevel = 6;
 
-/// The part of a step that concerns runs and tasks. Lanes are named by their slots, since new ones
-/// have no fence yet.
+/// The part of a step that concerns runs and tasks. It names the job's replicas by their slots
+/// (their numbered positions), because a new replica gets its fence only when the step is applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "each came with a feature level")]
@@ -24,7 +24,8 @@ pub struct JobStep {
     /// The time at which the leader decided. Back-offs are counted from it, so every server finds
     /// the same tasks ready.
     pub at_ms: UnixMs,
-    /// Outcomes to record, each with the slot of its lane. These are applied first.
+    /// Outcomes to record, each with the slot of the replica that reported it. These are applied
+    /// first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outcomes: Vec<(u32, TaskOutcome)>,
     /// How the schedule advances, and which run it starts.
@@ -33,10 +34,10 @@ pub struct JobStep {
     /// The run and gang position of each replica that the step starts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lanes: Vec<NewLane>,
-    /// Slots that get more tasks, and how many.
+    /// Tasks to hand out: the slot of a replica, and the number of further tasks that it gets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hand: Vec<(u32, u32)>,
-    /// Slots that have to return the tasks that they have not started.
+    /// Slots of the replicas that have to give back the tasks that they have not started.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub recall: Vec<u32>,
     /// Finished runs to forget.
@@ -56,14 +57,14 @@ pub struct JobStep {
     /// Slots that get particular tasks: the slot, the first index, and the number of tasks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub assign: Vec<(u32, u32, u32)>,
-    /// The firing replaces only the runs of the schedule's owner. This field and the next need
-    /// [`OWNERS_LEVEL`].
+    /// Whether a scheduled run that replaces unfinished runs cancels only those of the schedule's
+    /// owner. This field and the next need [`OWNERS_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub spares_others: bool,
     /// Slots that the step stops for a run with a higher priority.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<u32>,
-    /// Reports of the files that lanes have left on their nodes. This field needs
+    /// Reports of the files that replicas have left on their nodes. This field needs
     /// [`super::RESULTS_LEVEL`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
@@ -96,15 +97,15 @@ impl JobStep {
     }
 }
 
-/// A lane that a step starts.
+/// A lane that a step starts: a new replica of the job, which runs tasks one after another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewLane {
-    /// Slot of the new lane in its job.
+    /// The replica's slot: its numbered position in the job.
     pub slot: u32,
-    /// Number of the lane's run.
+    /// Number of the run whose tasks the replica gets.
     pub run: u64,
-    /// The lane's position in its gang, if the job is a gang.
+    /// The replica's position in its gang, if the job is a gang.
     pub gang: Option<GangMember>,
 }
 
@@ -113,10 +114,10 @@ pub struct NewLane {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Firing {
-    /// The instant that gets a run, if any does.
+    /// The scheduled time for which a run is added; none if no run is due.
     pub instant: Option<UnixMs>,
-    /// Number of instants that have passed without a run.
+    /// Number of scheduled times that have passed without a run.
     pub missed: u32,
-    /// The next instant.
+    /// The next scheduled time.
     pub next: Option<UnixMs>,
 }

@@ -22,7 +22,8 @@ pub struct TaskTimes {
     pub index: u32,
     /// Node that the task ran on.
     pub node: NodeId,
-    /// Start time. Until the task ends, this is the time at which it became first in its lane.
+    /// Start time. Until the task ends, this is the time at which it reached the front of its
+    /// replica's queue.
     pub started_ms: UnixMs,
     /// When the task's end was recorded; none while it runs.
     pub ended_ms: Option<UnixMs>,

@@ -75,7 +75,8 @@ impl SessionLease {
 pub(super) struct LastBeat {
     /// When the newest heartbeat was received; [`NONE`] before the first under this leader.
     beat_at: AtomicU64,
-    /// Slot that the pacer assigned last; [`NONE`] once it was released.
+    /// The time that the pacer last reserved for the session's next heartbeat; [`NONE`] once that
+    /// reservation was released.
     slot: AtomicU64,
     /// The last TTL granted, milliseconds; 0 before the first heartbeat under this leader.
     ttl_ms: AtomicU64,
@@ -89,8 +90,8 @@ fn decode_time(word: u64) -> Option<MonoMs> {
 }
 
 impl LastBeat {
-    /// Create the state of a session that holds `slot` and has sent no heartbeat to this leader
-    /// yet.
+    /// Create the state of a session that has sent no heartbeat to this leader yet. `slot` is the
+    /// time that is already reserved for its next heartbeat, if any.
     pub(super) fn new(slot: Option<MonoMs>) -> Self {
         Self {
             beat_at: AtomicU64::new(NONE),
@@ -138,7 +139,7 @@ pub struct BeatPath {
     slots: Arc<LeaseSlots>,
     pacer: Mutex<Pacer>,
     pace: Pace,
-    /// Servers that share the handshakes of workers that reconnect.
+    /// Number of servers that accept workers, and so share the handshakes when workers reconnect.
     servers: AtomicU64,
     config: AdaptiveTtlConfig,
     limits: LivenessLimits,
@@ -175,8 +176,8 @@ impl BeatPath {
     /// Suspect, milliseconds.
     pub fn return_ms(&self, handover: Handover) -> u64 {
         let (ttl_ms, n_workers) = self.pace.load();
-        // Assume a single server: a worker uses the spread from its last response, when fewer
-        // servers may have been up.
+        // Compute the spread of reconnect delays as for a single server. A worker uses the spread
+        // from its last response, and fewer servers may have been up at that time.
         handover.return_ms(self.limits.reconnect_spread_ms(n_workers, ttl_ms))
     }
 
@@ -197,16 +198,17 @@ impl BeatPath {
         Ok(self.acknowledge(&lease.last_beat, now, ttl_ms, n_workers, false))
     }
 
-    /// Pace the first beat of a session whose lease has just been granted. A session that holds a
-    /// slot of an earlier leader keeps its phase; any other is spread over the TTL.
+    /// Answer the first heartbeat of a session whose lease has just been granted, and schedule its
+    /// next one. A session that got a heartbeat time from an earlier leader keeps its rhythm; the
+    /// heartbeats of other sessions are spread over the TTL.
     pub(super) fn first_beat(&self, last_beat: &LastBeat, now: MonoMs) -> Ack {
         let (ttl_ms, n_workers) = self.pace.load();
         let fresh = last_beat.next_beat().is_none();
         self.acknowledge(last_beat, now, ttl_ms, n_workers, fresh)
     }
 
-    /// Register the slot that a session holds from an earlier leader. Returns the slot that is now
-    /// reserved for the session.
+    /// Reserve the heartbeat time (`slot`) that an earlier leader gave to a session. Returns the
+    /// time that is now reserved, which differs if too many heartbeats are due then.
     pub(super) fn adopt(&self, now: MonoMs, slot: MonoMs) -> MonoMs {
         self.pacer.lock().unwrap_or_else(PoisonError::into_inner).adopt(now, slot)
     }
@@ -238,8 +240,8 @@ impl BeatPath {
         }
     }
 
-    /// Release a session's pacing slot. A concurrent heartbeat may leave a slot reserved, which
-    /// lapses when its time passes.
+    /// Release the time that is reserved for a session's next heartbeat. A concurrent heartbeat may
+    /// leave a reservation behind, which lapses when its time passes.
     pub(super) fn release(&self, last_beat: &LastBeat) {
         if let Some(slot) = last_beat.take_slot() {
             self.pacer.lock().unwrap_or_else(PoisonError::into_inner).release(slot);

@@ -17,14 +17,14 @@ use crate::time::MonoMs;
 pub(super) enum BrakeDecision {
     /// Expire the batch.
     Pass,
-    /// Hold: this batch raised the brake.
+    /// Delay the expiry. This batch is the one that has triggered the brake.
     Raise {
-        /// Leases that came due in the window.
+        /// Number of leases that ran out within the brake's time window.
         due: u64,
         /// End of the hold.
         until: MonoMs,
     },
-    /// Hold: the brake was already raised.
+    /// Delay the expiry, because an earlier batch has triggered the brake.
     Hold,
 }
 
@@ -34,8 +34,8 @@ enum BrakeState {
     Holding {
         until: MonoMs,
     },
-    /// The hold has ended. The brake is armed again once a window passes below the limit, so that
-    /// an incident raises one alarm.
+    /// The delay has ended. The brake can trigger again only once the number of expiries in a
+    /// window is back within the allowed number, so that one incident raises one alarm.
     Released,
 }
 
@@ -81,7 +81,8 @@ impl Brake {
         BrakeDecision::Pass
     }
 
-    /// Return whether the brake holds at `now`, so that due leases need not be counted.
+    /// Return whether the brake is delaying expiry at `now`, in which case the caller need not
+    /// count the leases that have run out.
     pub(super) fn is_holding(&self, now: MonoMs) -> bool {
         matches!(self.state, BrakeState::Holding { until } if now < until)
     }

@@ -71,14 +71,14 @@ pub enum Event {
         /// The session that reported it.
         session: SessionId,
     },
-    /// A node that is also a server does not respond to the new leader, so its session will not
-    /// return soon. Ignored for a node that has a session.
+    /// A node that is also a server does not respond to the new leader, so it is not expected to
+    /// reconnect soon. Ignored for a node that has a session.
     Unheard {
         /// Id of the node.
         node: NodeId,
     },
-    /// A worker closed its connection around the election, before its server could announce the
-    /// session.
+    /// A worker closed its connection around the time of an election, before its server could tell
+    /// the new leader about the session.
     ClosedLately {
         /// The node.
         node: NodeId,

@@ -33,15 +33,17 @@ impl LivenessEngine {
         }
     }
 
-    /// At the first tick after records were loaded, extend their leases to the longest TTL that was
-    /// granted to any node. A record holds the TTL from the opening of its node's last session. All
-    /// workers got the longest TTL when the fleet had the size that caused it, so the maximum over
-    /// all records bounds what each worker may have received.
+    /// At the first tick after node records were loaded, extend those nodes' leases to the longest
+    /// TTL in any record. A record only has the TTL from when its node's last session opened, and
+    /// the worker may have been granted a longer one since. But the TTL follows the fleet's size,
+    /// and is the same for all workers, so the maximum over all records bounds what each worker may
+    /// have received.
     pub(super) fn promote(&mut self, now: MonoMs) {
         let Some(ttl_ms_max) = self.loading.take() else { return };
         let spread_ms = self.limits.reconnect_spread_ms(self.leases(), self.beats.ttl_ms());
         let window_ms = self.failover_window_ms(ttl_ms_max);
-        // A worker that has reconnected or was announced before this tick keeps its ordinary lease.
+        // A worker that has reconnected before this tick, or whose server has announced its
+        // session, keeps its ordinary lease.
         let is_loaded = |node| self.nodes.get(&node).is_some_and(TrackedNode::has_loaded_lease);
         self.live.promote(now, |node| if is_loaded(node) { window_ms } else { 0 }, spread_ms);
         self.loaded = Some(LoadedLeases {
@@ -101,7 +103,8 @@ impl LivenessEngine {
         }
     }
 
-    /// Mark a loaded node that has not reconnected as missed. Returns whether the node was awaited.
+    /// Mark a node that was loaded from the control state, and has not reconnected, as `Missed`.
+    /// Returns whether the engine was still waiting for that node.
     pub(super) fn mark_missed(&mut self, now: MonoMs, node: NodeId, out: &mut Vec<Effect>) -> bool {
         let awaited =
             self.nodes.get(&node).is_some_and(|node_state| node_state.phase == NodePhase::Awaited);
@@ -140,8 +143,8 @@ impl LivenessEngine {
         let mut due = self.live.count_due(horizon, usize::MAX) as u64;
         let mut expected = self.due_per_window();
         if let Some(loaded) = self.loaded_leases_coming_due(now) {
-            // The loaded leases expire one after another, but count as one batch: the brake holds
-            // all of them or none.
+            // The leases of the nodes that were loaded from the control state expire one after
+            // another, but count as one batch: the brake delays all of them or none.
             expected += loaded.leases;
             due = if due > 0 { due.max(self.awaited_leases) } else { 0 };
         }
@@ -161,15 +164,16 @@ impl LivenessEngine {
         self.expired = expired;
     }
 
-    /// Return how many of the renewed leases would come due in one window of the brake without
-    /// renewals.
+    /// Return how many of the leases that heartbeats renew would run out within one time window of
+    /// the brake, if all heartbeats stopped.
     fn due_per_window(&self) -> u64 {
         let beating = self.live.len() - self.awaited_leases;
         let ttl_ms = self.beats.ttl_ms().max(1);
         beating.saturating_mul(self.limits.brake.window_ms.min(ttl_ms)) / ttl_ms
     }
 
-    /// Return the leases of the loaded nodes, during the period in which they come due.
+    /// Return the leases of the nodes that were loaded from the control state, but only during the
+    /// period in which those leases run out.
     fn loaded_leases_coming_due(&mut self, now: MonoMs) -> Option<LoadedLeases> {
         let loaded = self.loaded.filter(|loaded| now >= loaded.from)?;
         let BrakeLimits { hold_ms, window_ms, .. } = self.limits.brake;

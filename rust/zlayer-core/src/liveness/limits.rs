@@ -14,14 +14,15 @@ pub struct LivenessLimits {
     pub decisions_max: usize,
     /// Planned time between ticks.
     pub tick_ms: u64,
-    /// A tick that is later than this shows that the server was paused, so the whole gap is added
-    /// to every deadline. This is half of the 1 s by which a node may become Unreachable after its
-    /// lease window.
+    /// A tick that is delayed by more than this shows that the server was paused, so the whole gap
+    /// is added to every deadline. The value is half of the 1 s by which a node may become
+    /// Unreachable later than the end of its TTL and grace.
     pub late_tick_ms: u64,
     /// After a late tick nothing expires for this long, so that heartbeats queued in the sockets
     /// are read first.
     pub drain_hold_ms: u64,
-    /// A due lease is checked twice, at least this far apart; a beat in between saves it.
+    /// A lease that has run out is checked twice, at least this far apart, before it expires. A
+    /// heartbeat between the two checks saves it.
     pub confirm_ms: u64,
     /// Minimum time that loaded nodes have to reconnect before they are Suspect. It is also the
     /// minimum length of every lease after a server pause longer than the grace, and of a node's
@@ -60,8 +61,9 @@ impl Default for LivenessLimits {
 }
 
 impl LivenessLimits {
-    /// Return how long before its bucket is full a node may change again: the refill time for all
-    /// but one change of the burst.
+    /// Return the time that a node's token bucket takes to refill all but one of its
+    /// `changes_burst` tokens. A node may change again once its bucket is at most this far from
+    /// being full.
     pub fn changes_ahead_ms(&self) -> u64 {
         self.change_interval_ms.saturating_mul(u64::from(self.changes_burst.saturating_sub(1)))
     }
@@ -83,8 +85,8 @@ impl LivenessLimits {
 pub struct BrakeLimits {
     /// Number of leases that may always expire.
     pub leases_min: u64,
-    /// Percentage of the leases that would come due in a window that may expire without raising the
-    /// brake.
+    /// Percentage of leases that may expire within `window_ms` without triggering the brake. It is
+    /// a percentage of the leases that would run out in that time if no worker renewed.
     pub share_percent: u64,
     /// Window in which expired leases are counted, milliseconds.
     pub window_ms: u64,

@@ -77,7 +77,8 @@ use planted_bug::ActiveBug;
 use tick::TickWatch;
 use tracked_node::{NodeLease, NodePhase, PendingChange, TrackedNode};
 
-/// Leases of loaded nodes, which all come due within one spread.
+/// The leases of the nodes that were loaded from the control state. They all run out within
+/// `spread_ms` after `from`.
 #[derive(Debug, Clone, Copy)]
 struct LoadedLeases {
     leases: u64,
@@ -94,9 +95,11 @@ pub struct LivenessEngine {
     nodes: SortedMap<NodeId, TrackedNode>,
     /// Sessions that were replaced by a newer session of the same process, but have not ended.
     replaced: SortedSet<(NodeId, SessionId)>,
-    /// Leases that a beat can renew, and those of loaded nodes.
+    /// Leases that a heartbeat can renew, and those of nodes that were loaded from the control
+    /// state.
     live: NodeLeases,
-    /// Leases of lost connections. Separate, so that the brake counts only the others.
+    /// Leases of nodes whose connection was lost. They are kept apart from `live`, because the
+    /// mass-expiry brake must not count them.
     lost: NodeLeases,
     watch: TickWatch,
     brake: Brake,
@@ -107,7 +110,7 @@ pub struct LivenessEngine {
     /// Longest TTL among the records that were loaded since the last tick.
     loading: Option<u64>,
     loaded: Option<LoadedLeases>,
-    /// Nodes to be decided again at the next tick.
+    /// Nodes whose records were just read again. The next tick checks whether each needs a change.
     unsettled: VecDeque<NodeId>,
     /// Nodes whose changes come too fast.
     damped: DampedNodes,
@@ -277,7 +280,8 @@ impl LivenessEngine {
         self.beats.set_workers(self.leases());
     }
 
-    /// End the node's lease, unless it is `keep`, and release its pacing slot.
+    /// End the node's lease, unless it is `keep`, and release the time that is reserved for the
+    /// node's next heartbeat.
     fn drop_lease(&mut self, node: NodeId, keep: Option<LeaseHandle>) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         if let Some(last_beat) = &node_state.last_beat {

@@ -10,7 +10,8 @@ use crate::time::MonoMs;
 /// Leases of one kind, with the node that holds each.
 pub(super) struct NodeLeases {
     table: LeaseTable,
-    /// Node of each slot. The entry of a slot without a lease is stale and never read.
+    /// The node that holds each lease, indexed by the lease's position in `table`. The entry of a
+    /// position without a lease is stale and never read.
     owners: Vec<NodeId>,
     expired: Vec<Expired>,
 }
@@ -73,8 +74,8 @@ impl NodeLeases {
         self.table.shift_by(ms);
     }
 
-    /// Extend every lease to at least its node's window from `now`, plus a share of `spread_ms`
-    /// each.
+    /// Extend every lease to at least `window_ms(node)` from `now`. Each lease also gets a part of
+    /// `spread_ms` added, so that the leases do not all end at once.
     pub(super) fn promote(
         &mut self,
         now: MonoMs,

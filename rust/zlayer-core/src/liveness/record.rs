@@ -19,7 +19,8 @@ impl LivenessEngine {
         if !holds_lease {
             return;
         }
-        // With a full table the node stays as recorded, until it reconnects and is refused.
+        // If the lease table is full, the node gets no lease and keeps its recorded state. It is
+        // refused when it reconnects.
         if self.leases() >= u64::from(self.limits.leases_max) {
             return;
         }

@@ -87,12 +87,14 @@ impl LivenessEngine {
     }
 
     /// Register a session that was opened under an earlier leader and continues at another server.
-    /// Its worker has had no response from this engine and relies on the earlier leader's, so its
-    /// lease lasts from now for the longer of what it was granted and the present TTL + grace. If
-    /// the grant is not known, the failover window holds. The worker's next report calls
-    /// [`Self::open`] with the same session, and counts as any beat.
+    /// The worker has had no response from this engine, and relies on the lease that the earlier
+    /// leader granted. So its new lease lasts, from now, for the longer of that grant and the
+    /// present TTL + grace. If the grant is not known, the lease is as long as that of any node
+    /// after a failover. The worker's next report calls [`Self::open`] with the same session, and
+    /// counts as an ordinary heartbeat.
     ///
-    /// If the session's heartbeat slot is known, it stays reserved, so the worker keeps its phase.
+    /// If the time of the worker's next heartbeat is known, it stays reserved, so the worker keeps
+    /// its rhythm.
     ///
     /// # Errors
     ///
@@ -116,7 +118,8 @@ impl LivenessEngine {
         }
         if let (NodeLease::Live(loaded), None) = (node_state.lease, lease_ms) {
             let window_ms = self.failover_window_ms(self.beats.ttl_ms());
-            // Stale only if the lease has ended just now; the report then opens a new one.
+            // The renewal fails only if the lease has just ended. The worker's next report then
+            // opens a new lease.
             let _ = self.live.slots().renew(loaded, now, window_ms);
         }
         let next_beat = next_beat.map(|slot| self.beats.adopt(now, slot));
@@ -137,15 +140,16 @@ impl LivenessEngine {
         Ok(())
     }
 
-    /// Record how long a worker may rely on an earlier leader's response. A worker that is still
-    /// awaited gets the longer of that and the current TTL + grace, instead of the failover window.
+    /// Record how long a worker may rely on a lease from an earlier leader. If the worker has not
+    /// reconnected yet, its lease now lasts for the longer of that time and the current TTL +
+    /// grace, instead of the longer time that all nodes get after a failover.
     pub(super) fn record_earlier_grant(&mut self, now: MonoMs, node: NodeId, lease_ms: u64) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         node_state.granted_until = node_state.granted_until.max(now.plus(lease_ms));
         let window_ms = self.beats.window_ms(self.beats.ttl_ms());
         let window_ms = window_ms.max(node_state.granted_until.since(now));
-        // A renewal can't shorten a lease, so replace the lease. The table has a spare slot for
-        // that.
+        // A renewal can't shorten a lease, so replace the lease. The table has room for one extra
+        // lease for that purpose.
         if node_state.is_awaited()
             && let NodeLease::Live(loaded) = node_state.lease
             && let Ok(handle) = self.live.grant(node, now, window_ms)
@@ -169,13 +173,13 @@ impl LivenessEngine {
                 && let Some(deadline) = self.live.deadline(handle)
             {
                 let window_ms = deadline.since(now).saturating_add(by_ms);
-                // Stale if it has ended meanwhile.
+                // The renewal fails if the lease has ended meanwhile, which needs no handling.
                 let _ = self.live.slots().renew(handle, now, window_ms);
             }
         }
     }
 
-    /// Take the slot that this session holds from an earlier leader.
+    /// Take the time of the next heartbeat that an earlier leader gave to this session, if any.
     fn take_announced_slot(&self, node: NodeId, session: SessionId) -> Option<MonoMs> {
         let node_state = self.nodes.get(&node)?;
         let is_continued = node_state.is_announced && node_state.session == session;
@@ -244,8 +248,9 @@ impl LivenessEngine {
         out.push(Effect::CloseSession { node, session: old, why: CloseReason::Duplicate });
     }
 
-    /// Mark a session as handed over. It counts as open for a while, but the node never falls back
-    /// to it.
+    /// Mark a session as handed over: its connection ended through no fault of the worker, which is
+    /// expected to reconnect. The session counts as open for a while, but the node never falls back
+    /// to it when a newer session ends.
     pub(super) fn hand_over(&mut self, node: NodeId, session: SessionId) {
         self.replaced.remove(&(node, session));
         if let Some(tracked) =

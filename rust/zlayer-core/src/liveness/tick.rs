@@ -24,7 +24,8 @@ pub(super) struct TickWatch {
 
 impl TickWatch {
     /// Record the time of an event. Returns the milliseconds by which every deadline must move: the
-    /// whole gap since the last tick if the next tick is later than the limit, and otherwise 0.
+    /// whole gap since the last tick if the next tick is overdue by more than `late_tick_ms`, and
+    /// otherwise 0.
     pub(super) fn observe(&mut self, now: MonoMs, limits: &LivenessLimits) -> u64 {
         let Some(last) = self.last else {
             self.last = Some(now);
@@ -94,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_second_check_is_at_most_one_late_tick_after_the_first() {
-        // The worst case that is no pause: each tick late by just less than the limit.
+        // The worst case that does not count as a pause: each tick is late by `late_tick_ms`.
         let limits = LivenessLimits::default();
         let step = limits.tick_ms + limits.late_tick_ms;
         let mut watch = TickWatch::default();

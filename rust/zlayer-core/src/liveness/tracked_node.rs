@@ -19,7 +19,7 @@ pub(super) enum NodePhase {
     Unseen,
     /// Enrolled a moment ago: the first lease runs, and there was no session yet.
     Enrolled,
-    /// Loaded with a lease, within the reconnect window.
+    /// Loaded from the control state with a lease, and still within its time to reconnect.
     Awaited,
     /// With a session and a lease.
     Connected,
@@ -37,7 +37,8 @@ pub(super) enum NodePhase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeLease {
     None,
-    /// A lease that beats renew, or that was granted at load: counts for the brake.
+    /// A lease that heartbeats renew, or that was granted when the node was loaded from the control
+    /// state. The mass-expiry brake counts these leases.
     Live(LeaseHandle),
     /// The lease of a lost connection, which cannot be renewed.
     Lost(LeaseHandle),

@@ -10,7 +10,7 @@ use crate::time::MonoMs;
 pub struct Counts {
     /// Members, whatever their state.
     pub nodes: u64,
-    /// Nodes that hold a lease: the `n` of the TTL.
+    /// Number of nodes that hold a lease. The TTL is computed from this number.
     pub leases: u64,
     /// Nodes with a session.
     pub connected: u64,

@@ -21,8 +21,9 @@ pub struct NodeAddress {
 }
 
 impl Origin {
-    /// Whether the worker is on the server's machine, and connects over loopback. A tunnel's two
-    /// ends have different ports.
+    /// Whether the worker is on the server's machine, and connects directly over loopback. A
+    /// connection through a tunnel is recognised because the port that the worker reports differs
+    /// from the one that the server sees.
     pub fn is_local(&self) -> bool {
         let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
         let source = canonical(self.source);

@@ -116,7 +116,7 @@ pub enum ClaimStep {
     Record,
     /// Record the claimant as disputed, and reject it.
     Dispute,
-    /// Ask the node's worker whether it still runs.
+    /// Ask the node's current worker whether it is still running.
     Ask,
 }
 

@@ -22,8 +22,8 @@ impl ProjectRecord {
         if place.memory_bytes == 0 {
             place.memory_bytes = self.defaults.memory_bytes.unwrap_or(0);
         }
-        // This is not in `restrict`, where it would suspend the schedules of versions that earlier
-        // releases admitted.
+        // This cap is applied here and not in `restrict`. There it would make versions that earlier
+        // releases admitted fail `has_admitted`, which suspends their schedules.
         if let Some(max_time_ms) = self.max_time_ms.filter(|_| spec.is_job()) {
             spec.update.stop_within_ms = spec.update.stop_within_ms.min(max_time_ms);
         }
@@ -37,7 +37,8 @@ impl ProjectRecord {
         self.restrict(spec, author)
     }
 
-    /// Apply all settings but the defaults, which forbid nothing.
+    /// Apply the project's restrictions to a declaration. The project's defaults are left out,
+    /// because they forbid nothing.
     fn restrict(&self, spec: &mut Spec, author: Member<'_>) -> Result<(), ServiceError> {
         let name = &self.name;
         spec.project.clone_from(name);

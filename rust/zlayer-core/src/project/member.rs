@@ -37,11 +37,12 @@ impl<'a> Member<'a> {
         ))
     }
 
-    /// Check that this member may enter a replica, or copy its files. An unknown fence may be that
-    /// of any version.
+    /// Check that this member may run a command in the replica with this fence, or copy its files.
+    /// If no known replica has the fence, the member must be allowed to use every version of the
+    /// service.
     ///
-    /// Returns the fences of the lanes whose leftover files the member may then read, which are
-    /// those of the same run; `None` if the fence is unknown.
+    /// Returns the fences of the replicas whose leftover files the member may then read, which are
+    /// those of the same run of a job; `None` if the fence is unknown.
     ///
     /// # Errors
     /// A human-readable refusal.

@@ -258,8 +258,9 @@ pub struct NodeRecord {
     /// The node was readmitted with a token, so it may have used more than one token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub readmitted: bool,
-    /// The highest fence in the cluster when the node's worker process first connected. That
-    /// process has seen the whole life of every later replica. Requires feature level 8.
+    /// The highest fence (the rising number that each new replica gets) in the cluster when the
+    /// node's worker process first connected. That process has seen the whole life of each of the
+    /// node's replicas with a higher fence. Requires feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_at_start: Option<u64>,
 }
@@ -440,7 +441,7 @@ pub enum Binding {
     Lock {
         /// Name of the lock.
         name: String,
-        /// Fence under which it is held.
+        /// Fencing token of the holder, which identifies this acquisition of the lock.
         fence: u64,
     },
 }

@@ -9,7 +9,7 @@ use super::wait::Wait;
 pub struct Step {
     /// Replicas to start, as slot and version. Each start is requested again until it is placed.
     pub starts: Vec<(u32, u64)>,
-    /// Fences of the replicas to kill because they have not stopped in time.
+    /// Replicas to kill because they have not stopped in time, identified by their fences.
     pub kills: Vec<u64>,
     /// What the rollout is waiting for.
     pub waits: Vec<Wait>,

@@ -22,7 +22,8 @@ use super::slot::{Mobility, ReplicaView, SlotView};
 /// milliseconds.
 const PROVEN_AFTER_MS: u64 = 3_000;
 
-/// Nodes that one slot may leave in an update before the version is blamed.
+/// Maximum number of times that one slot may move to another node during an update before the
+/// version is blamed.
 const MOVES_MAX: u32 = 3;
 
 /// Minimum time on a node before a crash-looping replica is moved outside an update, milliseconds.
@@ -40,7 +41,7 @@ pub(super) enum Blame {
     Version,
     /// The node; the version is tried on another one.
     Node,
-    /// The node, and the slot can't go to another one.
+    /// The node is to blame, but the slot can't move to another node.
     Stuck,
 }
 
@@ -85,9 +86,9 @@ impl Evidence {
         }
     }
 
-    /// Return the nodes on which the version worked at the time of the replica's last exit. A node
-    /// that has recovered since proves nothing: this replica may only be waiting for its next
-    /// start.
+    /// Return the nodes on which the version worked at the time of `replica`'s last exit. A node on
+    /// which the version has become healthy only since then proves nothing: `replica` may only be
+    /// waiting for its next start, and would then work too.
     fn proven_nodes(&self, replica: &ReplicaView, now: MonoMs) -> impl Iterator<Item = NodeId> {
         let last_exit = replica.exits.map_or(now, |exits| exits.last);
         let proven = self
@@ -130,7 +131,8 @@ impl Rollout {
         let (last_left, moves) = self.memory.moves.get(&view.slot).copied().unzip();
         let can_try = match replica.mobility {
             Mobility::Free => moves.unwrap_or(0) < MOVES_MAX,
-            // The slot's old replica keeps serving, while the other slots take their turns.
+            // The slot can't leave its node, but may try again later: its old replica keeps serving
+            // while the other slots are updated.
             Mobility::Bound => moves.is_none() && view.is_healthy() && evidence.has_old_slot,
             Mobility::NoRoom => false,
         };
@@ -157,8 +159,8 @@ impl Rollout {
         Blame::Version
     }
 
-    /// Whether a crash-looping replica should try another node. Used when no rollback depends on
-    /// the answer.
+    /// Whether a crash-looping replica should try another node. This is used outside updates and
+    /// for a service's first version, where the answer can't cause a rollback.
     pub(super) fn should_move(
         &self,
         slot: u32,

@@ -28,8 +28,8 @@ pub struct Rollout {
     /// Failures in this phase. The count is 0 during a hold, unless [`Rollout::keeps_trying`] is
     /// true.
     pub failures: u32,
-    /// The service has had more replicas than `parallel` since this update or rollback began.
-    /// Requires feature level 7.
+    /// Whether the service has had more replicas than `parallel` since this update or rollback
+    /// began. If so, some replica must keep serving throughout. Requires feature level 7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forbids_gap: bool,
     /// State that only the leader keeps. A new leader restarts all waits.
@@ -40,10 +40,11 @@ pub struct Rollout {
 /// Rollout state that exists only in the leader's memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Memory {
-    /// Slots whose update has begun but that have no replica of the target yet, with the time at
-    /// which each began.
+    /// Slots whose update has begun but that have no replica of the target version yet, with the
+    /// time at which each began.
     pub(super) begun: SortedMap<u32, MonoMs>,
-    /// Fences of the target version's replicas that have been healthy for `healthy_for`.
+    /// The settled replicas, by fence: those of the target version that have been healthy for
+    /// `healthy_for`.
     pub(super) settled: SortedSet<u64>,
     /// Fences of replicas that are being killed.
     pub(super) killed: SortedSet<u64>,
@@ -53,25 +54,31 @@ pub(super) struct Memory {
     /// Slots whose last replica failed through no fault of the version, until a new replica has
     /// settled.
     pub(super) unlucky: SortedSet<u32>,
-    /// Fences whose workers have failed to prepare the target, until they try again.
+    /// Old replicas, by fence, whose workers have failed to fetch or install the target version. An
+    /// entry stays until the worker tries again.
     pub(super) unprepared: SortedSet<u64>,
-    /// The first node that was lost in this phase soon after it got a replica of the target.
+    /// The first node that was lost in this phase soon after it got a replica of the target
+    /// version.
     pub(super) first_lost: Option<NodeId>,
     /// When the fleet ran out of capacity for some slots.
     pub(super) short_since: Option<MonoMs>,
-    /// When this leader first stepped the current phase.
+    /// When this leader first ran a rollout step in the current phase.
     pub(super) phase_since: Option<MonoMs>,
-    /// When the current wait for held stops started.
+    /// Since when some requested stop has been held back; `None` if no stop is waiting.
     pub(super) held_since: Option<MonoMs>,
-    /// When the update started to wait for other replicas to serve, with none starting.
+    /// Since when the update has been unable to stop a replica because too few others serve, while
+    /// no other replica is starting.
     pub(super) blocked_since: Option<MonoMs>,
-    /// The rollback replaces replicas that serve, so it is checked like an update.
+    /// Whether the rollback replaces replicas that serve. Its new replicas must then stay healthy
+    /// for `healthy_for`, as in an update.
     pub(super) is_rollback_checked: bool,
     /// The rollback reverses a completed update, whose version is therefore safe to return to.
     pub(super) reverses_completed_update: bool,
-    /// Fences of replicas whose failure is counted, and whose stop is held.
+    /// Failed replicas, by fence, that have not been allowed to stop yet. They are remembered so
+    /// that each failure is counted only once.
     pub(super) counted: SortedSet<u64>,
-    /// The only node on which the target has failed in this phase, while another one is tried.
+    /// The only node on which the target version has failed in this phase. Set while the version is
+    /// tried on another node.
     pub(super) suspect: Option<Suspect>,
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
@@ -84,8 +91,9 @@ pub(super) struct Memory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Suspect {
     pub(super) node: NodeId,
-    /// Highest fence at the time of the suspicion. Later replicas show whether the node is to
-    /// blame.
+    /// The highest fence (the rising number that each new replica gets) when the node came under
+    /// suspicion. Replicas with a higher fence were started afterwards, so their success or failure
+    /// shows whether the node or the version is to blame.
     pub(super) highest_fence: u64,
 }
 
@@ -160,7 +168,7 @@ impl Rollout {
         }
     }
 
-    /// Pause the rollout: start no further slot, but finish those that have begun.
+    /// Pause the rollout: begin to update no further slot, but finish the slots that have begun.
     pub fn pause(&mut self) {
         self.paused = true;
     }
@@ -203,8 +211,8 @@ impl Rollout {
         }
     }
 
-    /// Whether a replica of the target counts only once it has been healthy for `healthy_for`. A
-    /// rollback out of an outage does not wait.
+    /// Whether a replica of the target version must be healthy for `healthy_for` before its slot
+    /// counts as updated. A rollback that replaces no serving replica does not wait for that.
     pub fn checks_target(&self) -> bool {
         !self.goes_back || self.memory.is_rollback_checked
     }

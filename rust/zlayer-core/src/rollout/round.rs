@@ -32,7 +32,7 @@ pub(super) struct Round<'a> {
     parts: Vec<Parts<'a>>,
     stops: &'a mut Stops,
     step: Step,
-    /// Slots that are being changed.
+    /// Number of slots that are being updated or moved, which `parallel` limits.
     in_flight: u32,
     /// Slots that are being moved while the rollout is paused or held.
     relocating: u32,
@@ -71,8 +71,8 @@ impl<'a> Round<'a> {
         round
     }
 
-    /// Count the slots that are in flight and those that are down. Remove from `begun` the slots
-    /// that now have a replica of the target.
+    /// Count the slots that are being changed and those that are down. Remove from `begun` the
+    /// slots that now have a replica of the target version.
     fn count_slots(&mut self) {
         let parts = std::mem::take(&mut self.parts);
         // Use a set, because a new service starts all of its slots together, up to 100,000.
@@ -111,8 +111,8 @@ impl<'a> Round<'a> {
             && !(self.policy.order == Order::StopFirst && (is_unseen || self.is_starting_up(parts)))
     }
 
-    /// Whether a slot's replica is new and has not failed. It may be the successor of a replica
-    /// that was stopped first, which a new leader cannot know.
+    /// Whether a slot's replica is new and has not failed. Such a replica may be replacing one that
+    /// was stopped for a move. A new leader cannot know that, so it has to assume so.
     fn is_starting_up(&self, parts: &Parts<'_>) -> bool {
         parts.target.is_some_and(|target| {
             !matches!(target.stage, Stage::Unhealthy { .. })
@@ -124,9 +124,10 @@ impl<'a> Round<'a> {
     /// target.
     pub(super) fn run(mut self, room_for: &mut RoomFor<'_>) -> (Step, bool) {
         let mut parts = std::mem::take(&mut self.parts);
-        // Slots that do not serve go first, because they have nothing to lose. Slots that hit a
-        // node's fault go last, so that they block no others. Of the rest, slots with a steady
-        // replica go last, because the other slots may only seem to serve.
+        // Order the slots for the update. Slots that do not serve go first, because they have
+        // nothing to lose. Slots whose replica failed because of its node go last, so that they
+        // block no others. Among the rest, slots whose old replica has been healthy for
+        // `healthy_for` come later, because the other slots may only seem to serve.
         let unlucky = &self.rollout.memory.unlucky;
         parts.sort_by_key(|parts| {
             let is_untried =
@@ -142,8 +143,8 @@ impl<'a> Round<'a> {
                 None => self.begin_update(parts, room_for),
             }
         }
-        // If the rollout ended now, a version that fails when it first runs would not be rolled
-        // back.
+        // The rollout must not end before some replica of the new version has proven healthy.
+        // Otherwise a version that fails when it first runs would not be rolled back.
         let is_untried = self.rollout.phase == Phase::Rolling
             && self.rollout.memory.settled.is_empty()
             && self.stops.policy.replicas > 0;
@@ -198,7 +199,8 @@ impl<'a> Round<'a> {
         let slot = parts.slot;
         let node = target.node;
         if self.stops.policy.is_exclusive {
-            // Two replicas of one slot may not run together: the highest fence stays.
+            // Two replicas of one slot may not run together, so keep only the one that has the
+            // target version and the highest fence.
             for other in &parts.others {
                 self.stops.request(slot, other, StopReason::Duplicate);
             }
@@ -212,7 +214,7 @@ impl<'a> Round<'a> {
             }
             for other in &parts.others {
                 self.is_complete = false;
-                // A hold changes nothing, except for replicas that have to leave their nodes.
+                // A held rollout stops no replicas, except those that have to leave their nodes.
                 if self.rollout.is_active() || other.leaves {
                     self.stop(slot, other);
                 }
@@ -271,7 +273,8 @@ impl<'a> Round<'a> {
     /// Move a replica without changing its version, while the rollout is paused or held.
     fn relocate(&mut self, parts: &Parts<'_>) {
         let slot = parts.slot;
-        // With `stop_first`, the slot could restart in a version that no operator has chosen.
+        // Move only with `start_first`. With `stop_first` the slot would be empty for a moment, and
+        // could be refilled with a version that no operator has chosen.
         let leaver = parts.leaver().filter(|_| self.policy.order == Order::StartFirst);
         let Some(leaver) = leaver else { return };
         let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
@@ -405,8 +408,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Whether a replica is on trial while its worker is out of contact. The passing of time proves nothing then, because the
-    /// replica may be crashing.
+    /// Whether a new replica has yet to prove healthy, and its worker is out of contact. The
+    /// passing of time proves nothing then, because the replica may be crashing unseen.
     fn is_trial_unobserved(&self, target: &ReplicaView) -> bool {
         target.is_in_doubt
             && self.rollout.is_updating()

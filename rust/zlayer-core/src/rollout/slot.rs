@@ -13,7 +13,7 @@ use super::serving::{Serving, Stage};
 /// both the exit and the restart.
 const JUST_EXITED_MS: u64 = 1_000;
 
-/// A slot with its replicas, as the leader knows them.
+/// A slot (a numbered position in a service) with its replicas, as the leader knows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotView {
     /// Number of the slot within its service.
@@ -26,7 +26,7 @@ pub struct SlotView {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct ReplicaView {
-    /// Fence that the replica was started under.
+    /// The replica's fence: a unique number that rises with each new replica.
     pub fence: u64,
     /// Version that the replica runs.
     pub version: u64,
@@ -34,8 +34,8 @@ pub struct ReplicaView {
     pub node: NodeId,
     /// Whether that node holds a lease.
     pub node_ready: bool,
-    /// The replica's worker is out of contact or stalled, or has not reported on the replica since
-    /// it was.
+    /// Whether the replica's state is uncertain: its worker is out of contact or stalled, or has
+    /// recovered but not yet reported on the replica.
     pub is_in_doubt: bool,
     /// The replica was restarted repeatedly, and recently.
     pub is_crash_looping: bool,

@@ -44,8 +44,8 @@ impl Rollout {
         room_for: &mut RoomFor<'_>,
     ) -> Step {
         let mut step = Step::default();
-        // This kind of hold only reports the failure, so the slots are treated as if the rollout
-        // were still rolling.
+        // A failed first version is reported as held, but its replicas are still restarted. So
+        // process the slots as if the rollout were still rolling.
         let keeps_trying = self.keeps_trying();
         if keeps_trying {
             self.phase = Phase::Rolling;
@@ -73,7 +73,8 @@ impl Rollout {
         step
     }
 
-    /// Return the waits of the held stops. Call this after the step has requested all of its stops.
+    /// Return what each stop that was held back is waiting for. Call this after the step has
+    /// requested all of its stops.
     ///
     /// Such a wait has a deadline only in an update, and only while no slot is down: a slot that is
     /// down has its own deadline.
@@ -119,8 +120,8 @@ impl Rollout {
         let is_first = self.from.is_none() && self.phase == Phase::Rolling;
         let evidence = LazyCell::new(|| Evidence::gather(slots, target));
         for view @ SlotView { slot, replicas } in slots {
-            // A replica that is replaced outside an update has failed on its own, and its node is
-            // avoided for a while.
+            // Outside an update, a replica that has to be replaced has failed by itself. That does
+            // not count against the version, but the replica's node is avoided for a while.
             let is_update =
                 self.is_updating() || replicas.iter().any(|other| other.version != target);
             let is_awaited = is_update
@@ -200,8 +201,8 @@ impl Rollout {
         failed
     }
 
-    /// Count each failed attempt to prepare the target once, in the slots that are waiting for the
-    /// preparation.
+    /// Count it as a failure when a worker can't fetch or install the target version for a slot
+    /// that is waiting for that. Each failed attempt counts once.
     fn count_unprepared(&mut self, policy: &UpdatePolicy, slots: &[SlotView]) {
         let is_waiting =
             |view: &&SlotView| policy.order == Order::StopFirst || self.is_begun(view.slot);
@@ -236,8 +237,9 @@ impl Rollout {
         if first == replica.node { Cause::Node } else { Cause::Version }
     }
 
-    /// Count as failures the slots of an update that were not placed in time, and a stop that has
-    /// waited too long for other replicas to serve.
+    /// Add a failure for each slot whose new replica has found no node within `healthy_within`. Add
+    /// one more if the update has been unable to stop an old replica for that long, because too few
+    /// other replicas serve.
     fn count_overdue(
         &mut self,
         now: MonoMs,

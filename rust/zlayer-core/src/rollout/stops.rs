@@ -41,7 +41,8 @@ pub enum StopReason {
     BeforeSuccessor,
 }
 
-/// Where a successor would have a place, counting the room that its predecessor frees.
+/// Where a replica's successor would fit, counting the resources that the replica frees when it
+/// stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Room {
     /// On the predecessor's node.
@@ -59,7 +60,8 @@ pub enum HeldStop {
     Unreported,
     /// Too few other replicas serve.
     TooFewServe,
-    /// The replica is surplus, but serves in place of the remaining slots.
+    /// The replica's slot is removed by a scale-down, but the replica has to serve until the
+    /// remaining slots do.
     StandsIn,
     /// The slot has a second replica, whose exit the successor would have to wait for.
     SlotFull,
@@ -76,7 +78,8 @@ pub enum HeldStop {
 pub struct StopPolicy {
     /// Desired number of replicas.
     pub replicas: u32,
-    /// The service has more replicas than `parallel`, or had when the change began.
+    /// Whether some replica must keep serving throughout the change. That is so if the service has
+    /// more replicas than `parallel`, or had when the change began.
     pub forbids_gap: bool,
     /// `update.parallel`, at least 1.
     pub parallel: u32,
@@ -101,16 +104,17 @@ pub struct Stops {
     serving_in_pair: SortedMap<u32, u32>,
     /// Slots that count against `update.parallel`.
     pub slots_down: u32,
-    /// A remaining slot serves, and will keep serving without the surplus slots.
+    /// Whether a slot that remains after a scale-down serves, and will keep serving once the
+    /// surplus slots are gone.
     pub remaining_stay_up: bool,
     /// This step has abandoned the target version, so the workers' preparations are for the wrong
     /// version.
     pub(super) has_new_target: bool,
     /// The stops that are granted, by fence.
     granted: SortedMap<u64, StopReason>,
-    /// What the held stops wait for.
+    /// What each stop that was held back is waiting for.
     pub waits: Vec<WaitFor>,
-    /// Slots whose replicas are held because a successor would have no place.
+    /// Slots whose replicas may not stop yet, because no node has capacity for a successor.
     pub unplaced: Vec<u32>,
 }
 

@@ -83,7 +83,7 @@ pub enum WaitFor {
         /// The slot.
         slot: u32,
     },
-    /// No replica of the new version has run, and no slot can get one now.
+    /// The first run of the new version: none of its replicas has run, and no slot can get one now.
     FirstRun,
     /// The return of a lost node. At the deadline its replica is replaced.
     Node {

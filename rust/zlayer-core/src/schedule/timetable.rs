@@ -85,8 +85,8 @@ impl Timetable {
             if is_skipped {
                 instant = self.zone.following(instant).next()?.timestamp();
             }
-            // The instant is not later if the clocks repeat a local time that has already had its
-            // run.
+            // When the clocks are set back, a repeated local time maps to its first occurrence,
+            // which has already had its run. Skip it.
             if instant > after {
                 return Some(instant);
             }

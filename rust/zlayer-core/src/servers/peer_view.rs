@@ -50,8 +50,8 @@ struct Observation {
     refused: Option<String>,
     /// The leader that the peer named in its last healthy response.
     leader: Option<NodeId>,
-    /// Set once this process has received all of the peer's desired state, to whether the peer was
-    /// ready at that time.
+    /// `None` until this process has received all of the peer's desired state. From then on,
+    /// whether the peer was itself ready when it sent that state.
     caught_up: Option<bool>,
     /// When the first successful probe after the peer's failure was sent.
     returned_at: Option<MonoMs>,
@@ -108,8 +108,9 @@ impl PeerView {
     /// Whether a returning node may count as healthy before the second probe interval, because a
     /// request is waiting for an active leader. `leader` is the leader that this node sees.
     ///
-    /// The former leader counts the node first, and only after an earlier response has made it stop
-    /// acting, so two leaders never act at the same time.
+    /// The node that led meanwhile is the first to count the returning node as healthy, and does so
+    /// only after an earlier response from the returning node has made it stop acting. So two
+    /// leaders never act at the same time.
     pub fn may_count_early(&self, id: NodeId, leader: NodeId) -> bool {
         if leader == self.rules.own {
             id > leader || self.named_by(id) == Some(id)
@@ -180,8 +181,9 @@ impl PeerView {
 
     /// Whether a majority of the nodes is responding to this node now.
     ///
-    /// This uses a shorter window than the failure threshold. Otherwise a partitioned leader would
-    /// outweigh its successor for that long.
+    /// This uses a shorter window than the failure threshold. Otherwise a leader that is cut off
+    /// would count as having a majority for that long, and its changes could win over those of its
+    /// successor.
     pub fn is_backed(&self, now: MonoMs) -> bool {
         let within_ms = self.rules.interval_ms + self.rules.answer_limit_ms();
         2 * (1 + self.answering(now, within_ms)) > 1 + self.rules.others.len()

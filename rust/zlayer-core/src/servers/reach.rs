@@ -14,8 +14,9 @@ const STEADY_MS: u64 = 3_000;
 /// Number of consecutive calls that must fail. A pause of the caller can fail a single call.
 const FAILURES_MIN: u32 = 3;
 
-/// Number of sightings that prove that another process runs under this server's id. The first may
-/// come from a predecessor, and the second may have been in flight.
+/// Number of times that a peer must report another process under this server's id before that
+/// process counts as real. The first report may be about this server's previous process, and the
+/// second may have been in flight when that process ended.
 const SIGHTINGS_MIN: u32 = 3;
 
 /// An observation of a server's process, from its response to a call.

@@ -51,8 +51,8 @@ impl RunningClock {
 /// Return how much longer no other leader can be elected, if a quorum has acknowledged a heartbeat
 /// that was sent `real_age` ago.
 ///
-/// `promise` is how long this server itself would refuse other candidates. The others may be
-/// configured for less.
+/// `promise` is how long this server itself would refuse to vote for other candidates after a
+/// heartbeat. The other servers may be configured for less, so at most `PROMISE_MIN` counts.
 pub fn confirmed_for(real_age: Duration, promise: Duration) -> Option<Duration> {
     promise.min(PROMISE_MIN).checked_sub(real_age)
 }

@@ -11,12 +11,12 @@ use crate::record::NodeId;
 /// Difference in session counts that is always tolerated, because it is too small to matter.
 const SLACK_MIN: u64 = 10;
 
-/// Tolerated difference as a divisor of the even share: a tenth. This exceeds the imbalance from
-/// workers choosing servers at random.
+/// The average number of sessions per server, divided by this, is the tolerated difference between
+/// servers. A tenth exceeds the imbalance from workers choosing servers at random.
 const SLACK_DIVISOR: u64 = 10;
 
-/// Divisor for the sessions moved per second: a hundredth of all, and at least one. A returning
-/// server gets its share within a minute.
+/// The total number of sessions, divided by this, is the number moved per second (at least one). At
+/// that rate a returning server gets its even share of the sessions within a minute.
 const MOVED_DIVISOR: u64 = 100;
 
 /// Maximum number of sessions moved per second, a fifth of the handshake rate after a failover.
@@ -25,8 +25,9 @@ const MOVED_MAX: u64 = 100;
 /// Sessions that should move within the next second.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionMoves {
-    /// Servers that have too many sessions. Workers are asked to move at their heartbeats, and in a
-    /// large fleet a single server sees too few heartbeats.
+    /// Servers that have too many sessions. All of them give some up, because a worker can be asked
+    /// to move only at its heartbeat, and in a large fleet one server alone sees too few
+    /// heartbeats.
     pub from: Vec<NodeId>,
     /// The server that has the fewest sessions.
     pub to: NodeId,

@@ -5,20 +5,20 @@ use crate::job::{Firing, JobRecord};
 use crate::schedule::Schedule;
 use crate::time::UnixMs;
 
-/// Lateness that is never a miss, whatever `catch_up` says, milliseconds. This is longer than an
-/// election.
+/// A run that is late by no more than this many milliseconds never counts as missed, whatever
+/// `catch_up` says. This is longer than an election.
 const ON_TIME_MS: u64 = 5_000;
 
 /// Maximum number of missed instants that are counted. This bounds the work after a long outage.
 const COUNTED_MAX: usize = 1_000;
 
-/// A backward clock step larger than this, in milliseconds, counts as a correction, and the
-/// schedule is recomputed. After a smaller step the committed instant stays, so nothing runs
-/// twice. The value is cron's.
+/// If the clock steps back by more than this many milliseconds, that counts as a correction, and
+/// the schedule is recomputed. After a smaller step the recorded time of the next run stays, so
+/// nothing runs twice. Cron uses the same value.
 const CORRECTION_MS: u64 = 3 * 3_600_000;
 
-/// Return the schedule's firing at this time; none if nothing is due. If several instants have
-/// passed, only the last gets a run.
+/// Return how the schedule advances at `now`; none if nothing is due. If several scheduled times
+/// have passed, only the last gets a run.
 pub fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Option<Firing> {
     let next = || schedule.next_after(now.0).map(UnixMs);
     if job.planned_ms.is_none_or(|planned| planned.0 > now.0.saturating_add(CORRECTION_MS)) {
@@ -38,13 +38,14 @@ pub fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Option<Firin
     Some(Firing { instant: is_in_time.then_some(UnixMs(last)), missed, next: next() })
 }
 
-/// Return the firing that counts all instants up to this time as missed; none if none has passed.
+/// Return an advance of the schedule that counts all scheduled times up to `now` as missed; none if
+/// no scheduled time has passed.
 pub fn missed_until(service: &ServiceRecord, now: UnixMs) -> Option<Firing> {
     let due = firing(service.job.as_ref()?, service.job_spec()?.schedule.as_ref()?, now)?;
     Some(without_run(due)).filter(|firing| firing.missed > 0)
 }
 
-/// Count the instant of a firing as missed.
+/// Change a firing so that it adds no run, and counts its scheduled time as missed instead.
 pub fn without_run(due: Firing) -> Firing {
     Firing { instant: None, missed: due.missed + u32::from(due.instant.is_some()), ..due }
 }

@@ -11,8 +11,8 @@ use crate::record::NodeId;
 /// Level from which the log records [`DiskRecords`].
 pub const DISK_RECORDS_LEVEL: FeatureLevel = 7;
 
-/// Maximum number of found copies that are recorded, the same as the limit on volumes. Each
-/// further node may still record one copy.
+/// Maximum number of recorded copies of data that belong to no volume, the same as the limit on
+/// volumes. Beyond the limit, each node may still record one copy.
 const FOUND_MAX: usize = 10_000;
 
 /// Maximum number of found copies recorded per node. This keeps a log entry small.

@@ -11,8 +11,8 @@ use crate::node::network_support::Ipv4Text;
 use crate::resources::{Demand, PortDemand};
 use crate::workload::needs::Address;
 
-/// Maximum number of networks, aliases and published ports of a service. They bound its share of
-/// each map and rule set.
+/// Maximum number of networks, aliases and published ports of a service. These limits bound how
+/// much one service adds to each node's network map and packet filter rules.
 const NETWORKS_MAX: usize = 8;
 const ALIASES_MAX: usize = 16;
 const PUBLISHED_MAX: usize = 64;

@@ -64,7 +64,8 @@ impl ServiceRecord {
         if newest(self) == Some(number) {
             self.apply_job_verb(&JobVerb::Trigger, at_ms, by)?;
         }
-        // Another owner's lanes may have run as another account.
+        // Keep the earlier run's logs and files only for the same owner: another owner's tasks may
+        // have run under another account.
         let is_same_owner = self.owner_of(earlier) == by;
         let chosen = only.tasks_after(earlier);
         if let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(job.last_run)) {

@@ -29,7 +29,7 @@ pub const REPLICAS_MAX: u32 = 100_000;
 /// time.
 pub const FORMER_KEPT: usize = 100;
 
-/// Replicas of one slot: the old one and the new one.
+/// Maximum number of replicas in one slot: the old one and the new one, during an update or a move.
 pub(super) const REPLICAS_PER_SLOT: usize = 2;
 
 /// [`ServiceRecord::weight`] of a service without replicas.
@@ -74,8 +74,8 @@ pub struct ServiceRecord {
     pub slots: SortedMap<u32, SlotRecord>,
     /// Highest fence of any replica so far; for a singleton, since the last restore.
     pub highest_fence: u64,
-    /// The last replica that ended in each slot, oldest first. Their nodes keep their output for a
-    /// while.
+    /// The last replica that ended in each slot, oldest first. The nodes of these replicas keep
+    /// their output for a while.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerReplica>,
     /// Runs and schedule, if the service is a job.
@@ -152,8 +152,8 @@ pub struct ReplicaRecord {
     /// The replica's address in private networks. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
-    /// The replica's tasks, if it belongs to a job. Boxed, because a lane is larger than all other
-    /// fields together, and most replicas have none.
+    /// The queue of tasks that the replica runs, if it belongs to a job. Boxed, because a `Lane` is
+    /// larger than all other fields together, and most replicas have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lane: Option<Box<Lane>>,
 }
@@ -209,8 +209,8 @@ impl ServiceRecord {
         })
     }
 
-    /// Return the declarations that replicas may run: that of the target, both of an unfinished
-    /// rollout, and that of a waiting version.
+    /// Return the declarations that replicas may run: those of the rollout's target version, of
+    /// both versions of an unfinished rollout, and of a version that waits for its dependencies.
     pub fn current_specs(&self) -> impl Iterator<Item = &Spec> {
         let rollout = &self.rollout;
         let versions = match rollout.phase {
@@ -312,7 +312,8 @@ impl ServiceRecord {
         let unused: Vec<u64> =
             self.versions.keys().copied().filter(|version| !in_use(*version)).collect();
         let surplus = unused.len().saturating_sub(VERSIONS_KEPT);
-        // Restarts must not push out the version that a rollback returns to.
+        // Each restart adds a version. Keep the version that a rollback would return to, so that
+        // many restarts do not push it out.
         let earlier = (surplus > 0).then(|| self.earlier_version()).flatten();
         for version in unused.into_iter().filter(|version| Some(*version) != earlier).take(surplus)
         {

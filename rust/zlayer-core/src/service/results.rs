@@ -53,7 +53,7 @@ impl ServiceRecord {
         runs.find(|(_, run)| run.is_changed_by(left)).map(|(number, _)| *number)
     }
 
-    /// Record the workers' reports of the files that lanes have left.
+    /// Record the workers' reports of the files that the job's replicas have left on their nodes.
     pub(super) fn record_left(&mut self, reports: &[LeftFiles]) {
         for left in reports {
             if let Some(number) = self.run_changed_by(left)

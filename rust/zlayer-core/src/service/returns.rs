@@ -54,7 +54,7 @@ impl ServiceRecord {
         if target == spec {
             self.waiting = None;
         } else if self.proven_spec()? == spec {
-            // The replicas of that version that still run are kept.
+            // Reverse the rollout, so that the replicas that still run the wanted version are kept.
             self.waiting = None;
             self.rollout.roll_back();
         } else {
@@ -65,7 +65,8 @@ impl ServiceRecord {
             self.return_to(number)?;
             self.forget_versions();
         }
-        // `scale` would check against the newest version, which is the version being abandoned.
+        // Do not call `scale`: it would check the count against the newest version, which is the
+        // version being abandoned.
         let wanted = replicas.unwrap_or(self.wanted);
         self.wanted = if spec.singleton { wanted.min(1) } else { wanted };
         Ok(())

@@ -16,7 +16,8 @@ pub(crate) const VERSION_HISTORY_LEVEL: u32 = 6;
 /// What a rollback that names no version does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rollback {
-    /// Drop the version that waits for its needs, and keep this version.
+    /// Drop the version that waits for its dependencies, and keep running the version with this
+    /// number.
     Keeps(u64),
     /// Reverse the last rollout, which began at this version.
     Reverses(u64),
@@ -51,7 +52,8 @@ impl ServiceRecord {
             return Rollback::Keeps(target);
         }
         let history = self.history_until(target);
-        // A version that was dropped while it waited does not appear in the rollout.
+        // A rollback of a version that was still waiting for its dependencies leaves no trace in
+        // the rollout. It shows only in that the newest version is missing from the history.
         let is_at_rest = rollout.phase == Phase::Done || rollout.from.is_none();
         if rollout.goes_back || is_at_rest && !history.contains(&self.newest()) {
             return Rollback::MadeAlready;
@@ -63,7 +65,8 @@ impl ServiceRecord {
         if !is_halted && !history.contains(&from) {
             Rollback::MadeAlready
         } else if rollout.phase != Phase::Done || !self.have_same_spec(from, target) {
-            // Until a restart is done, the previous version still has the earlier secret values.
+            // Reverse even a restart that is unfinished: until it is done, the previous version
+            // still has the earlier values of the secrets.
             Rollback::Reverses(from)
         } else {
             self.earlier_version().map_or(Rollback::OnlyRestarts, Rollback::Returns)
@@ -125,7 +128,8 @@ impl ServiceRecord {
         if let Some(position) = history.iter().position(|past| *past == version) {
             history.truncate(position);
         } else {
-            // A restart gets a higher number than a version that waits meanwhile.
+            // Version numbers alone do not give the order: a restart that happened while `version`
+            // waited for its dependencies has a higher number, but repeats earlier settings.
             let is_earlier = |past| {
                 self.versions
                     .range(..version)

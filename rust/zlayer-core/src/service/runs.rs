@@ -1,5 +1,5 @@
-//! Changes to a service that is a job: users' verbs, task outcomes, and the assignment of tasks to
-//! lanes.
+//! Changes to a service that is a job: users' requests, task outcomes, and the assignment of tasks
+//! to lanes. A lane is a replica of a job, which runs tasks one after another.
 
 use std::sync::Arc;
 
@@ -36,19 +36,21 @@ impl ServiceRecord {
         runs.filter(move |(_, run)| self.owner_of(run) != owner).map(|(number, _)| number)
     }
 
-    /// Return all lanes, by slot.
+    /// Return each replica of the job with its slot and its lane (its queue of tasks), in order of
+    /// slots.
     pub fn lanes(&self) -> impl Iterator<Item = (u32, &ReplicaRecord, &Lane)> {
         self.replicas()
             .filter_map(|(slot, replica)| Some((slot, replica, replica.lane.as_deref()?)))
     }
 
-    /// Return the lanes of a run, by slot.
+    /// Return the replicas that work on one run, each with its slot and its lane (its queue of
+    /// tasks).
     pub fn lanes_of(&self, run: u64) -> impl Iterator<Item = (u32, &ReplicaRecord, &Lane)> {
         self.lanes().filter(move |(_, _, lane)| lane.run == run)
     }
 
-    /// Whether a lane belongs to a retained run. While it does, its node keeps the lane's log and
-    /// directory.
+    /// Whether the job replica with this fence belongs to a retained run. While it does, its node
+    /// keeps the replica's log and directory.
     pub fn lists_lane(&self, fence: u64) -> bool {
         self.job.iter().flat_map(|job| job.runs.values()).any(|run| run.may_have_lane(fence))
             || self.lanes().any(|(_, replica, _)| replica.fence == fence)
@@ -85,8 +87,8 @@ impl ServiceRecord {
         runs.flat_map(|run| &run.history).flat_map(History::archives)
     }
 
-    /// Return the checkpoints of the tasks that a lane has, each with its task's sequence number in
-    /// the lane.
+    /// Return the checkpoints of the tasks in a replica's queue (`lane`), each with its task's
+    /// sequence number in that queue.
     pub fn checkpoints_of<'a>(&'a self, lane: &'a Lane) -> impl Iterator<Item = (u64, &'a Output)> {
         let history = self.job.as_ref().and_then(|job| job.runs.get(&lane.run)?.history.as_ref());
         history.into_iter().flat_map(|history| {
@@ -106,8 +108,8 @@ impl ServiceRecord {
             return invalid("step", format!("there is no run {number}"));
         };
         if run.ended_ms.is_some() && run.failed_need().is_some() {
-            // A retry would bind to the newest runs of its dependencies; a revived run keeps
-            // waiting for the same runs.
+            // `reopen` would make the run wait for the newest runs of its dependencies, as in a
+            // retry. A revived run keeps waiting for the same runs, so save those bindings.
             let mut bound = run.needs.as_ref().map(|needs| needs.bound.clone()).unwrap_or_default();
             for (name, need) in &mut bound {
                 need.is_met &= run.needed_outputs.contains_key(name);
@@ -141,8 +143,8 @@ impl ServiceRecord {
         };
         let job = self.job.get_or_insert_default();
         job.cancel(|_, run| run.started_ms.is_none());
-        // Recomputing an unchanged schedule would drop an instant that is due, or repeat one if the
-        // clock has gone back.
+        // Recompute the next run time only if the schedule has changed. Otherwise a run that is due
+        // could be dropped, or one could be repeated if the clock has gone back.
         let former = former.and_then(|former| former.schedule.as_ref());
         if former.zip(schedule.as_ref()).is_none_or(|(old, new)| !old.has_same_instants(new)) {
             job.next_run_ms = None;
@@ -200,7 +202,9 @@ impl ServiceRecord {
             JobVerb::Retry { run } => {
                 let number = run.unwrap_or(job.last_run);
                 let run = find_run(job, name, number)?;
-                // Scripts and earlier command lines retry each step of a pipeline themselves.
+                // The run was already reopened by the retry of a dependency. Accept this retry
+                // without an error, because scripts and earlier command lines retry each step of a
+                // pipeline themselves.
                 if run.is_revived && run.halt.is_none() && run.state() != RunState::Failed {
                     job.run_mut(number).into_iter().for_each(|run| run.is_revived = false);
                     return Ok(());
@@ -237,7 +241,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Record an outcome of the lane in a slot, for the tasks that the lane still has.
+    /// Record an outcome that the replica in `slot` has reported, for the tasks that the replica
+    /// still has.
     pub fn record_outcome(&mut self, slot: u32, outcome: &TaskOutcome, at_ms: UnixMs) {
         let replica = self.slots.get_mut(&slot).and_then(|slot| slot.replicas.last_mut());
         let Some(replica) = replica.filter(|replica| replica.fence == outcome.fence) else {
@@ -291,7 +296,8 @@ impl ServiceRecord {
         }
     }
 
-    /// Record in each run the lanes that hold its tasks, after those lanes got new fences.
+    /// Record in each run the replicas that hold its tasks, after a restore has given those
+    /// replicas new fences.
     pub(super) fn trace_lanes(&mut self) {
         let Some(job) = &mut self.job else { return };
         for (&slot, record) in &self.slots {
@@ -318,7 +324,7 @@ impl ServiceRecord {
         self.job.iter_mut().filter(|_| step.keeps_history).for_each(JobRecord::begin_histories);
     }
 
-    /// Refund the retries that were used on the nodes that a step excuses.
+    /// Refund the retries that tasks used on the nodes that the step blames for their failures.
     pub fn excuse(&mut self, step: &JobStep) {
         for &(number, node) in &step.excuse {
             if let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number))
@@ -403,8 +409,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Assign `count` tasks to the lane in a slot: those from `first` on, or else the lowest that
-    /// are ready.
+    /// Assign `count` tasks to the replica in `slot`: those from index `first` on, or else the
+    /// ready tasks with the lowest indexes.
     fn assign_tasks(
         &mut self,
         slot: u32,
@@ -455,7 +461,7 @@ impl ServiceRecord {
         Some(())
     }
 
-    /// Check that each lane has a run, and that each task is in one place.
+    /// Check that each replica belongs to a run, and that each task is in exactly one state.
     pub(super) fn check_runs(&self) -> Result<(), String> {
         if self.job.is_some() != self.job_spec().is_some() {
             return Err(

@@ -53,8 +53,8 @@ pub struct Spec {
     /// Name of the service's project; empty in `default`. The leader sets this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub project: String,
-    /// Name of the token whose own account is `user`; empty if the service runs as its project's
-    /// account. The leader sets this field.
+    /// Name of the API token whose personal account is `user`; empty if the service runs as its
+    /// project's account. The leader sets this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub owner: String,
     /// Whether the resources that are granted are limits.
@@ -137,16 +137,16 @@ pub struct Spec {
     /// that the two match.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     pub certificates: SortedMap<String, String>,
-    /// A replica is unhealthy while the route's port listens on loopback alone and its node has
-    /// another address. The leader sets it in new versions, once all nodes are new enough; without
-    /// it, that is only a warning.
+    /// Whether a replica counts as unhealthy while the route's port listens only on loopback,
+    /// although its node has another address. If false, that only causes a warning. The leader sets
+    /// this field in new versions, once all nodes are new enough.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reachable_route: bool,
     /// Grants of each replica's own identity; without any, a replica has no identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<Grant>,
-    /// Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the
-    /// defaults.
+    /// Tasks, retries and schedule of a job. Setting this field implies `kind: job`, and
+    /// `kind: job` without this field implies the default job settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Box<JobSpec>>,
 }
@@ -280,7 +280,8 @@ impl Spec {
         self.job.as_ref()?.only.as_ref()
     }
 
-    /// Remove and return `only`, which is not part of a version.
+    /// Remove and return `job.only`, the selection of tasks to run. It belongs to one request, and
+    /// is not stored in a version.
     pub fn take_only(&mut self) -> Option<Only> {
         self.job.as_mut()?.only.take()
     }
@@ -357,7 +358,8 @@ impl Spec {
     /// none if the replica waits for the node.
     pub fn given_up_after_ms(&self) -> Option<u64> {
         let policy = &self.disconnect;
-        // A singleton may still act, until its worker has stopped it.
+        // A singleton on a lost node may still be running until its own worker stops it, so wait
+        // for that too.
         let stopped_after =
             if self.singleton { policy.stop_on_worker_after_ms?.saturating_add(1) } else { 0 };
         policy.replace.then(|| policy.lost_after_ms.max(stopped_after))
@@ -366,11 +368,13 @@ impl Spec {
     /// Whether a worker that runs `former` has to fetch, install or check something before it can
     /// start this version.
     pub fn needs_preparation_after(&self, former: &Self) -> bool {
-        // The secrets may differ where the declarations do not.
+        // Certificates are always checked again: their secrets may have new values even if the two
+        // declarations are equal.
         if !self.certificates.is_empty() {
             return true;
         }
-        // Only the worker knows which variables a build gets.
+        // Any change may affect a build, because only the worker knows which variables the build
+        // gets.
         if !self.build.is_empty() && self != former {
             return true;
         }

@@ -26,13 +26,13 @@ pub struct ServiceStep {
     /// assignments.
     #[serde(skip_serializing_if = "SortedMap::is_empty")]
     pub lost: SortedMap<NodeId, u64>,
-    /// Fences of replicas to forget: no process is left of them, or they were lost for too long.
-    /// They are removed before any stop or start.
+    /// Replicas to forget, by fence: they have no process left, or their node was lost for too
+    /// long. They are removed before any stop or start.
     pub forget: Vec<u64>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
-    /// The causes for `stop` and then `forget`, run-length encoded: a large step usually has one.
-    /// Requires feature level 7.
+    /// The cause for each replica in `stop` and then in `forget`. Run-length encoded, because a
+    /// large step usually has a single cause. Requires feature level 7.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<(Option<StopCause>, u32)>,
     /// Fences of replicas to replace by others on other nodes.

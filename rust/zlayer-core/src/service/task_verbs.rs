@@ -1,5 +1,5 @@
 //! Operations on individual tasks of a run. They only mark the tasks; the next scheduling decision
-//! stops their lanes.
+//! stops the replicas that run them.
 
 use zlayer_collections::SortedSet;
 
@@ -67,7 +67,8 @@ impl ServiceRecord {
             let subject = if ranges.is_some() { "none of these tasks" } else { "no task" };
             return invalid("tasks", format!("{subject} of run {number} of {name} is running"));
         }
-        // Overwriting is safe: the log entry of an earlier request has already stopped its lanes.
+        // Overwriting is safe: the log entry of an earlier requeue has already stopped the replicas
+        // that it listed.
         if let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) {
             run.requeued = fences;
         }

@@ -108,8 +108,9 @@ impl ServiceRecord {
                 if reuses_name
                     && self.spec(before) == Ok(&version.clone().validated(&self.name)?.spec)
                 {
-                    // A new version tells workers that this run shares no directory with the
-                    // retained run.
+                    // Add a version although the spec is unchanged. The new version number tells
+                    // workers that this run shares no directory with the old run that is kept for
+                    // its results.
                     let number = self.add_version(version.validated(&self.name)?);
                     self.roll_out(number);
                 } else {
@@ -177,7 +178,8 @@ impl ServiceRecord {
         if self.waiting.is_some() && self.spec(declared) == Ok(&version.spec) {
             // The waiting version now waits for the newest runs of its dependencies.
             self.wait_for_needs(declared);
-            // A version without dependencies was only waiting for its route to be taken over.
+            // A version without dependencies can only have been waiting for another service to take
+            // over its route, so roll it out now.
             if self.waiting.is_none() {
                 self.roll_out(declared);
             }

@@ -24,8 +24,8 @@ pub const HOLD_MS: u64 = 15_000;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct VolumeIdentity {
-    /// Id of the copy. 0 means that a worker without identities created it, so it is the directory
-    /// of this name on its node.
+    /// Id of the copy. 0 means that the copy was created by a worker too old to assign ids, so it
+    /// is whichever directory has the volume's name on its node.
     pub id: u64,
     /// Whether the copy has been created. Until then its worker may create it, and starts no
     /// program on it.
@@ -42,7 +42,8 @@ pub struct Hold {
     pub renewals: u32,
     /// When the hold was acquired or last renewed.
     pub renewed_ms: UnixMs,
-    /// The data may have been marked as superseded.
+    /// Whether a move has reached the point at which the old copy of the data may be marked as
+    /// superseded.
     pub is_handed_over: bool,
 }
 
@@ -121,7 +122,8 @@ pub struct DiskVolume {
     pub name: String,
     /// Id of the copy.
     pub id: u64,
-    /// If the copy is the source of a move: the slot's number of failed moves at that time.
+    /// Set if a move has marked this copy as superseded: the slot's `failed_moves` at that time.
+    /// The mark is void once that count is higher.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub superseded_at: Option<u32>,
     /// The copy was received by a move or an import, and has not been put to use.

@@ -57,9 +57,10 @@ pub struct SlotVolumes {
     /// The hold that keeps the slot without a replica, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
-    /// Number of moves that were aborted after their source may have been marked as superseded. A
-    /// mark stores this count, and is void once the count is higher. A backup from before the move
-    /// has no higher count, so it can't bring stale data back.
+    /// Number of moves that were aborted after the old copy of the data may have been marked as
+    /// superseded. The mark on the copy stores this count, and is void once the count is higher. A
+    /// backup from before the move has no higher count, so restoring it can't make a stale copy
+    /// valid again.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub failed_moves: u32,
     /// The member whose account last owned each volume, by volume name. This outlives the spec and
@@ -184,7 +185,8 @@ impl Volumes {
             .flat_map(|slots| slots.iter().map(|(slot, volumes)| (*slot, volumes)))
     }
 
-    /// Whether a copy on this node is a volume's own data.
+    /// Whether `copy`, which was found on `node`, is the data that a recorded volume currently
+    /// uses.
     pub fn names(&self, node: NodeId, copy: &DiskVolume) -> bool {
         let Some(volumes) = self.of_slot(&copy.service, copy.slot) else { return false };
         let id = volumes.id_of(&copy.name);

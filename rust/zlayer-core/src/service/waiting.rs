@@ -21,7 +21,8 @@ impl ServiceRecord {
         self.waiting.as_ref().map_or(self.rollout.target(), |waiting| waiting.version)
     }
 
-    /// Return the version that a verb concerned, after the verb has been applied.
+    /// Return the version that a user's request (`verb`) affected. Call this after the request has
+    /// been applied.
     pub fn version_after(&self, verb: &ServiceVerb) -> u64 {
         if matches!(verb, ServiceVerb::Apply { .. }) {
             self.declared()
@@ -50,8 +51,9 @@ impl ServiceRecord {
         is_same && !is_stuck && !after.withdraws_update()
     }
 
-    /// Whether the declaration that has just been applied withdraws an update that was rolled back.
-    /// It cannot if both versions have the same spec, as when a secret's new value has failed.
+    /// Whether the declaration that has just been applied withdraws an update that was rolled back,
+    /// by declaring the running version's spec again. That is impossible if both versions have the
+    /// same spec, as when the failed update only changed a secret's value.
     pub fn withdraws_update(&self) -> bool {
         self.rollout.phase == Phase::RolledBack
             && self.spec(self.declared()) == self.spec(self.rollout.target())
@@ -85,7 +87,8 @@ impl ServiceRecord {
         runs.any(|(_, run)| run.waits_for_needs() && self.needed_tasks(run.version, name).is_some())
     }
 
-    /// Return the addresses that a version gets as variables, without those that it sets itself.
+    /// Return the environment variables that tell a version the addresses of the services that it
+    /// needs, except those that the version's spec sets itself.
     pub fn address_variables(&self, version: u64) -> SortedMap<String, String> {
         let Ok(spec) = self.spec(version) else { return SortedMap::new() };
         let addresses = spec.needs.iter().filter_map(|name| self.addresses.get_key_value(name));

@@ -17,8 +17,8 @@ pub(super) struct AddressBook {
     /// The number allocated last. Allocation is cyclic, so that a number is reused as late as
     /// possible.
     pub(super) last: u16,
-    /// The addresses of both ends of the link between a host and its hub, for each node that has
-    /// been in a network.
+    /// For each node that has been in a private network: the addresses of both ends of the link
+    /// between the host and its hub, the network namespace that routes the private traffic.
     pub(super) nodes: SortedMap<NodeId, [HostNumber; 2]>,
 }
 

@@ -41,8 +41,8 @@ impl State {
     }
 }
 
-/// Return the dropped events of each class for a snapshot of the first release, which kept a single
-/// ring for all classes.
+/// Reconstruct the number of dropped events of each class for a snapshot of the first release,
+/// which kept the events of all classes in a single ring buffer.
 ///
 /// The classes of the dropped events are unknown, so they count as changes of liveness, which most
 /// events are.

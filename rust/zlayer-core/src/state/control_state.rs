@@ -64,7 +64,8 @@ pub struct State {
     pub(super) secret_totals: SecretTotals,
     /// The CA rotation in progress.
     pub(super) ca_rotation: Option<Arc<CaRotation>>,
-    /// PEM certificate of the CA that the last rotation left; empty if there was no rotation.
+    /// PEM certificate of the CA that was in use when the last rotation ended; empty if there was
+    /// no rotation.
     pub(super) ca_certificate: String,
     /// The active feature level.
     pub(super) feature_level: FeatureLevel,

@@ -37,7 +37,7 @@ pub struct EventsPage {
     pub last_revision: u64,
 }
 
-/// Which events to read. As JSON.
+/// A query that selects events. Callers pass it as JSON.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -45,7 +45,8 @@ pub struct EventsQuery {
     /// Only revisions above this.
     #[serde(default)]
     pub after: u64,
-    /// Only revisions below this, and of those the newest; `None`: the oldest of all.
+    /// If set, return the newest events with a revision below this one. If `None`, return the
+    /// oldest events that match.
     #[serde(default)]
     pub before: Option<u64>,
     /// Maximum number of events.

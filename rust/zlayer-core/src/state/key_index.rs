@@ -6,8 +6,8 @@ use crate::record::{CERTIFICATES_KEPT, NodeId};
 use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
 
-/// Maximum number of keys, held and remembered: all certificates of a full fleet, and one more for
-/// each node.
+/// Maximum number of keys in the index, including those that are only remembered until their
+/// certificates expire. It allows for all certificates of a full fleet, and one more for each node.
 pub const KEYS_MAX: usize = NODES_MAX * (CERTIFICATES_KEPT + 1);
 
 /// Maximum number of remembered keys that one entry forgets, so that no entry takes long to apply.

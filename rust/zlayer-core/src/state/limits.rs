@@ -31,10 +31,11 @@ pub const REQUEST_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 /// so callers on servers, workers and clients all meet the log's limit.
 pub const TRANSACTION_BYTES_MAX: usize = 1 << 20;
 
-/// Maximum size of a document that the leader sends to another server, or a server to the command
-/// line. A service with 100,000 failing replicas of 16 ports each, their predecessors and the
-/// reasons of 100,000 nodes fits. A page of the largest nodes, and all locks with their waiters,
-/// are smaller.
+/// Maximum size of a response that the leader sends to another server, or that a server sends to
+/// the command line. The largest response fits: the status of a service with 100,000 failing
+/// replicas of 16 ports each, the replicas that they replaced, and for each of 100,000 nodes the
+/// reason why it takes no replica. A page of the largest node records is smaller, and so is the
+/// list of all locks with their waiters.
 pub const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Bytes of the records in one part of a stream, or on one page over gRPC. Well below the largest

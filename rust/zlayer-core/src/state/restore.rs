@@ -85,7 +85,8 @@ impl State {
     /// Skip the ids and fences that may have been issued since the backup, and assign the replicas
     /// again.
     fn restore_services(&mut self, now: UnixMs) {
-        // Earlier releases reject this field, and an operator holds the level to allow a downgrade.
+        // Earlier releases can't read `lost_up_to`. Do not set it if an operator holds the feature
+        // level to allow a downgrade.
         let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
         let holds_causes = self.all_hold(crate::service::STOP_CAUSES_LEVEL);
         self.next_service_id += RESUME_MARGIN;
@@ -93,7 +94,8 @@ impl State {
         Arc::make_mut(&mut self.address_book).skip();
         self.volumes.restore();
         self.restore_disks();
-        // Replicas get new fences, and must not look as if they had never run.
+        // The replicas get new, higher fences below. Clear `fence_at_start`, or they would look
+        // newer than their worker's process, as if they had never run.
         for node in self.nodes.values_mut().filter(|node| node.fence_at_start.is_some()) {
             Arc::make_mut(node).fence_at_start = None;
         }
@@ -104,8 +106,8 @@ impl State {
             if !holds_causes {
                 service.forget_causes();
             }
-            // The lost cluster may have started these runs, and each scheduled time gets at most
-            // one run.
+            // Count the scheduled runs since the backup as missed. The lost cluster may have
+            // started them, and each scheduled time gets at most one run.
             if let Some(missed) = missed_until(service, now) {
                 service.fire(missed, false, now);
             }
@@ -125,7 +127,8 @@ impl State {
 
     /// Skip the numbers of the releases that may have been made since the backup.
     fn skip_release_numbers(&mut self) {
-        // Earlier releases reject this field, and an operator holds the level to allow a downgrade.
+        // Earlier releases can't read `lost_up_to`. Do not set it if an operator holds the feature
+        // level to allow a downgrade.
         if self.feature_level() >= 7 || !self.is_feature_level_held() {
             for app in self.applications.values_mut().map(Arc::make_mut) {
                 let newest = app.newest().map_or(0, |release| release.number);

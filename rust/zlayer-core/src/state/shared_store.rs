@@ -1,8 +1,9 @@
 //! The rule that keeps one project from using up a store that all projects share.
 //!
-//! Any project may fill a store up to its limit. Beyond that is a reserve, in which a project may
-//! grow while it holds no more than it leaves free. So a project that has filled the store gets
-//! none of the reserve, and no other project gets more than half of the rest.
+//! Any project may fill a store up to its limit. Beyond the limit is a reserve. A project may grow
+//! into the reserve only while its own total stays at or below the space that remains free. So a
+//! project that has filled the store gets none of the reserve, and no other project gets more than
+//! half of what is left.
 
 use crate::command::Refusal;
 use crate::level_range::FeatureLevel;
@@ -10,7 +11,7 @@ use crate::level_range::FeatureLevel;
 /// Feature level from which stores have a reserve.
 pub const RESERVE_LEVEL: FeatureLevel = 7;
 
-/// Size of the reserve, as one part in this many of the limit.
+/// A store's reserve is its limit divided by this number.
 const RESERVE_SHARE: usize = 4;
 
 /// Return the most that a store with this limit can hold.

@@ -16,7 +16,8 @@ use super::value_changes::{ValueChange, checksum};
 use crate::record::{Binding, ValueRecord};
 use crate::state::shared_map::SharedMap;
 
-/// The mark of an empty set of values. It is not 0, which means that a reader has no mark.
+/// The mark (checksum of the watched records) when there are no records. It is not 0, because 0
+/// means that a reader has no mark.
 const EMPTY_MARK: u64 = 1;
 
 /// Bytes that are counted for a change in addition to its strings. This is more than its numbers
@@ -30,7 +31,7 @@ pub struct ValuesNews {
     pub changes: Vec<ValueChange>,
     /// Revision up to which the reader has all changes once the last part has arrived.
     pub revision: u64,
-    /// Mark of the watched values at that revision; 0 before the last part.
+    /// Checksum of the watched values at that revision; 0 while `more` is true.
     pub mark: u64,
     /// The reader must discard what it has: a full listing starts here.
     pub reset: bool,
@@ -74,7 +75,8 @@ impl ValueCursor {
         cursor
     }
 
-    /// Return the mark that this state had at the cursor's revision, if the history is long enough.
+    /// Return the mark (checksum of the watched records) that `state` had at the cursor's revision;
+    /// `None` if its history of changes does not cover that revision.
     fn mark_in(&self, state: &State) -> Option<u64> {
         if self.revision == 0 || self.revision > state.applied_index() {
             return None;

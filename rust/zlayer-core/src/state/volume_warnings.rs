@@ -327,9 +327,9 @@ impl State {
         target.warning(format!("volume {new} {start}, and {old} {fate}. {advice}"))
     }
 
-    /// Warn about a new service that starts empty although a removed service of the same name left
-    /// volumes. The cluster does not record which application those belonged to, so the warning
-    /// suggests no copy.
+    /// Warn about a new service that starts with an empty volume, although a removed service of the
+    /// same name left other volumes behind. The warning offers no command to copy their data,
+    /// because the cluster does not record which application the old volumes belonged to.
     fn namesake_warning(&self, new: &Mount<'_>) -> Option<VolumeWarning> {
         let service = &new.service.name;
         let mut recorded =

@@ -33,7 +33,7 @@ impl Account {
     }
 }
 
-/// A borrowed [`Account`].
+/// The project and the owner that hold resources: an [`Account`] with borrowed names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Holder<'a> {
     /// Name of the project.

@@ -21,15 +21,15 @@ pub const LEDGER_LEVEL: FeatureLevel = 5;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Mean life of recent usage: a half-life of an hour. An account that had the cluster to itself
-/// yields it to a newcomer for that long at most.
+/// Time constant of the exponential decay of recent usage, which gives a half-life of an hour. An
+/// account that had the cluster to itself has to give way to a newcomer for at most that hour.
 const MEAN_LIFE_MS: f64 = HOUR_MS as f64 * std::f64::consts::LOG2_E;
 
 /// Age up to which usage is kept by the hour; older usage is kept by the day.
 const HOURLY_MS: u64 = 2 * DAY_MS;
 
-/// Maximum number of periods per account. An hour or a day takes at most two, so they cover 100
-/// days or more.
+/// Maximum number of usage periods kept per account. Each hour, and each day for older usage, needs
+/// at most two periods, so the kept periods cover 100 days or more.
 const PERIODS_MAX: usize = 300;
 
 /// Number of accounts beyond which the longest-idle account is forgotten.
@@ -46,18 +46,18 @@ pub struct Ledger {
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccountRecord {
     at_ms: UnixMs,
-    /// Resources that the account's replicas and lanes have held since `at_ms`. Derived from the
-    /// services.
+    /// Resources that the account's services and jobs have held since `at_ms`. Derived from the
+    /// service records.
     #[serde(skip)]
     held: Amounts,
-    /// The part of `held` that lanes hold.
+    /// The part of `held` that jobs hold.
     #[serde(skip)]
     held_by_jobs: Amounts,
-    /// Exponentially decayed usage by the account's jobs. Services don't count: they never yield,
-    /// so their owner's jobs would never get a turn.
+    /// Exponentially decayed usage by the account's jobs. Services don't count: they never give up
+    /// their resources, so if they counted, their owner's jobs would never get a turn.
     recent: ResourceTime,
-    /// Oldest first. A period that crosses the end of an hour or a day had the same amounts
-    /// throughout.
+    /// Past usage, oldest first. A period crosses the end of an hour or a day only if the account
+    /// held the same amounts throughout, so such a period can be split in proportion.
     periods: Vec<Period>,
 }
 

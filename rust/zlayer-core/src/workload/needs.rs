@@ -20,7 +20,8 @@ pub const REVIVAL_LEVEL: FeatureLevel = 6;
 /// Maximum number of needs of a service, and below feature level 7 of a job.
 pub const NEEDS_MAX: usize = 64;
 
-/// Maximum number of needs of a job. Each of its runs records them all, whenever one is met.
+/// Maximum number of dependencies of a job. Whenever one of them is met, a log entry records the
+/// state of all of them for the run.
 pub const JOB_NEEDS_MAX: usize = 1_000;
 
 /// The needs of one run or version.
@@ -145,8 +146,8 @@ pub enum NeedsStep {
     Address(String, Address),
     /// Replicas are replaced, since the needed service with this name has moved.
     Restart(String),
-    /// The run with this number is reopened if it has ended, and revives the runs that were
-    /// cancelled for it.
+    /// Reopen the run with this number if it has ended, and mark it so that the runs that were
+    /// cancelled because they depend on it are reopened too.
     Revive(u64),
 }
 

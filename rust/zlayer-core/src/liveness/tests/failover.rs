@@ -26,8 +26,9 @@ fn a_loaded_node_gets_the_failover_window_or_its_ttl_and_grace_if_that_is_longer
 
 #[test]
 fn the_longest_ttl_of_any_record_counts_for_every_loaded_node() {
-    // Node 1,000 connected to a small fleet, and got the long TTL later in a response that no
-    // record shows.
+    // The node with id 1000 connected while the fleet was small, so its record has a TTL of 10 s. A
+    // later response may have granted it the 400 s that the other node's record has, and TTLs in
+    // such responses are not recorded.
     let mut server = Server::new();
     server.load(1_000, State::Ready, 10_000);
     server.load(1_001, State::Left, 400_000);

@@ -257,7 +257,7 @@ impl State {
         let number = release.number;
         app.add(release);
         check_application(app)?;
-        // Nothing is refused from here on.
+        // All checks have passed. The code below changes the state, and must not fail.
         let detail = format!("release {number} of {}", local_name(&app.name));
         for service in services {
             self.put_member(service, &detail);

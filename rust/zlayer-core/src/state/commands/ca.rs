@@ -21,11 +21,12 @@ const RENEWABLE_MS: u64 = 7 * 24 * 3_600_000;
 /// Maximum size in bytes of a certificate or a sealed key. Ours have about 700.
 const TEXT_MAX: usize = 4_096;
 
-/// A token recorded within this many milliseconds after a stage was applied may have been signed
-/// before it. This is longer than a proposal takes.
+/// A join token that is recorded up to this many milliseconds after the servers applied a stage may
+/// have been signed before that stage. This is longer than a proposal takes.
 const TOKEN_MARGIN_MS: u64 = 10_000;
 
-/// Longest spread of renewals, milliseconds. This is half the lifetime of a worker's certificate.
+/// Longest period over which members may spread their certificate renewals, in milliseconds. This
+/// is half the lifetime of a worker's certificate.
 const SPREAD_MS_MAX: u64 = 12 * 3_600_000;
 
 /// The fields of [`crate::command::Command::StartCaRotation`].
@@ -63,8 +64,8 @@ impl State {
         self.ca_rotation.as_deref()
     }
 
-    /// Return the PEM certificate of the CA that the last rotation left; empty if there was no
-    /// rotation.
+    /// Return the PEM certificate of the CA that was in use when the last rotation ended; empty if
+    /// there was no rotation.
     pub fn ca_certificate(&self) -> &str {
         &self.ca_certificate
     }

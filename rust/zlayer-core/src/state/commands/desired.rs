@@ -16,11 +16,13 @@ use crate::state::control_state::{Applied, State};
 use crate::state::digest::Digest;
 use crate::state::rules;
 
-/// Size of the block of fences that a leader can assign in one command, more than a service has
-/// replicas. The blocks of different leaders never overlap.
+/// Number of fences (unique replica numbers) that a leader can assign in one command, more than a
+/// service has replicas. Each leader draws from its own block of this size, so two leaders in a
+/// network partition never assign the same fence.
 const FENCES_OF_LEADER: u64 = 1 << 17;
 
-/// Number of fences in one round: a block for each possible leader.
+/// Number of fences in one round of blocks, which has one block for each possible leader id. Each
+/// command that assigns fences starts a new round.
 const FENCES_OF_ROUND: u64 = FENCES_OF_LEADER << 10;
 
 impl State {
@@ -148,7 +150,8 @@ impl State {
         }
         self.ledger.replace(before.as_deref(), after.as_ref(), self.now);
         self.update_references(before.as_deref(), after.as_ref());
-        // A job is copied after each batch of outcomes.
+        // A job's record is copied after each batch of task outcomes, so a copy alone is not worth
+        // an event.
         let is_job = after.as_ref().is_some_and(|service| service.job.is_some());
         if let Some(job) = after.as_ref().and_then(|service| service.job.as_ref()) {
             let existing = before.as_ref().and_then(|existing| existing.job.as_ref());
@@ -219,7 +222,8 @@ impl State {
             if remote_wins { (other.as_deref(), local) } else { (local, other.as_deref()) };
         let lost = Superseded::from_record(lost, leader, self.now);
         let kept = Superseded::from_record(kept, leader, self.now);
-        // Equal declarations differ only in their replicas, which the user did not declare.
+        // If both sides declared the same, their records differ only in replica placement, and
+        // nothing that the user declared is lost.
         if lost != kept {
             self.superseded.insert(name.clone(), lost);
         }

@@ -15,8 +15,8 @@ impl State {
         &self.disks
     }
 
-    /// Return the found copies that block the removal of a node. Leftovers of a move block it only
-    /// if their volume has no node.
+    /// Return the data on a node's disk that belongs to no volume and blocks the node's removal. A
+    /// copy that is left over from a move blocks it only if the volume's current node is gone.
     pub(super) fn data_blocking_removal(&self, node: NodeId) -> impl Iterator<Item = &DiskVolume> {
         self.disks.on(node).iter().filter(move |copy| {
             let volumes = self.volumes.of_slot(&copy.service, copy.slot);
@@ -64,7 +64,8 @@ impl State {
     /// Adjust the disk records after a restore from backup: any node that runs replicas may have
     /// created volumes since.
     pub(in crate::state) fn restore_disks(&mut self) {
-        // Earlier releases reject this field, and an operator holds the level to allow a downgrade.
+        // Earlier releases can't read the disk records. Do not write them if an operator holds the
+        // feature level to allow a downgrade.
         if self.feature_level() < DISK_RECORDS_LEVEL && self.is_feature_level_held() {
             return;
         }

@@ -100,8 +100,8 @@ impl State {
             return Err(rules::invalid("to", format!("this version supports {}", LevelRange::OWN)));
         }
         if self.feature_level < LEDGER_LEVEL {
-            // Each server has counted only since its own last snapshot, so restart the ledger to
-            // make them agree.
+            // Below `LEDGER_LEVEL`, snapshots omit the usage ledger, so each server has counted
+            // only since it last loaded one. Reset the ledger, so that all servers agree.
             self.ledger = Ledger::restored(Vec::new(), self.services.values(), self.now);
         }
         self.feature_level = to;

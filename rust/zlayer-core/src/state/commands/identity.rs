@@ -158,7 +158,8 @@ impl State {
         else {
             let old_key = key_index::parse(old_key_hash);
             let was_held = old_key.and_then(|key| self.keys.owner(&key, self.now)) == Some(node_id);
-            // The record drops only certificates that have a successor.
+            // The old key belonged to this node, but is no longer in its record. A record drops
+            // only certificates that were renewed, so this second renewal comes from a copy.
             return if was_held {
                 Ok(self.record_copied_identity(node_id))
             } else {

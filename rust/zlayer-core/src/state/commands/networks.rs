@@ -14,8 +14,9 @@ use crate::state::control_state::State;
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 
-/// Maximum number of addresses that services may request. With the reserve, a /16 keeps 15,000 for
-/// nodes, tasks and `per_node` services.
+/// Maximum number of private addresses that services may request. Even with the reserve that
+/// `SharedStore` adds to this limit, a /16 keeps 15,000 addresses for nodes, tasks and `per_node`
+/// services.
 const ADDRESSES_MAX: usize = 40_000;
 
 impl ServiceRecord {
@@ -49,7 +50,8 @@ impl State {
         self.network_users.iter().rev().filter_map(|id| self.services.get(id))
     }
 
-    /// Return the numbers of a node's host and of its hub.
+    /// Return the last 16 bits of a node's two private addresses: that of the host, and that of its
+    /// hub, the network namespace that routes the private traffic.
     pub fn host_numbers_of(&self, node: NodeId) -> Option<[HostNumber; 2]> {
         self.address_book.nodes.get(&node).copied()
     }

@@ -38,7 +38,8 @@ impl State {
     /// Apply one liveness change. Returns the new epoch, or `None` if the change was decided at a
     /// different epoch.
     fn transition_one(&mut self, item: &Transition) -> Option<u64> {
-        // In mode `static`, fences are counted by another node.
+        // Do not record `fence_at_start` in mode `static`, where another node assigns the fences,
+        // so that the local `last_fence` may be behind.
         let records_start =
             self.feature_level >= FENCE_AT_START_LEVEL && self.lineages().is_empty();
         let node = self.nodes.get_mut(&item.node_id).filter(|node| node.epoch == item.epoch)?;

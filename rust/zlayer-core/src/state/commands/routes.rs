@@ -67,7 +67,8 @@ impl State {
         self.check_routes_among(service, verb, |_| true)
     }
 
-    /// Like `check_routes_of`, but only services that satisfy `keeps_path` keep their paths.
+    /// Like `check_routes_of`, but a conflict over a path counts only if `keeps_path` returns true
+    /// for the other service.
     pub(super) fn check_routes_among(
         &self,
         service: &ServiceRecord,

@@ -378,8 +378,9 @@ impl State {
                 new.iter().filter_map(|secret| self.secret(&secret.name)).map(size).sum();
             let added: usize = new.iter().map(size).sum();
             if level < RESERVE_LEVEL {
-                // Copies in mode `static` can exceed the limit, and these feature levels then
-                // reject even a smaller value.
+                // In mode `static`, secrets copied from other nodes can push the total above the
+                // limit. Feature levels below `RESERVE_LEVEL` then reject even a value that is
+                // smaller than the one it replaces.
                 return SharedStore { what: resource, limit, used: used - replaced }.admit(
                     level,
                     added,
@@ -426,9 +427,9 @@ impl State {
         Ok(())
     }
 
-    /// Make a new version of each service whose target has another value of any of the secrets;
-    /// return their names, and the names of the services that get no new version because they use
-    /// an account, a path or another setting that their project has withdrawn.
+    /// Restart the services that use an older value of any of these secrets, by giving each a new
+    /// version. Return two lists of names: the restarted services, and those that were skipped
+    /// because they use an account, a path or another setting that their project no longer allows.
     fn restart_users(
         &mut self,
         project: &str,

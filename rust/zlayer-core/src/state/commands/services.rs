@@ -26,8 +26,8 @@ use crate::state::secret_references::referenced_secrets;
 use crate::state::shared_store::SharedStore;
 use crate::workload::needs::NeedsStep;
 
-/// Maximum number of services: ten times the size at which placement is benchmarked, except with
-/// single replicas.
+/// Maximum number of services. This is ten times the largest number in the placement benchmarks,
+/// apart from those whose services have a single replica.
 pub const SERVICES_MAX: usize = 100_000;
 
 /// Maximum number of devices of a node, several times what one machine has.
@@ -176,7 +176,7 @@ impl State {
         if let Some(node_id) = nodes.into_iter().find(|id| !self.nodes.contains_key(id)) {
             return Err(Refusal::NodeNotFound { node_id });
         }
-        // Nothing is refused from here on.
+        // All checks have passed. The code below changes the state, and must not fail.
         let released = self.pin_secrets(&mut service);
         let has_history = service.job.is_none() && self.all_hold(VERSION_HISTORY_LEVEL);
         service.history = if has_history { service.proven_versions() } else { Vec::new() };

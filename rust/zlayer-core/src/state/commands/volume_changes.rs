@@ -1,5 +1,5 @@
 //! Commands that move, import or adopt volumes. A slot's data changes only while the slot has no
-//! replica and is under an active hold.
+//! replica, and an operation's `Hold` keeps it that way.
 
 use std::sync::Arc;
 
@@ -75,7 +75,8 @@ impl State {
                         return Ok(Outcome::Done);
                     }
                     Some(_) if !is_holder => return Err(interrupted()),
-                    // A slot without volumes can't be held, so the request must have the token 0.
+                    // A slot without volumes can't have a hold, so the request must use the token
+                    // 0, which stands for no hold.
                     None if token != 0 => return Err(interrupted()),
                     _ => self.check_switch((service, slot), *node_id, ids)?,
                 }

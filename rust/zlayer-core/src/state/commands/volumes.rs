@@ -31,7 +31,7 @@ const NAMED_MAX: usize = 10;
 pub enum VolumeUse {
     /// A replica is using the volume.
     InUse,
-    /// Its slot waits to start with it.
+    /// The volume's slot is waiting to start a replica that uses the volume.
     Wanted,
     /// Its service is stopped, scaled down or removed, or no longer declares it.
     Unused,
@@ -244,7 +244,8 @@ impl State {
     pub(super) fn record_volumes(&mut self, service: &ServiceRecord, step: &ServiceStep) {
         let mut changed = None;
         for new in &step.start {
-            // The leader starts a held slot only after the hold has expired.
+            // The leader starts a replica in a slot that was held for a volume copy only after the
+            // hold has expired, so end the hold.
             if self
                 .volumes
                 .of_slot(&service.name, new.slot)

@@ -68,8 +68,8 @@ impl State {
         if let Some(app) = verb.application() {
             return self.check_not_foreign(service, &sibling(&service.name, app));
         }
-        // In mode `static` no release ever ends, although a restored backup may contain an open
-        // one.
+        // Skip the check in mode `static`, where `lineages` is not empty. No release ever ends
+        // there, so an unfinished release from a restored backup would block changes forever.
         let is_undone = matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove)
             && service.job.is_none()
             && self.lineages.is_empty();
@@ -157,8 +157,8 @@ impl State {
             self.check_network_of(&service, &verb)?;
             self.check_routes_of_part(&service, &verb)?;
         }
-        // A version whose replicas survived the release is still pinned to the secret values that
-        // they started with.
+        // If the replicas of the earlier version ran throughout the release, that version is still
+        // pinned to the secret values that they started with. Restart it if those are out of date.
         let mut pinned =
             service.versions.get(&target).into_iter().flat_map(|version| &version.secrets);
         let is_behind = pinned

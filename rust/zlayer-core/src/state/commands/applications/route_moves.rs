@@ -115,7 +115,8 @@ fn hold_back(
         let version = service.declared();
         service.waiting = Some(Box::new(WaitingVersion { version, needs: Needs::default() }));
         service.rollout = existing.rollout.clone();
-        // Starting the new rollout may have evicted these versions.
+        // Starting the new rollout may have dropped the versions of the existing rollout, so put
+        // them back.
         for number in existing.rollout.from.into_iter().chain([existing.rollout.to]) {
             service
                 .versions
