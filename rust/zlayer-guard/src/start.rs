@@ -40,8 +40,8 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", dir.display());
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
     let path = dir.join("guard.log");
-    // If an administrator has put a pipe in its place, neither a missing nor a slow reader blocks
-    // the guard.
+    // Open `guard.log` for reading too, and non-blocking. If an administrator has replaced the file
+    // with a named pipe, neither a missing nor a slow reader then blocks the guard.
     let mut options = OpenOptions::new();
     options.read(true).append(true).create(true).mode(0o600).custom_flags(libc::O_NONBLOCK);
     let output = options.open(&path).map_err(failed)?;

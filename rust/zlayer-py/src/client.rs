@@ -55,6 +55,8 @@ impl ClusterClient {
         Ok(())
     }
 
+    /// Ask to be told, in the response to `ticket`, when the cluster next wants this client to
+    /// renew its certificate.
     fn next_renewal(&self, ticket: u64) -> PyResult<()> {
         self.owner.check()?;
         self.client.next_renewal(ticket);

@@ -1,5 +1,5 @@
-//! All calls from this crate into Python code, which arguments such as generators and exception
-//! classes require.
+//! All calls from this crate into Python code. Such calls are needed to handle arguments such as
+//! generators and exception classes.
 //!
 //! Python code can release the GIL. If the interpreter exits meanwhile, CPython before 3.14 ends a
 //! daemon thread with `pthread_exit` when the thread asks for the GIL again. Unwinding through Rust

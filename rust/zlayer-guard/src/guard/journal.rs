@@ -46,7 +46,8 @@ impl Journal {
         lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
     }
 
-    /// Save the lane's newest outcome. Tasks continue even if the write fails.
+    /// Save the outcome of the task that has just ended in `lane`, a job's replica that runs tasks
+    /// one after another. Tasks continue even if the write fails.
     pub(super) fn append(&mut self, outcome: &Outcome, lane: &Lane) {
         let written = match self.file.take() {
             Some(file) if self.lines < LINES_MAX => write(file, [outcome]),

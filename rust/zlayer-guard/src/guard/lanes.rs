@@ -69,7 +69,8 @@ impl Guard {
         self.lane_changes.due.get_or_insert(now.boot + BATCH_MS);
     }
 
-    /// Send the batched changes to watchers, if they are due.
+    /// Tell watchers about the job replicas (lanes) that have changed, once the delay for batching
+    /// those changes has passed.
     pub(super) fn flush_lane_changes(&mut self, now: Now) {
         if self.lane_changes.due.take_if(|due| *due <= now.boot).is_some() {
             for name in std::mem::take(&mut self.lane_changes.names) {

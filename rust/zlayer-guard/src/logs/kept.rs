@@ -28,7 +28,8 @@ pub(crate) const UNTIL_RELEASED_MS: u64 = 36_500 * 86_400_000;
 /// projects.
 const RESERVE_SHARE: u64 = 4;
 
-/// Fence and name of a replica.
+/// Identifies a replica by its fence (a unique number that grows with each new replica) and its
+/// name.
 type Key = (u64, Rc<str>);
 
 struct EndedLog {

@@ -8,9 +8,10 @@ use serde_json::Value;
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeAddress {
     pub(crate) ip: String,
-    /// For each string that contains the address: its JSON pointer in the spec, and its parts
-    /// around the address. The same digits elsewhere, such as in the address of another service,
-    /// are not the replica's own.
+    /// Where the spec uses `ip`. Each item is the JSON pointer of a string, and the pieces of that
+    /// string that give the string back when they are joined with `ip`. A text search would not do:
+    /// the same IP address may appear elsewhere, such as in the address of another service, and
+    /// must not be replaced there.
     pub(crate) uses: Vec<(String, Vec<String>)>,
 }
 

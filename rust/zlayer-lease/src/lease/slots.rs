@@ -201,8 +201,11 @@ impl LeaseSlots {
         false
     }
 
-    /// Reads a consistent pair of origin and word. An older origin would make a renewal too long. A
-    /// newer one could report a shifted deadline for a lease that ended before the shift.
+    /// Reads a slot's atomic word together with the origin that was current at that moment. The
+    /// word stores its deadline relative to the origin, and the table shifts all deadlines by
+    /// moving the origin. Paired with an older origin, a renewal would grant too much time. Paired
+    /// with a newer one, a lease that ended before the shift could be reported with a shifted
+    /// deadline.
     #[inline]
     fn load_with_origin(&self, cell: &AtomicU64) -> (u64, u64) {
         let mut origin = self.origin.load(Ordering::Acquire);

@@ -56,7 +56,8 @@ enum TargetKind {
     Anywhere,
     /// One TTL after the worker's previous slot.
     Phase,
-    /// As late as possible, for a worker that has lost its phase.
+    /// As late as the TTL allows, for a worker whose heartbeat came too far from its assigned time
+    /// to keep its previous rhythm.
     Latest,
 }
 

@@ -15,7 +15,9 @@ use crate::time::MonoMs;
 const CELLS_MAX: u64 = 1 << 20;
 /// Width of a cell in milliseconds if there is no cap. It equals the width at the default cap.
 const CELL_MS_UNCAPPED: u64 = 20;
-/// Cells per group: 160 ms at the default cap, short enough to keep each second close to its share.
+/// Number of cells in a group, the span of time that has one quota of heartbeats. That is 160 ms at
+/// the default cap on heartbeats per second, short enough to keep the number of heartbeats in each
+/// second close to the fleet's average rate.
 const CELLS_PER_GROUP: u64 = 8;
 /// Maximum number of groups that one search inspects: 10 s at the default cap.
 const GROUPS_MAX: u64 = 64;
@@ -311,8 +313,8 @@ mod tests {
             assert!(schedule.time_of(*span.start()).0 > now);
             assert!(schedule.time_of(*span.end()).0 <= now + 10_000);
             assert_eq!(schedule.capacity_in(10_000), Some(500));
-            // A TTL that is shorter than a cell gets the first cell, and its heartbeat is due at
-            // the limit.
+            // A TTL that is shorter than a cell gets the first cell. Its heartbeat is due when the
+            // TTL ends, at `now + 1`, and not at the end of that cell.
             let span = schedule.span(MonoMs(now + 1));
             assert_eq!(span.clone().count(), 1);
             let time = schedule.reserve(*span.start(), MonoMs(now), MonoMs(now + 1));

@@ -34,7 +34,8 @@ pub struct JobsQuery {
     pub env_prefix: Option<String>,
 }
 
-/// One job with one of its runs, now or once it has changed.
+/// A request for the state of one job and one of its runs. The request is answered at once, or can
+/// wait until the job has changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

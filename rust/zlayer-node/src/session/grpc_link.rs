@@ -1,4 +1,5 @@
-//! The session and the watch of a link over gRPC.
+//! The two gRPC streams between a worker and a server: the session, which carries the worker's
+//! status reports, and the watch, which delivers its assignments.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

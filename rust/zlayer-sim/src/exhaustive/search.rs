@@ -48,8 +48,9 @@ struct Path {
 }
 
 impl Path {
-    /// Take a step, then wait and visit each new state. Return true if the cluster comes to rest,
-    /// and false on reaching a state that is in `seen`.
+    /// Extend this path by `step`, then keep letting time pass, and call `visit` for each new
+    /// state. Return true if the cluster comes to rest, and false on reaching a state that is in
+    /// `seen`.
     fn follow(
         &mut self,
         mut step: Step,

@@ -15,8 +15,9 @@ const LENGTHS: RangeInclusive<u64> = 3..=6;
 const WAITS_MAX: u64 = 16;
 
 impl Findings {
-    /// Run one random history of a shape for each seed. A history that breaks a promise is
-    /// shortened before it is recorded.
+    /// For each seed, run one random sequence of steps against `shape`, a kind of service with its
+    /// numbers of replicas and nodes. A sequence that violates a checked guarantee is shortened
+    /// before it is recorded.
     pub fn sample(&mut self, shape: Shape, seeds: RangeInclusive<u64>) {
         let start = match World::new(shape) {
             Ok(world) => world,

@@ -159,7 +159,8 @@ impl Brake {
         let leases = leases.max(self.leases + self.ended.len() as u64);
         let ttl_ms = config.ttl_ms(self.leases).max(1);
         let due_leases = leases * limits.brake.window_ms.min(ttl_ms) / ttl_ms;
-        // All loaded nodes come due together.
+        // The nodes that a new leader has read from the control state all get their leases at its
+        // first tick, so those leases all run out together.
         let from = self.first_tick_at.map(|at| at + config.failover_window_ms(self.longest_ttl_ms));
         let returning = from.is_some_and(|from| context.now >= from);
         due_leases + self.ended.len() as u64 + if returning { self.loaded } else { 0 }

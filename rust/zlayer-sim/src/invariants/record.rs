@@ -100,8 +100,9 @@ impl Record {
     fn compare(&mut self, context: &Context<'_>) -> CheckResult {
         let working_time = context.server_time.working();
         while let Some(&(since, node)) = self.open.first() {
-            // The working time steps back a little when excused time is added, which only delays
-            // this check.
+            // `working_time` counts only the time in which the server could make decisions. It
+            // steps back a little when the delay of a late tick is deducted afterwards, which only
+            // delays this check.
             if working_time - since <= LAG_MS {
                 break;
             }

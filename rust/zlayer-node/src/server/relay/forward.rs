@@ -209,7 +209,8 @@ impl Forwarder {
         responses.into_iter().flatten().collect()
     }
 
-    /// Whether all servers know batches, and commands in `MessagePack`.
+    /// Whether the cluster's feature level shows that all servers support batched writes, and can
+    /// read commands that are encoded as `MessagePack`.
     fn has_batches(&self) -> bool {
         self.admin.sessions.mode.has_common_log()
             && self.admin.common.state.with_state(State::feature_level) >= BATCH_LEVEL

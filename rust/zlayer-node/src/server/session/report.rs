@@ -41,7 +41,7 @@ const BURST_SECONDS: u32 = 4;
 const HOLD_MAX_MS: u64 = 1_000;
 
 /// Maximum number of one session's reports that wait for the leader's ack; further ones are not
-/// read. It exceeds the burst.
+/// read. This is more than the rate limit lets a worker send at once (`BURST_SECONDS` of reports).
 const AWAITED_MAX: usize = 64;
 
 /// Timeout for a departure to become durable. It exceeds a proposal's timeout, so that the

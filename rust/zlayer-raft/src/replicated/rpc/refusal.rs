@@ -60,7 +60,7 @@ pub enum PeerRefusal {
     LostEntries {
         /// Id of the sender.
         id: u64,
-        /// An entry that the sender does not have.
+        /// Index of an entry that the sender lacks: the sender's log ends before this index.
         before: u64,
         /// Index of the newest entry that it acknowledged.
         acknowledged: u64,

@@ -89,7 +89,8 @@ pub(crate) fn load(
         DecodedSnapshot::SingleVoter { term, state } => {
             SingleVoterLog { state: state.clone(), term: *term, last: state.entry_index() }
         }
-        // A replicated log, or a conversion that a crash has interrupted.
+        // The directory holds a replicated log, or a crash has interrupted the conversion of a
+        // single server's log into a replicated one.
         DecodedSnapshot::Replicated(SnapshotContents { applied, state }) => {
             let last = applied.last.unwrap_or_else(|| log_id(0, 0, 0));
             SingleVoterLog { state: state.clone(), term: last.leader_id.term, last: last.index }

@@ -44,7 +44,8 @@ pub(crate) enum LogRecord<E = LogEntry> {
 /// Store id, vote and purged position of a log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct LogHeader {
-    /// Store id of the directory: [`crate::peer::Peer::store`].
+    /// Random id that the log directory got when it was created, so that a server that has lost its
+    /// disk can be recognised. See [`crate::peer::Peer::store`].
     pub(crate) store: u64,
     /// Newest vote; `None` before the first.
     pub(crate) vote: Option<Vote>,

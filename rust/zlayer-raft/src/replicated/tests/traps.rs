@@ -359,7 +359,8 @@ fn t7_a_committed_position_beyond_the_log_is_ignored() {
 }
 
 fn a_truncated_tail_stays_truncated(bug: Option<RaftBug>) {
-    // Short, so that the old tail is in the same segment; long, so that it is in others.
+    // With 10 entries, the truncated entries are in the same segment file as their replacements.
+    // With 400, they also fill earlier segment files.
     for length in [10, 400] {
         let fs = SimFs::default();
         let mut life = ScriptedLog::open(&fs, bug).unwrap();

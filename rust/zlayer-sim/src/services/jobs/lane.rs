@@ -50,8 +50,8 @@ pub(in crate::services) struct Lane {
     is_member: bool,
     program: Program,
     timeout_ms: Ms,
-    /// Time after the worker's lease expires from which the cluster may have reassigned the lane's
-    /// tasks.
+    /// Delay, counted from the expiry of the worker's lease, after which the cluster may have given
+    /// this replica's tasks to another node; `None` if the cluster waits for the worker.
     given_up_after: Option<Ms>,
     bug: Option<JobBug>,
     tasks: shipped::lane::Lane,

@@ -92,7 +92,8 @@ fn all_succeed(cluster: &mut Cluster, names: &[&str], within: Ms) -> Checked {
     starved(cluster).map_or(Ok(()), |name| Err(("starvation", format!("{name} gets nothing done"))))
 }
 
-/// Fill 25 nodes and a long queue with runs of different sizes. Every other project has a quota.
+/// Put the cluster under load: add 25 nodes, and submit enough runs of different sizes to fill them
+/// and leave a long queue. Every other project has a quota.
 pub(super) fn crowd(cluster: &mut Cluster, projects: u64, runs: u64) -> Checked {
     cluster.elections = 0;
     cluster.add_nodes(25, 8);

@@ -302,7 +302,8 @@ fn an_answer_that_is_read_late_is_counted_from_the_sending_of_its_report() {
     harness.now = sent.plus(9_000);
     harness.ack(link, 2, TTL_MS);
     harness.take();
-    // The lease ends 20 s after the sending: a whole TTL from now on would leave one second.
+    // The lease ends 20 s after the heartbeat was sent, and the ack took 9 s. Waiting a whole TTL
+    // from the ack would leave only one second of the lease, so the wait counts from `sent`.
     assert_eq!(harness.protocol.status().next_beat, Some(sent.plus(TTL_MS)));
 
     // Longer than the TTL: at once, but not in a tight loop.

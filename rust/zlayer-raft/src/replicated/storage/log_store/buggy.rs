@@ -28,7 +28,8 @@ pub(crate) struct BuggyLogStore {
 struct HeldBack {
     /// A vote that is written after the next entries.
     vote: Option<Vote>,
-    /// The callback that is called after the next one.
+    /// The flush callback of an append, held back so that it is called out of order, after the
+    /// callback of the next append.
     callback: Option<FlushCallback>,
 }
 

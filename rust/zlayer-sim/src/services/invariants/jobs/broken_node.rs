@@ -16,8 +16,8 @@ use crate::Ms;
 use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::Program;
 
-/// Time for which a node must have been schedulable before an entry relies on it, because the
-/// decision is older than the entry.
+/// Time for which a node must have been open to new tasks before this check expects the leader to
+/// have known that. A log entry is committed some time after the leader has decided it.
 const OPEN_MS: Ms = 10_000;
 
 /// The outcomes that the log has recorded for a run since it was last opened.
