@@ -19,14 +19,20 @@ _NAMED_MAX = 20
 async def left_over(
     backend: ApplyBackend, paths: Sequence[str], parts: Sequence[Part]
 ) -> list[str]:
-    """Return a warning for each. `paths` are the files and folders that declare `parts`."""
+    """Return a warning for each service or job that was applied from `paths` but is gone from them.
+
+    `paths` are the files and folders that declare `parts`.
+    """
     folders, files = _sources(paths)
     declared, warnings = {part.name for part in parts}, []
     departed: list[str] = []
     for folder in sorted(folders | {source.partition("/")[0] for source in files}):
-        for one in (await backend.applications.sources(folder))["items"]:
-            if one["name"] not in declared and (folder in folders or one["source"] in files):
-                name, kind, file = one["name"], one["kind"], one["source"].partition("/")[2]
+        for workload in (await backend.applications.sources(folder))["items"]:
+            if workload["name"] not in declared and (
+                folder in folders or workload["source"] in files
+            ):
+                name, kind = workload["name"], workload["kind"]
+                file = workload["source"].partition("/")[2]
                 departed += [name] * (kind == "service")
                 warnings.append(
                     f"{name} came from {file}, and is no longer declared there. It stays in the"
@@ -38,7 +44,7 @@ async def left_over(
 
 
 def _sources(paths: Sequence[str]) -> tuple[set[str], set[str]]:
-    """Return the ids of the folders, and the sources of the files."""
+    """Return the ids under which the cluster records these folders, and those of these files."""
     given = [Path(path) for path in paths if path != STDIN]
     folders = {folder_id(path) for path in given if os.path.isdir(path)}  # noqa: PTH112 - never raises
     files = {source_of(path) for path in given if not os.path.isdir(path)}  # noqa: PTH112

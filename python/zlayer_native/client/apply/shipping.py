@@ -43,7 +43,9 @@ class Shipper:
         self._packed: dict[tuple[Path, frozenset[str]], Packed] = {}
 
     async def prepare(self, part: Part) -> None:
-        """Replace the local paths of a part, whose `current` is known.
+        """Pack the local files of a service or job, and replace their paths in its declaration.
+
+        `part.current` must already be set.
 
         Raises:
             ConfigError: a file can't be read or packed.
@@ -62,8 +64,10 @@ class Shipper:
             if contents.size != stored.get("size"):
                 raise _OtherSize
 
-        tried = {_inside(folder, part.left_out)}
-        for left_out in (_inside(folder, files) for files in _left_out_by_others(part, folder)):
+        tried = {_files_inside(folder, part.left_out)}
+        for left_out in (
+            _files_inside(folder, files) for files in _left_out_by_others(part, folder)
+        ):
             if left_out not in tried:
                 tried.add(left_out)
                 with contextlib.suppress(_OtherSize):
@@ -103,13 +107,16 @@ def _with_artifact(shipment: Shipment, packed: Packed) -> Shipment:
 
 
 def _left_out_by_others(part: Part, artifact: Path) -> Iterator[Iterable[str]]:
-    """Yield what `service apply`, `apply -f FILE` and `apply -f FOLDER` leave out for this part."""
+    """Yield each set of files that another command would have left out of this artifact.
+
+    The commands are `service apply`, `apply -f FILE` and `apply -f FOLDER`, in this order.
+    """
     yield ()
     yield part.files
     with contextlib.suppress(ConfigError):  # That folder could not have been applied.
         yield Sources([str(Path(part.files[0]).parent if part.files else artifact)], {}, []).files
 
 
-def _inside(folder: Path, files: Iterable[str]) -> frozenset[str]:
+def _files_inside(folder: Path, files: Iterable[str]) -> frozenset[str]:
     real = map(os.path.realpath, files)
     return frozenset(file for file in real if Path(file).is_relative_to(folder))

@@ -1,4 +1,4 @@
-"""`needs`, which sets the order, and on the host's network also the names that resolve.
+"""Derives `needs`, which sets the start order and, on the host's network, which names resolve.
 
 In Compose every service can resolve all others. So besides `depends_on`, a service needs those that
 its variables, commands and mounted files name as hosts: in a private network only the data stores.
@@ -34,7 +34,8 @@ def carry_over(drafts: Sequence[Draft], ports: Ports) -> None:
             advice = "put it into `health.exec`, or others start too early"
             awaited.note("healthcheck", f"the image's HEALTHCHECK is not run: {advice}")
     for draft in drafts:
-        # A file of variables that all services share does not make a database need the others.
+        # Skip data stores: their variables may name other hosts only because all services share one
+        # `env_file`.
         if store_port(draft) is None or draft.is_job:
             _Mentions(draft, hosts, ports).follow()
     needed = {name for draft in drafts for name in draft.document["needs"]}
@@ -75,12 +76,12 @@ def _take_aliases(draft: Draft) -> list[str]:
 
 
 def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> list[Draft]:
-    """Set `needs`; return those that have to be healthy, but have no check."""
+    """Set `needs` from `depends_on`; return the needs that must be healthy but have no check."""
     unchecked = []
     needs = draft.document["needs"] = []
     for name, dependency in (draft.take("depends_on") or {}).items():
         if (needed := by_name.get(name)) is None:
-            continue  # It is optional, and its profile is off.
+            continue  # The dependency is optional, and its profile is not enabled.
         needs.append(name)
         if dependency.get("restart"):
             draft.note("depends_on.restart", "it restarts only when the address of a need changes")
@@ -92,7 +93,7 @@ def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> list[Draft
 
 
 class _Mentions:
-    """The hosts that one service names."""
+    """Finds the host names of other services in one service's variables, commands and files."""
 
     def __init__(self, draft: Draft, hosts: Mapping[str, Draft], ports: Ports) -> None:
         self._draft = draft
@@ -108,7 +109,7 @@ class _Mentions:
         document = self._draft.document
         for key, value in self._draft.block("env").items():
             is_host = bool(_HOST_VARIABLE.fullmatch(key))
-            document["env"][key] = self._followed(value, key, is_host=is_host)
+            document["env"][key] = self._follow_hosts_in(value, key, is_host=is_host)
         commands = [
             document.get("args"),
             document.get("exec"),
@@ -117,14 +118,14 @@ class _Mentions:
         for words in filter(None, commands):
             for at, word in enumerate(words):
                 is_host = at > 0 and words[at - 1] in ("-h", "--host")
-                words[at] = self._followed(word, "its command", is_host=is_host)
+                words[at] = self._follow_hosts_in(word, "its command", is_host=is_host)
         for path, text in self._draft.settings.items():
             without_comments = re.sub(r"(?m)^\s*#.*", "", text)
-            if self._followed(without_comments, path) != without_comments:
+            if self._follow_hosts_in(without_comments, path) != without_comments:
                 advice = "write the service's own name there"
                 self._draft.note("volumes", f"{path} names a service by an alias: {advice}")
 
-    def _followed(self, text: str, place: str, *, is_host: bool = False) -> str:
+    def _follow_hosts_in(self, text: str, place: str, *, is_host: bool = False) -> str:
         def replaced(match: re.Match[str]) -> str:
             before = text[: match.start()][-20:]
             port = _PORT.match(text, match.end())
@@ -137,28 +138,28 @@ class _Mentions:
             if port and int(port[1]) < 1 << 16:
                 self._ports.add(target, int(port[1]))
             if not self._draft.networks:
-                self._need(target, place)
+                self._add_need(target, place)
                 return target.name
             is_other_store = store_port(target) and target is not self._draft
-            if is_other_store and not self._needs(target, self._draft):
-                self._need(target, place)
+            if is_other_store and not self._depends_on(target, self._draft):
+                self._add_need(target, place)
             return match[0]
 
         return self._name.sub(replaced, text)
 
-    def _need(self, target: Draft, place: str) -> None:
+    def _add_need(self, target: Draft, place: str) -> None:
         draft = self._draft
         if target is draft:
             advice = "write ${REPLICA_ADDRESS} or localhost"
             draft.note("hostname", f"{place} has its own name, which it can't resolve: {advice}")
-        elif self._needs(target, draft):
+        elif self._depends_on(target, draft):
             reason = f"which it can't resolve, because {target.name} needs it"
             advice = "write a node's address, or a route's host"
             draft.note("depends_on", f"{place} names {target.name}, {reason}: {advice}")
         elif target.name not in draft.document["needs"]:
             draft.document["needs"].append(target.name)
 
-    def _needs(self, source: Draft, other: Draft) -> bool:
+    def _depends_on(self, source: Draft, other: Draft) -> bool:
         """Whether `source` needs `other`, directly or not."""
         seen: set[str] = set()
         todo = [source.name]

@@ -42,10 +42,10 @@ class Project:
     """A Compose project, as Compose has resolved it.
 
     Attributes:
-        model: their meaning, in which `stand_ins` replace the passwords of `variables`.
+        model: the resolved files, with placeholders in place of the passwords in `variables`.
         written: the same before variables are replaced, with the services of all profiles.
-        variables: the values of those that the files use; None if one is not set.
-        stand_ins: the variable that each stands for.
+        variables: the value of each variable that the files use; None if it is not set.
+        stand_ins: for each placeholder, the name of the variable that it replaces.
         blank: variables that Compose has replaced by an empty text.
         folder: the project's folder.
     """
@@ -76,7 +76,7 @@ def read_project(
     with_files = [*compose, *(f"--file={item.absolute()}" for item in files)]
     with_files += (f"--profile={profile}" for profile in profiles)
 
-    written, uses = _written(label, with_files, files)
+    written, uses = _read_uninterpolated(label, with_files, files)
     sources = [*written.get("secrets", {}).values(), *written.get("configs", {}).values()]
     names = {use["name"] for use in uses}
     names |= {name for source in sources if (name := (source or {}).get("environment"))}
@@ -98,7 +98,7 @@ def read_project(
     return Project(_unescaped(model), written, folder, variables, stand_ins, blank)
 
 
-def _written(
+def _read_uninterpolated(
     label: str, compose: list[str], files: Sequence[Path]
 ) -> tuple[dict[str, Any], list[re.Match[str]]]:
     """Return the project before its variables are replaced, and each use of a variable."""
@@ -106,15 +106,16 @@ def _written(
     try:
         written, _ = _config(label, compose, "--no-interpolate")
     except ConfigError as refusal:
-        # Compose also validates what it has not replaced, such as `pull_policy: ${POLICY}`.
-        # If the files are really invalid, it says so again when it is asked for their meaning.
+        # Compose also validates values with unreplaced variables, such as `pull_policy: ${POLICY}`.
+        # If the files are really invalid, the later call that replaces the variables fails too.
         try:
             listed, _ = _config(label, compose, "--variables")
             written = read_raw(files)
         except (ConfigError, OSError, ValueError):
             raise refusal from None
     uses = [match for match in VARIABLE.finditer(json.dumps(written)) if match["name"]]
-    for name in listed.keys() - {use["name"] for use in uses}:  # Of `include` and `extends`.
+    # Add the variables of files that are reached through `include` and `extends`.
+    for name in listed.keys() - {use["name"] for use in uses}:
         has_default = listed[name].get("DefaultValue") or listed[name].get("PresenceValue")
         uses += VARIABLE.finditer(f"${{{name}{':-' * bool(has_default)}}}")
     return written, uses
@@ -210,6 +211,6 @@ def _without_values(errors: str) -> str:
 
 
 def _unescaped(model: dict[str, Any]) -> dict[str, Any]:
-    """Undo the `$$` that Compose writes for each `$`, so that its answer is a Compose file."""
+    """Replace `$$` with `$`. Compose escapes each `$` to keep its output a valid Compose file."""
     unescaped: dict[str, Any] = json.loads(json.dumps(model).replace("$$", "$"))
     return unescaped

@@ -109,7 +109,7 @@ class Remote:
         return {flag: str(value) for flag, value in given.items() if value}
 
     def is_default_implied(self) -> bool:
-        """Whether neither a variable nor the context chooses another project than `default`."""
+        """Whether commands without `--project` act in the project `default`."""
         try:
             return replace(self, project=None)._project() in ("", DEFAULT)
         except ConfigError:
@@ -131,7 +131,7 @@ class Remote:
         return self.context
 
     def _project(self) -> str:
-        if self.project is not None:  # An empty one must not stand for `default`.
+        if self.project is not None:  # Reject an empty name, instead of treating it as `default`.
             return checked_project(self.project, "project")
         if project := os.environ.get(PROJECT_VARIABLE):
             return checked_project(project, PROJECT_VARIABLE)
@@ -148,7 +148,7 @@ class Remote:
             addresses = parse_addresses(LOCAL_ADDR if self.addr is None else self.addr)
             return (
                 addresses,
-                self._own(addresses) or find_secret(self.token_file, addresses),
+                self._explicit_secret(addresses) or find_secret(self.token_file, addresses),
                 self.ca,
             )
         context = context_file.load().get(name)
@@ -156,7 +156,7 @@ class Remote:
         addresses = parse_addresses(",".join(context.addresses) if addr is None else addr)
         ca = self._if_typed("ca", self.ca) or (Path(context.ca_file) if context.ca_file else None)
         typed_file = self._if_typed("token_file", self.token_file)
-        if own := self._own(addresses):
+        if own := self._explicit_secret(addresses):
             secret = own
         elif typed_file is None and context.token:
             check_secrecy(addresses)
@@ -169,7 +169,7 @@ class Remote:
             secret = find_secret(self.token_file, addresses)
         return addresses, secret, ca
 
-    def _own(self, addresses: tuple[Address, ...]) -> Secret | None:
+    def _explicit_secret(self, addresses: tuple[Address, ...]) -> Secret | None:
         if not self.token:
             return None
         check_secrecy(addresses)

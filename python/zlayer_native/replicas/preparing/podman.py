@@ -22,7 +22,8 @@ from zlayer_native.system.files.state_files import read_state
 
 #: Seconds without progress after which a pull is abandoned. There is no limit on the total time.
 _STALL_SECS = 120.0
-#: Bytes that count as progress: an idle Podman writes a few to itself.
+#: Minimum bytes that Podman must write to count as making progress, since it writes a few even when
+#: idle.
 _PROGRESS_BYTES = 4096
 _POLL_SECS = 0.5
 _PASSED = re.compile(
@@ -196,7 +197,7 @@ def pull(
     def watch(pid: int) -> None:
         nonlocal seen, since
         fetched = trees.size_of(Path(scratch))
-        written = max(fetched, _written(pid))
+        written = max(fetched, _bytes_written(pid))
         # Podman writes each byte three times: as a download, into a pipe, and unpacked.
         if fetched > max_bytes or written > 4 * max_bytes:
             raise too_large
@@ -239,7 +240,7 @@ def health_check_of(folder: Path, image_id: str) -> Any:
     return None
 
 
-def _written(pid: int) -> int:
+def _bytes_written(pid: int) -> int:
     try:
         return int(Path(f"/proc/{pid}/io").read_text().split()[3])
     except OSError:

@@ -58,7 +58,8 @@ class Entry(NamedTuple):
     #: Relative to the `Folder`.
     name: str
     status: os.stat_result
-    #: Its folder's descriptor, for `dir_fd`, and its name there. Valid until the walk continues.
+    #: The descriptor of the entry's folder, for `dir_fd`; `base` is the entry's name in that
+    #: folder. The descriptor is valid until the walk continues.
     parent: int | None
     base: str
 
@@ -214,7 +215,7 @@ class Folder:
         try:
             if not (crosses_mounts or _is_same_mount(self.fd, current)):
                 raise MountInside(self.path / name)
-            remaining = _listed(current)
+            remaining = _names_in_reverse(current)
             while remaining or above:
                 if not remaining:
                     remaining, outer, base, status = above.pop()
@@ -241,7 +242,7 @@ class Folder:
                                 raise MountInside(self.path / prefix / base)
                             # The walk must be able to return through `..`.
                             os.lstat("..", dir_fd=inner)
-                            names = _listed(inner)
+                            names = _names_in_reverse(inner)
                             above.append((remaining, os.fstat(current), base, entry.status))
                             os.dup2(inner, current, inheritable=False)
                         remaining, prefix = names, f"{prefix}{base}/"
@@ -316,7 +317,10 @@ class Folder:
 
 
 def _is_same_mount(first: int, second: int | None) -> bool:
-    """Whether two open folders are on one mount. Linux checks that before it refuses a rename."""
+    """Return whether two open folders are on the same mount.
+
+    Renaming `.` always fails, but Linux checks the mounts first and reports a difference as EXDEV.
+    """
     try:
         os.rename(".", ".", src_dir_fd=first, dst_dir_fd=second)
     except OSError as error:
@@ -344,7 +348,7 @@ def _closing(descriptor: int) -> Iterator[int]:
         os.close(descriptor)
 
 
-def _listed(folder: int) -> list[str]:
+def _names_in_reverse(folder: int) -> list[str]:
     return sorted(os.listdir(folder), reverse=True)
 
 
@@ -378,7 +382,8 @@ def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
         flags &= ~NONBLOCK
     if (descriptor := _openat2(start, "/".join(parts), flags & ~NOFOLLOW, mode)) >= 0:
         return descriptor
-    # Linux before 5.6 has no openat2. After any other error, this finds the component that failed.
+    # Open one component at a time. Linux before 5.6 has no openat2, and after any other error this
+    # finds the component that failed.
     shown = within.path if within else Path()
     with contextlib.ExitStack() as opened:
         for part in parts[:-1]:

@@ -27,7 +27,8 @@ _MPI_LIBRARY, _LINKS_BYTES = re.compile(rb"\0libmpi\w*\.so"), 4 << 20
 
 def srun(words: list[str], folder: str) -> int:
     """Run a step in the job of this folder; return the highest exit code of its tasks."""
-    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:  # The caller has closed a stream.
+    # If the caller closed stdin, stdout or stderr, fill that descriptor with /dev/null.
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
         pass
     os.close(descriptor)
     env = read_variables()
@@ -58,10 +59,10 @@ class _Step:
         self._loop = Loop()
         self._channel = Channel(self._loop, open_socket(folder), self._receive)
         self._number: int | None = None
-        #: The start orders of the nodes that are not done, and the exit codes by rank.
+        #: The start order of each node whose tasks have not finished, and the exit codes by rank.
         self._nodes: dict[int, Message] = {}
         self._codes: dict[int, int] = {}
-        #: The nodes that read the input, and those that have yet to take its last part.
+        #: The nodes whose tasks read stdin, and those that have not yet consumed its latest chunk.
         self._readers: set[int] = set()
         self._behind: set[int] = set()
         self._input = 0
@@ -84,11 +85,11 @@ class _Step:
             self._output.write(message["rank"], message["stream"], message["data"])
             self._send(node, {"kind": "written", "size": len(message["data"])})
         elif kind == "taken":
-            self._taken(node, wants_more=message["wants_more"])
+            self._on_input_taken(node, wants_more=message["wants_more"])
         elif kind == "exit":
-            self._exited(node, message["rank"], message["code"])
+            self._on_task_exit(node, message["rank"], message["code"])
         elif kind in ("done", "lost") and node in self._nodes:
-            self._done(node, message)
+            self._on_node_done(node, message)
         elif kind == "waiting" and "quiet" not in self._options.given:
             _say("the step waits for cores or GPUs that other steps hold; --overlap shares them")
         elif kind == "aborted":
@@ -145,7 +146,7 @@ class _Step:
             self._signal(number)
             self._loop.after(KILL_AFTER_SECS, lambda: self._signal(signal.SIGKILL))
 
-    def _exited(self, node: int, rank: int, code: int) -> None:
+    def _on_task_exit(self, node: int, rank: int, code: int) -> None:
         self._output.flush(rank)
         if not self._codes and (seconds := self._options.number("wait")):
             reason = f"its first task ended {seconds} s ago"
@@ -157,16 +158,16 @@ class _Step:
             if self._options.number("kill-on-bad-exit"):
                 self._end(f"task {rank} has failed")
 
-    def _done(self, node: int, message: Message) -> None:
+    def _on_node_done(self, node: int, message: Message) -> None:
         order = self._nodes.pop(node)
         for task in order["tasks"]:
             self._output.flush(task["rank"])
-        self._taken(node, wants_more=False)
+        self._on_input_taken(node, wants_more=False)
         self._is_cut_short |= message["kind"] == "lost"
         if message.get("has_failed"):
             _say(f"error: Node failure on {order['env']['SLURMD_NODENAME']}")
 
-    def _taken(self, node: int, *, wants_more: bool) -> None:
+    def _on_input_taken(self, node: int, *, wants_more: bool) -> None:
         self._behind.discard(node)
         if not wants_more:
             self._readers.discard(node)
@@ -191,7 +192,7 @@ class _Step:
 
 
 def _is_mpi_program(name: str) -> bool:
-    """Whether a program is linked to an MPI library, whose name is then near its start."""
+    """Whether a program is linked to MPI. The library's name would be near the file's start."""
     for folder in [""] if "/" in name else os.get_exec_path():
         path = os.path.join(folder, name)
         if os.path.isfile(path):
