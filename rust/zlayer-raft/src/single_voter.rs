@@ -149,7 +149,7 @@ impl LoadedState {
     fn replay(&mut self, index: u64, bytes: &[u8], levels: LevelRange) -> Result<(), String> {
         match decode_record(bytes)? {
             SingleVoterRecord::Entry(entry) => {
-                spoken_levels::check_apply(levels, &self.state, &entry.command)?;
+                spoken_levels::check_command_is_supported(levels, &self.state, &entry.command)?;
                 self.state.apply(index, &entry);
             }
             SingleVoterRecord::Elected { term } => self.term = self.term.max(term),

@@ -23,7 +23,7 @@ pub(crate) fn check_command(
 }
 
 /// Checks that a server that supports `levels` can apply a command to a state, before it does.
-pub(crate) fn check_apply(
+pub(crate) fn check_command_is_supported(
     levels: LevelRange,
     state: &State,
     command: &Command,

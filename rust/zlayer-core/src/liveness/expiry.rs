@@ -65,7 +65,7 @@ impl LivenessEngine {
             self.watch.record_tick(now, &self.limits)
         };
         let mut budget = self.limits.decisions_max;
-        self.propose_unsettled(now, &mut budget, out);
+        self.propose_changes_of_refreshed_nodes(now, &mut budget, out);
         self.propose_damped(now, &mut budget, out);
         if let Some(horizon) = horizon {
             self.suspect_awaited(now, &mut budget, out);
@@ -75,7 +75,7 @@ impl LivenessEngine {
         self.backlog = budget == 0;
     }
 
-    pub(super) fn propose_unsettled(
+    pub(super) fn propose_changes_of_refreshed_nodes(
         &mut self,
         now: MonoMs,
         budget: &mut usize,

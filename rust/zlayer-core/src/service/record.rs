@@ -178,7 +178,7 @@ pub struct FormerReplica {
 impl VersionRecord {
     /// Create a version. The control state chooses the values of its secrets.
     pub fn new(mut spec: Spec, at_ms: UnixMs, by: &str) -> Self {
-        spec.take_only();
+        spec.take_task_selection();
         let note = spec.note.take().and_then(VersionNote::kept);
         Self { note, spec, at_ms, by: by.to_owned(), secrets: SortedMap::new() }
     }

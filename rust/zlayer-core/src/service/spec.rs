@@ -282,7 +282,7 @@ impl Spec {
 
     /// Remove and return `job.only`, the selection of tasks to run. It belongs to one request, and
     /// is not stored in a version.
-    pub fn take_only(&mut self) -> Option<Only> {
+    pub fn take_task_selection(&mut self) -> Option<Only> {
         self.job.as_mut()?.only.take()
     }
 

@@ -71,7 +71,7 @@ impl Guard {
 
     /// Tell watchers about the job replicas (lanes) that have changed, once the delay for batching
     /// those changes has passed.
-    pub(super) fn flush_lane_changes(&mut self, now: Now) {
+    pub(super) fn notify_watchers_of_task_progress(&mut self, now: Now) {
         if self.lane_changes.due.take_if(|due| *due <= now.boot).is_some() {
             for name in std::mem::take(&mut self.lane_changes.names) {
                 self.changed(&name);

@@ -328,7 +328,7 @@ impl Guard {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         entry.log.keep(entry.replica.spec.logs.keep_stopped_ms, Some(now.unix));
         self.kept.add(now, name, entry.replica.spec.fence, entry.log.label());
-        self.schedule_cap_check(now, true);
+        self.schedule_log_size_check(now, true);
         self.answer_followers(name);
     }
 
@@ -354,7 +354,7 @@ impl Guard {
         };
         let new_file =
             log.write(now.unix, Stream::Guard, format!("{text}\n").as_bytes(), &replica.spec.logs);
-        self.schedule_cap_check(now, new_file);
+        self.schedule_log_size_check(now, new_file);
         self.answer_followers(name);
     }
 }

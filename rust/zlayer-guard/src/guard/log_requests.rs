@@ -64,7 +64,7 @@ impl Guard {
             self.kept.add(now, name, fence, log.label());
             new_file
         };
-        self.schedule_cap_check(now, new_file);
+        self.schedule_log_size_check(now, new_file);
         self.answer_followers(name);
         Ok(())
     }

@@ -293,7 +293,7 @@ impl Guard {
             self.drive(now, &name, ReplicaEvent::Tick);
         }
         self.abandoned.tick(now);
-        self.flush_lane_changes(now);
+        self.notify_watchers_of_task_progress(now);
         self.answer_expired_follows(now);
         self.expire_check(now);
         self.prune_logs(now);

@@ -89,7 +89,7 @@ impl Guard {
                 Ok(length) => {
                     let policy = &entry.replica.spec.logs;
                     let new_file = entry.log.write(now.unix, stream, &buffer[..length], policy);
-                    self.schedule_cap_check(now, new_file);
+                    self.schedule_log_size_check(now, new_file);
                     self.answer_followers(name);
                 }
                 Err(rustix::io::Errno::INTR) => {}
@@ -110,7 +110,7 @@ impl Guard {
     }
 
     /// Schedules a check of the logs' total size if a new file was begun, at most once a second.
-    pub(super) fn schedule_cap_check(&mut self, now: Now, new_file: bool) {
+    pub(super) fn schedule_log_size_check(&mut self, now: Now, new_file: bool) {
         if new_file && self.cap_due.is_none() {
             self.cap_due = Some(now.boot + 1_000);
         }

@@ -12,7 +12,7 @@ use zlayer_collections::SortedMap;
 use super::abandoned::{AbandonedStart, StartKind};
 use super::entry::ProbeRun;
 use super::lifecycle::pipe;
-use super::starts::start_dependency;
+use super::starts::describe_start_blocker;
 use super::{Child, Guard, Source};
 use crate::policy::Now;
 use crate::policy::container::CANCEL_SIGNAL;
@@ -169,7 +169,7 @@ impl Guard {
         }
         let Some(HealthSpec { probe, timeout_ms, .. }) = &spec.health else { return };
         let source = match probe {
-            Probe::Exec { argv } => start_dependency(spec, argv, report),
+            Probe::Exec { argv } => describe_start_blocker(spec, argv, report),
             _ => "the file system of the worker's Python".into(),
         };
         let detail = format!("no answer within {timeout_ms} ms from {source}");

@@ -82,11 +82,11 @@ impl Guard {
 
 /// Describe why a start is stuck.
 pub(super) fn describe_stuck_start(spec: &Spec, argv: &[String], report: &StartReport) -> String {
-    format!("no answer from {}", start_dependency(spec, argv, report))
+    format!("no answer from {}", describe_start_blocker(spec, argv, report))
 }
 
 /// Name what the start of a replica's program, probe or command waits for.
-pub(super) fn start_dependency(spec: &Spec, argv: &[String], report: &StartReport) -> String {
+pub(super) fn describe_start_blocker(spec: &Spec, argv: &[String], report: &StartReport) -> String {
     let program = argv.first().map_or("", |name| spec.written.get(name).unwrap_or(name));
     let resource = match &spec.workdir {
         _ if spec.container.is_some() => {

@@ -58,10 +58,10 @@ impl Replicated {
         transport: Arc<dyn Transport>,
         environment: Environment,
     ) -> Result<Self, OpenError> {
-        Self::open_planted(options, transport, environment, PlantedRaftBug::default())
+        Self::open_with_planted_bug(options, transport, environment, PlantedRaftBug::default())
     }
 
-    pub(crate) fn open_planted(
+    pub(crate) fn open_with_planted_bug(
         options: ReplicatedOptions,
         transport: Arc<dyn Transport>,
         environment: Environment,

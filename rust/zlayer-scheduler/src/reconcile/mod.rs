@@ -43,7 +43,7 @@ pub use crashes::Crashes;
 pub use job::{Surroundings, reconcile_job};
 pub use observed::{Loss, Observed, SharedView, Unconfirmed, View};
 pub(crate) use places::bound_node;
-pub use plan::{reconcile, reconcile_unheard};
+pub use plan::{reconcile, reconcile_without_reports};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::PlanBug;
 #[cfg(not(feature = "planted-bugs"))]

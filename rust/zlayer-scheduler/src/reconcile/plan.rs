@@ -28,7 +28,7 @@ pub fn reconcile(service: &ServiceRecord, fleet: &mut Fleet, view: &View, now: M
 /// correct whatever they report.
 ///
 /// Empty slots are filled unless an update is in progress. The rollout does not advance.
-pub fn reconcile_unheard(
+pub fn reconcile_without_reports(
     service: &ServiceRecord,
     fleet: &mut Fleet,
     view: &View,

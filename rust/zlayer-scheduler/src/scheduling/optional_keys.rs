@@ -36,7 +36,7 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
         job.keep_results_for_ms.take_if(|_| !keeps_results(state));
     }
     let note = spec.note.take();
-    let only = spec.take_only();
+    let only = spec.take_task_selection();
     let known = state.service(&request.name);
     let current = known.and_then(|known| known.spec(known.declared()).ok());
     // First compare the spec with the keys as they are stored, because an unchanged file must not

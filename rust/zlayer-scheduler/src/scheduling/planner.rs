@@ -128,7 +128,7 @@ impl Planner {
             self.touch(state.services_after("").map(|service| service.name.clone()));
         }
         self.touch(touched.names);
-        self.touch_volume_users(state);
+        self.mark_volume_users_due(state);
         for (node, report) in self.early.take_due(state, now) {
             self.take_report(state, node, &report, now);
         }
@@ -218,11 +218,11 @@ impl Planner {
 
     fn take_report(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
         let (names, failed) = self.fleet.take_report(state, node, report, now);
-        self.touch_by_report(names);
+        self.mark_due_after_report(names);
         if state.node(node).is_some() {
             self.fleet.disks.set(node, &report.volumes);
             self.fleet.disks.recheck_node(node);
-            self.touch_volume_users(state);
+            self.mark_volume_users_due(state);
         }
         self.record_remarks(state, node, report);
         self.record_left_files(state, node, report);
@@ -234,7 +234,7 @@ impl Planner {
     }
 
     /// Mark as due the users of the volumes whose copies have changed.
-    fn touch_volume_users(&mut self, state: &State) {
+    fn mark_volume_users_due(&mut self, state: &State) {
         let keys = std::mem::take(&mut self.fleet.disks.changed);
         self.touch(keys.iter().flat_map(|key| state.users_of(key)).map(|user| user.name.clone()));
     }

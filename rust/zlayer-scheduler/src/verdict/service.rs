@@ -141,7 +141,7 @@ impl ServiceFacts {
 
     /// Do not count a rollback against a service that was only rolled back with its application.
     /// The release already reports that failure.
-    pub fn excuse_return(&mut self, state: &State, service: &ServiceRecord) {
+    pub fn excuse_application_rollback(&mut self, state: &State, service: &ServiceRecord) {
         if self.phase == Phase::RolledBack
             && state.application_of(service).is_some_and(|app| app.has_rolled_back(service))
         {

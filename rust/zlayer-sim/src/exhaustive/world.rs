@@ -132,7 +132,7 @@ impl World {
             let mut reports = Vec::new();
             for machine in &mut self.machines {
                 if machine.worker == Worker::Up {
-                    promises::check_stops_on_return(machine)?;
+                    promises::check_returning_node_keeps_replicas(machine)?;
                 }
                 let report = machine.work(now, &self.leader.state, self.data_format);
                 reports.extend(report.map(|report| (machine.node, report)));

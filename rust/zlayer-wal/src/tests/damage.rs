@@ -29,7 +29,7 @@ fn three_batches() -> (SimFs, PathBuf) {
 
 /// Creates a segment with two batches. The second holds `records`, and starts `shift` bytes into a sector. Returns the
 /// disk, the segment's path and the second batch's offset.
-fn one_last_batch(shift: usize, records: &[&[u8]]) -> (SimFs, PathBuf, usize) {
+fn disk_with_two_batches(shift: usize, records: &[&[u8]]) -> (SimFs, PathBuf, usize) {
     let fs = SimFs::default();
     let dir = LogDir::open(Arc::new(fs.clone()), "/log".into(), owner()).unwrap();
     let limits = WalLimits { segment_bytes: 1 << 20, ..SMALL };
@@ -48,7 +48,7 @@ fn one_last_batch(shift: usize, records: &[&[u8]]) -> (SimFs, PathBuf, usize) {
     (fs, PathBuf::from("/log/0000000001-00000000000000000001.wal"), batch_offset)
 }
 
-/// Opens the log of [`one_last_batch`]. Returns the number of records.
+/// Opens the log of [`disk_with_two_batches`]. Returns the number of records.
 fn count_records(fs: &SimFs) -> Result<u64, WalError> {
     let dir = LogDir::open(Arc::new(fs.after_kill()), "/log".into(), owner())?;
     let wal = dir.recover(SMALL, 0, &mut |_, _| Ok(()))?;
@@ -75,7 +75,7 @@ fn damage_to_any_byte_of_the_last_batch_is_detected() {
         .iter()
         .flat_map(|records| [0, 8, 488, 496, 504].map(|batch_offset| (records, batch_offset)))
     {
-        let (fs, path, batch_offset) = one_last_batch(shift, records);
+        let (fs, path, batch_offset) = disk_with_two_batches(shift, records);
         assert_eq!(count_records(&fs).unwrap(), 1 + records.len() as u64);
         let bytes = fs.read(&path).unwrap();
         let end = batch_offset + 32 + records.iter().map(|record| 4 + record.len()).sum::<usize>();
@@ -110,7 +110,7 @@ fn damage_to_any_byte_of_the_last_batch_is_detected() {
 fn a_batch_with_missing_sectors_is_a_torn_tail() {
     let long = [b'x'; 900];
     for shift in [0, 8, 488, 496, 504] {
-        let (fs, path, batch_offset) = one_last_batch(shift, &[&long, b"and", &long]);
+        let (fs, path, batch_offset) = disk_with_two_batches(shift, &[&long, b"and", &long]);
         let bytes = fs.read(&path).unwrap();
         let end = batch_offset + 32 + 3 * 4 + 1_803;
         let sectors: Vec<_> = (batch_offset / 512..=(end - 1) / 512).collect();
@@ -137,7 +137,7 @@ fn a_batch_with_missing_sectors_is_a_torn_tail() {
 fn a_file_that_ends_within_a_batch_has_a_torn_tail() {
     let long = [b'x'; 900];
     for shift in [0, 8, 488, 496, 504] {
-        let (fs, path, batch_offset) = one_last_batch(shift, &[&long, b"and", b"", &long]);
+        let (fs, path, batch_offset) = disk_with_two_batches(shift, &[&long, b"and", b"", &long]);
         for length in 1..32 + 4 * 4 + 1_803 {
             let fs = fs.copy();
             let mut file = fs.open(&path).unwrap();

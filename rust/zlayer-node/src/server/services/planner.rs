@@ -26,7 +26,7 @@ use super::job_document::JobDocument;
 use super::job_listing;
 use super::quota::ServiceQuota;
 use super::remarks;
-use super::verdicts::{Judge, excuse_return};
+use super::verdicts::{Judge, excuse_application_rollback};
 use crate::answers::jobs::{JobView, JobsPage};
 use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::cluster_clock::ClusterClock;
@@ -447,7 +447,7 @@ impl SharedPlanner {
                 return service.weight();
             }
             let (mut tally, is_counted) = tallies.get(planner, service, now);
-            excuse_return(state, service, &mut tally.facts);
+            excuse_application_rollback(state, service, &mut tally.facts);
             survey.service(&service.name, &tally.facts);
             if is_counted { service.weight() } else { 1 }
         });

@@ -23,11 +23,15 @@ use super::job_document::JobDocument;
 /// response. That takes a few milliseconds.
 pub(super) const EXPLAINED_MAX: usize = 200_000;
 
-/// Call [`ServiceFacts::excuse_return`], locking the state only for the few services that it may
+/// Call [`ServiceFacts::excuse_application_rollback`], locking the state only for the few services that it may
 /// concern.
-pub(super) fn excuse_return(state: &StateView, service: &ServiceRecord, facts: &mut ServiceFacts) {
+pub(super) fn excuse_application_rollback(
+    state: &StateView,
+    service: &ServiceRecord,
+    facts: &mut ServiceFacts,
+) {
     if facts.abandoned.is_some() {
-        state.with_state(|state| facts.excuse_return(state, service));
+        state.with_state(|state| facts.excuse_application_rollback(state, service));
     }
 }
 
@@ -52,7 +56,7 @@ impl<'a> Judge<'a> {
     /// As [`Judge::service`], with the replicas already counted.
     pub(super) fn service_with_tally(&self, service: &ServiceRecord, mut tally: Tally) -> Judged {
         let facts = &mut tally.facts;
-        excuse_return(self.state, service, facts);
+        excuse_application_rollback(self.state, service, facts);
         if self.explained.get() <= EXPLAINED_MAX {
             facts.check_fit(self.planner.fleet(), service);
         }

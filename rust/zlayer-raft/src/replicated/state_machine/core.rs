@@ -17,7 +17,7 @@ use crate::replicated::planted::{PlantedRaftBug, RaftBug};
 use crate::replicated::storage::snapshot_contents::{AppliedMeta, SnapshotContents};
 use crate::replicated::storage::snapshot_store::SnapshotStore;
 use crate::replicated::types::{LogEntry, Payload, StoredMembership};
-use crate::spoken_levels::check_apply;
+use crate::spoken_levels::check_command_is_supported;
 use crate::state_view::StateView;
 
 /// A snapshot starts at the latest when `1 / KEPT_SHARES` of the log's memory limit has been
@@ -130,7 +130,9 @@ impl StateMachineCore {
                 // the state.
                 if command.command.raises_to().is_some() {
                     let levels = self.levels;
-                    self.view.with_state(|state| check_apply(levels, state, &command.command))?;
+                    self.view.with_state(|state| {
+                        check_command_is_supported(levels, state, &command.command)
+                    })?;
                 }
                 let (outcome, revision) = self.view.apply(index, &command);
                 self.publish_revision(revision);

@@ -4,7 +4,7 @@ use zlayer_core::feature_level::LevelRange;
 use zlayer_core::state::State;
 
 use crate::codec;
-use crate::spoken_levels::check_apply;
+use crate::spoken_levels::check_command_is_supported;
 
 /// The state of a single voter's log during the replay.
 pub(super) struct SingleVoterLog {
@@ -30,7 +30,7 @@ impl SingleVoterLog {
         self.last = index;
         match codec::decode_record(bytes)? {
             codec::SingleVoterRecord::Entry(entry) => {
-                check_apply(levels, &self.state, &entry.command)?;
+                check_command_is_supported(levels, &self.state, &entry.command)?;
                 self.state.apply(index, &entry);
             }
             codec::SingleVoterRecord::Elected { term } => self.term = self.term.max(term),

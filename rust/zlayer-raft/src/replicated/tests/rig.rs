@@ -132,8 +132,12 @@ impl Cluster {
             runtime: None,
         };
         let transport = self.network.transport(id);
-        let server =
-            Arc::new(Replicated::open_planted(options, transport, environment, self.planted)?);
+        let server = Arc::new(Replicated::open_with_planted_bug(
+            options,
+            transport,
+            environment,
+            self.planted,
+        )?);
         self.network.connect(id, &server);
         slot.server = Some(Arc::clone(&server));
         Ok(server)

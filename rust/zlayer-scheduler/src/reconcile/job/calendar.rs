@@ -8,7 +8,11 @@ use zlayer_core::service::calendar::without_run;
 
 /// Outside the project `default`, keep a scheduled run from replacing the runs of other owners. If
 /// the feature level cannot express that yet, the scheduled run is skipped.
-pub(super) fn spare_others(service: &ServiceRecord, has_owners_level: bool, step: &mut JobStep) {
+pub(super) fn spare_runs_of_other_owners(
+    service: &ServiceRecord,
+    has_owners_level: bool,
+    step: &mut JobStep,
+) {
     let schedule = service.job_spec().and_then(|spec| spec.schedule.as_ref());
     if let Some(firing) = step.firing.as_mut().filter(|firing| firing.instant.is_some())
         && schedule.is_some_and(|schedule| schedule.overlap == Overlap::Replace)

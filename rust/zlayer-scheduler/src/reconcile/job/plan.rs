@@ -51,7 +51,7 @@ pub fn reconcile_job(
         let firing = firing(job, schedule, time);
         step.firing = if around.is_suspended { firing.map(without_run) } else { firing };
     }
-    calendar::spare_others(&after, view.has_owners_level, &mut step);
+    calendar::spare_runs_of_other_owners(&after, view.has_owners_level, &mut step);
     if let Some(firing) = step.firing {
         after.fire(firing, step.spares_others, time);
     }

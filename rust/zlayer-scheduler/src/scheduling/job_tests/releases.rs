@@ -171,7 +171,7 @@ fn service_rolled_back_for_anothers_failure_is_healthy() {
         let service = rig.state.service(name).unwrap();
         let mut facts = ServiceFacts::gather(&rig.planner, service, MonoMs(rig.now));
         let alone = facts.verdict().health;
-        facts.excuse_return(&rig.state, service);
+        facts.excuse_application_rollback(&rig.state, service);
         (alone, facts.verdict().health)
     };
     assert_eq!(health_of("api"), (HealthState::Failed, HealthState::Failed));
@@ -544,7 +544,7 @@ fn a_restore_skips_the_numbers_that_lost_releases_may_have_had() {
 }
 
 #[test]
-fn a_release_that_gives_a_version_its_first_replicas_is_judged_by_them() {
+fn release_that_scales_up_from_zero_succeeds_only_if_its_replicas_are_healthy() {
     for (tag, succeeds) in [("1", true), ("broken", false)] {
         let mut rig = newest_cluster();
         for replicas in [Some(0), Some(2)] {

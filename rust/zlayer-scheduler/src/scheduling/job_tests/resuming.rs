@@ -15,12 +15,12 @@ fn cluster(nodes: usize) -> Rig {
     for _ in 0..nodes {
         rig.add_node(4, Some(RESUME_LEVEL));
     }
-    set_storing(&mut rig, true);
+    set_workers_store_outputs(&mut rig, true);
     rig.tick();
     rig
 }
 
-fn set_storing(rig: &mut Rig, stores: bool) {
+fn set_workers_store_outputs(rig: &mut Rig, stores: bool) {
     rig.workers.values_mut().for_each(|worker| worker.stores = stores);
 }
 
@@ -67,10 +67,10 @@ fn a_checkpoint_outlasts_a_drain_a_lost_node_and_an_attempt_that_stores_none() {
     rig.pass(300);
     rig.lose(last_node(&rig));
     rig.fail_over(true);
-    set_storing(&mut rig, false);
+    set_workers_store_outputs(&mut rig, false);
     assert_eq!(rig.finish("train", 60_000).state(), RunState::Failed);
     assert_eq!(rig.state.service("train").unwrap().stored().count(), 1);
-    set_storing(&mut rig, true);
+    set_workers_store_outputs(&mut rig, true);
     rig.request_job("train", RETRY).unwrap();
     rig.finish("train", 60_000);
     fail(&mut rig, "", &[]);

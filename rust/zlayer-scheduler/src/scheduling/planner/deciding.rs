@@ -14,7 +14,7 @@ use zlayer_core::time::MonoMs;
 use super::Planner;
 use crate::placement::Failures;
 use crate::reconcile::{
-    Change, PlanBug, rebalance, reconcile, reconcile_unheard, release, update_reserve,
+    Change, PlanBug, rebalance, reconcile, reconcile_without_reports, release, update_reserve,
 };
 use crate::scheduling::decision::{Decision, Draft, ServiceRequest, Undecided};
 use crate::scheduling::fleet_state::FleetState;
@@ -106,7 +106,7 @@ impl Planner {
         state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;
         self.fleet.check_shared(state, &service, verb).map_err(Undecided::Refused)?;
         match verb.application() {
-            Some(_) => state.check_routes_of_part(&service, verb)?,
+            Some(_) => state.check_routes_of_released_service(&service, verb)?,
             None => state.check_routes_of(&service, verb)?,
         }
         state.check_network_of(&service, verb)?;
@@ -217,7 +217,7 @@ impl Planner {
         // A dry run shows the whole plan even without reports, because it has no effect.
         let is_unheard = request.as_ref().is_some_and(|request| !request.dry_run)
             && !self.fleet.has_all_reports(&service, now);
-        let plan = if is_unheard { reconcile_unheard } else { reconcile };
+        let plan = if is_unheard { reconcile_without_reports } else { reconcile };
         let mut change = plan(&service, &mut self.fleet.fleet, &self.fleet.view, now);
         // These sets apply only to this service.
         self.fleet.view.held.clear();

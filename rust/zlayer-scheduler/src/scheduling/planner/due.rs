@@ -32,7 +32,7 @@ impl Planner {
 
     /// Mark these services as changed by workers' reports. A small service is due at once. A large
     /// one batches its reports, and is due when its pause between reconciliations is over.
-    pub(super) fn touch_by_report(&mut self, names: SortedSet<String>) {
+    pub(super) fn mark_due_after_report(&mut self, names: SortedSet<String>) {
         for name in names {
             self.mark_changed(&name);
             match self.services.get(&name).filter(|memory| memory.pause_ms > 0) {

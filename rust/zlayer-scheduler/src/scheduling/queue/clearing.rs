@@ -76,7 +76,7 @@ impl Round<'_> {
             // Do not hold later runs back for a replica that `first` can preempt. A later run sees
             // free capacity, so it would wait for this replica instead of preempting it.
             let is_above = |low| first.position.priority().is_none_or(|priority| priority > low);
-            return !lane.preemptible_above().is_some_and(is_above);
+            return !lane.priority_if_preemptible().is_some_and(is_above);
         }
         let stage = lane
             .fence

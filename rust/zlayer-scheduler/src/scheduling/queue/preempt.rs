@@ -69,7 +69,7 @@ impl Round<'_> {
         // The capacity of replicas that earlier rounds have preempted stays reserved until all of
         // those replicas have ended.
         let stopping = lanes.iter().filter(|lane| lane.stopping);
-        let ending = stopping.filter_map(HeldLane::preemptible_above).min();
+        let ending = stopping.filter_map(HeldLane::priority_if_preemptible).min();
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
         let last = lowest.and_then(|low| waiters.iter().rposition(|waiter| is_above(waiter, low)));
         let Some(last) = last else { return concerned };

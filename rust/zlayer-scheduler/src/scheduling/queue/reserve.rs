@@ -128,7 +128,7 @@ impl<'a> Filling<'a> {
         }
         let running = lanes.iter().filter(|lane| !lane.stopping);
         let mut preemptible: Vec<_> =
-            running.filter_map(|lane| Some((lane.preemptible_above()?, lane))).collect();
+            running.filter_map(|lane| Some((lane.priority_if_preemptible()?, lane))).collect();
         preemptible.sort_by_key(|(priority, _)| *priority);
         for (_, lane) in &preemptible {
             self.unused.release(lane.holder, &lane.spec.place, 1);

@@ -51,7 +51,7 @@ pub(super) struct HeldLane<'a> {
 impl HeldLane<'_> {
     /// Return the priority of this replica's job, if the job is preemptible. Only a higher priority
     /// can preempt it.
-    pub(super) fn preemptible_above(&self) -> Option<i32> {
+    pub(super) fn priority_if_preemptible(&self) -> Option<i32> {
         self.spec.job.as_ref().filter(|job| job.preemptible).map(|job| job.priority)
     }
 }

@@ -23,4 +23,6 @@ pub(super) use observations::{Gap, Observations};
 pub(super) use rest::check_rest;
 pub(super) use rivals::check_capacity;
 pub(super) use scene::{Requests, Scene};
-pub(super) use stops::{check_exclusive, check_stop, check_stops_on_return, is_replaced};
+pub(super) use stops::{
+    check_exclusive, check_returning_node_keeps_replicas, check_stop, is_replaced,
+};

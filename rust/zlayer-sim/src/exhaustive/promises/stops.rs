@@ -140,7 +140,7 @@ pub(crate) fn is_replaced(scene: Scene<'_>, machine: &Machine, process: &Process
 }
 
 /// Check the stops that a worker is about to carry out.
-pub(crate) fn check_stops_on_return(machine: &Machine) -> Checked {
+pub(crate) fn check_returning_node_keeps_replicas(machine: &Machine) -> Checked {
     let is_kept = |process: &Process| {
         process.phase != Phase::Healthy || process.order == Order::Run || process.may_stop
     };

@@ -117,7 +117,7 @@ impl State {
         }
         self.check_secrets_of(&service, &verb)?;
         self.check_network_of(&service, &verb)?;
-        self.check_routes_of_part(&service, &verb)?;
+        self.check_routes_of_released_service(&service, &verb)?;
         Ok(service)
     }
 
@@ -155,7 +155,7 @@ impl State {
             self.check_secrets_of(&service, &ServiceVerb::Restart)?;
             self.check_volumes_of(&service, &verb)?;
             self.check_network_of(&service, &verb)?;
-            self.check_routes_of_part(&service, &verb)?;
+            self.check_routes_of_released_service(&service, &verb)?;
         }
         // If the replicas of the earlier version ran throughout the release, that version is still
         // pinned to the secret values that they started with. Restart it if those are out of date.

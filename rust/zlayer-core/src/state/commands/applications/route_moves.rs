@@ -24,7 +24,7 @@ impl State {
     ///
     /// # Errors
     /// The refusal, which names the route.
-    pub fn check_routes_of_part(
+    pub fn check_routes_of_released_service(
         &self,
         service: &ServiceRecord,
         verb: &ServiceVerb,
