@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import signal
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,7 @@ from typing import Any
 import psutil
 import pytest
 
-from tests.builds import RELEASES, TODAY, Build, release
+from tests.builds import RELEASES, TODAY, Build, last_release, release
 from tests.cluster.support import wall_clock, watched_services
 from tests.cluster.support.dns import DnsServers
 from tests.cluster.support.ledger import Trail, check_tokens, check_trails, now
@@ -110,6 +111,46 @@ def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp
         running.settle()
         check_trails(trails, load.ledger)
         check_tokens(running.all, load.ledger)
+
+
+def state_digest(server: OneServer) -> bytes:
+    """Returns the digest of all changes to a server's state, which its backups contain."""
+    backup = server.cli("raft", "snapshot", "save", str(path := server.root / "digest.zlb"))
+    assert backup.returncode == 0, backup.stderr
+    contents = path.read_bytes()
+    path.unlink()
+    # In MessagePack: the field's name, and a 64-bit number.
+    (digest,) = re.findall(rb"\xa6digest\xcf(.{8})", contents, re.DOTALL)
+    return digest
+
+
+def test_servers_of_two_releases_have_equal_state_digests(tmp_path: Path):
+    old = release(last_release())
+    with contextlib.closing(Servers(tmp_path)) as running:
+        token = form(running, old)
+        ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
+        beating(running, "a", running.start_worker("a", token, program=old.zlayerd, more=ports))
+        upgraded, *others = running.all
+        assert upgraded.process.terminate() == 0
+        running.restart(upgraded)
+
+        def common_digest() -> bytes | None:
+            digests = {state_digest(server) for server in running.all}
+            return digests.pop() if len(digests) == 1 else None
+
+        digests = set()
+        for leader in (upgraded, others[0]):
+            running.lead(leader)
+            name = f"by-{leader.node_id}"
+            env = {f"V{number * 37 % 300}": str(number) for number in range(200)}
+            service = {"name": name, "replicas": 3, "exec": ["sleep", "3600"], "env": env}
+            with WriteLoad(running, writers=2, pause=0.05) as load:
+                response = leader.client.put(f"/api/v1/services/{name}", json=service)
+                assert response.is_success, response.text
+                assert leader.cli("run", "--count", "5", "--", "true").returncode == 0
+                load.ledger.first_sent_after(now(), within=PATIENCE)
+            digests.add(eventually(common_digest, within=PATIENCE, what="equal digests"))
+        assert len(digests) == 2
 
 
 def test_updates_of_both_orders_go_on_through_the_servers_upgrade(tmp_path: Path):
