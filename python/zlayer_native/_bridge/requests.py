@@ -126,8 +126,8 @@ class Requests:
             return str(error)
         finally:
             self._completions.discard(ticket)
-            # `asyncio.run` cancels on exit and releases nothing, so the exit handler needs the
-            # entry.
+            # When `asyncio.run` exits, it cancels this task without releasing the lock. In that
+            # case the lock stays in `_held`, so that the exit handler can release it.
             if not ended.cancelled():
                 del self._held[ticket]
 

@@ -240,7 +240,8 @@ class Server(Requests, Administers):
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
         """Wait for changes; see `Coordination.next_changes`.
 
-        A call that is cancelled loses its part: close the watch then.
+        If a call is cancelled, the changes that it would have returned are lost, so the caller must
+        close the watch.
         """
         await self._begin_watch(watch, seen)
         part = await self._call(lambda ticket: self._node.next_changes(ticket, watch, prefix, seen))

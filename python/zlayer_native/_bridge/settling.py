@@ -13,9 +13,11 @@ from zlayer_native.errors import FeatureLevelTooLow
 
 _T = TypeVar("_T")
 
-#: Seconds after which a refusal is final. The servers check the level twice a second.
+#: Seconds after which a request that needs a higher feature level fails for good. The servers check
+#: twice a second whether they can raise the cluster's feature level.
 _SETTLING_SECS = 3.0
-#: Seconds between attempts. An attempt that is refused for its level never enters the log.
+#: Seconds between attempts. Retrying is safe: a request that is refused because the feature level
+#: is too low never enters the control log.
 _RETRY_SECS = 0.1
 
 

@@ -14,7 +14,7 @@ class Fencing(NamedTuple):
 
     #: Time from the expiry of the lease until the replica gets its stop signal.
     after_ms: int
-    #: Time from that signal until it is killed.
+    #: Time from the stop signal until the replica is killed.
     grace_ms: int
 
 

@@ -81,7 +81,7 @@ def _cpu_seconds(process: psutil.Process) -> float:
 
 
 def _wait_inventories(cluster: LocalCluster, swarm: Future[Any], workers: int) -> None:
-    """Wait until every worker's inventory is in the log."""
+    """Wait until the cluster has recorded every worker's inventory (the resources it offers)."""
     # Once a worker has an inventory, only the selector keeps this service off it.
     nowhere = {"name": "bench", "exec": ["true"], "select": "nowhere"}
 

@@ -22,7 +22,8 @@ _WORKER = "worker-1"
 #: Timeout of each wait in seconds; far more than needed.
 _WAIT_SECS = 120.0
 _POLL_SECS = 0.01
-#: Seconds to measure the idle guard, and seconds to wait before that for the last reports.
+#: Seconds for which the CPU use of the idle guard (the replicas' parent process) is measured, and
+#: seconds to wait beforehand, so that it has finished reporting the replicas' starts.
 _IDLE_SECS, _SETTLE_SECS = 2.0, 1.0
 
 
@@ -98,7 +99,7 @@ def measure_processes(scales: int, replicas: int) -> dict[str, Any]:
 
 
 def _one_at_a_time(worker: OneWorker, first_bytes: FirstBytes, scales: int) -> dict[str, Any]:
-    """Alternate between a change by one replica and the same process without a cluster."""
+    """Time two things in turn: adding one replica, and starting its program without a cluster."""
     scaled, spawned = [], []
     for number in range(scales):
         spawned.append(first_bytes.spawn())

@@ -87,7 +87,10 @@ def mean_stages_us(before: CommitStages, after: CommitStages) -> dict[str, float
 
 
 def in_fdatasyncs(loads: Sequence[dict[str, Any]], fdatasync_p50_us: float) -> float | None:
-    """Median time of a single commit as a multiple of the disk's sync; None without such a load."""
+    """Return the median time of a single commit, as a multiple of the disk's sync time.
+
+    The result is None if none of `loads` was measured with just one write in flight.
+    """
     alone = (load["p50_ms"] for load in loads if load["in_flight"] == 1)
     p50_ms = next(alone, None)
     return None if p50_ms is None else round(p50_ms * 1000 / fdatasync_p50_us, 2)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 #: Bytes of one record: a command of 100 bytes with its framing.
 _RECORD_BYTES = 200
-#: Bytes of the preallocated file, as of the log's segments.
+#: Bytes of the preallocated file: the same size as a segment of the control log.
 _PREPARED_BYTES = 8 * 1024 * 1024
 
 

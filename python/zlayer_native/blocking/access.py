@@ -135,7 +135,7 @@ class LazyAccess:
         self._access: ClusterAccess | None = None
 
     def get(self) -> ClusterAccess:
-        """Return the access, starting it if necessary; raises whatever `begin` raises."""
+        """Return the `ClusterAccess`, which the first call creates. Errors of `begin` propagate."""
         in_child = "start a worker there, with an identity_dir of its own"
         # Check first: in a forked child, the lock may be held forever.
         check_process(self._process, in_child)

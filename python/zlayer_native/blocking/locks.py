@@ -68,7 +68,10 @@ class Lock(ProcessBound):
 
     @property
     def held(self) -> HeldLock:
-        """The cluster's record of the lock; values can be bound to it. Raises unless it is held."""
+        """The cluster's record of the lock. Raises an error if the lock is not held.
+
+        A value that is bound to this record is deleted when the lock is released or lost.
+        """
         return self._lock.held
 
     @property

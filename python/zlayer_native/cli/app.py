@@ -28,7 +28,7 @@ class App:
 
     @classmethod
     def of_verb(cls, module: str) -> App:
-        """Import a module below `verbs`, and return its `app`. A folder has it in `command.py`."""
+        """Import a module below `verbs`, and return its `app`. A package has it in `command.py`."""
         verb_module = importlib.import_module(f"zlayer_native.cli.verbs.{module}")
         if hasattr(verb_module, "__path__"):
             verb_module = importlib.import_module(f"{verb_module.__name__}.command")
@@ -50,7 +50,10 @@ class App:
         return declare
 
     def callback(self) -> Callable[[_F], _F]:
-        """Declare what runs before each command. With it, a single command keeps its name."""
+        """Declare a function that runs before each command.
+
+        An app with such a function is a group, even if it has only one command.
+        """
 
         def declare(function: _F) -> _F:
             self.before = function

@@ -110,7 +110,8 @@ class DefaultTimeout:
     seconds: float
 
 
-#: The `remote` of a command that changes a service.
+#: The type of the parameter `remote` in commands that change a service. It has its own default
+#: timeout.
 ChangingRemote = Annotated[Remote, DefaultTimeout(SERVICE_CHANGE_SECS)]
 
 

@@ -147,7 +147,7 @@ class _Parameter:
             _require(others == [types.NoneType])
         self.is_list = get_origin(kind) is list
         self.kind = get_args(kind)[0] if self.is_list else kind
-        # Within `Annotated`, the first flag is in the place of the default.
+        # Inside `Annotated`, typer stores an option's first flag in `default`.
         named = [flag for flag in (info.default, *(info.param_decls or ())) if flag is not ...]
         self.flags = (named or [f"--{self.name.replace('_', '-')}"]) if is_option else []
         _require(all(re.fullmatch(r"-\w|--[a-z0-9-]+", flag) for flag in self.flags))

@@ -68,7 +68,10 @@ def _is_main_thread() -> bool:
 
 
 def _run(loop: _Loop, work: Awaitable[_T]) -> _T:
-    """Run the loop until the work ends; a signal wakes it. Verbs nest loops, so this is per run."""
+    """Run the loop until the work ends, and let signals wake the loop meanwhile.
+
+    The wakeup descriptor is set for each run, and not once, because verbs nest event loops.
+    """
     if not _is_main_thread():
         return loop.run_until_complete(work)
     before = -1

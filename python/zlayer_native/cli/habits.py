@@ -43,7 +43,8 @@ _VERBS = {
     "up": ("apply",),
     **{verb: (f"node {verb}",) for verb in ("cordon", "drain", "uncordon")},
 }
-#: Words within a group such as `service`. Each means the first of its commands that the group has.
+#: Other tools' words for a subcommand, with our commands that each may mean. A group such as
+#: `service` suggests the first of these commands that it has.
 _WORDS = {
     "create": ("apply", "put", "add"),
     "delete": ("rm", "remove", "del", "revoke"),
@@ -112,7 +113,10 @@ def command_hint(
 
 
 def _hint(word: str, commands: Sequence[str], arguments: Sequence[str]) -> str:
-    """Repeat the arguments only if they are names: the other tool's options differ from ours."""
+    """Return a hint that suggests `commands` in place of the unknown `word`.
+
+    The hint repeats the arguments only if all are names, since other tools have other options.
+    """
     are_names = all(word.isprintable() and not word.startswith("-") for word in arguments)
     rest = f" {shlex.join(arguments)}" if arguments and are_names else ""
     choices = " or ".join(f"`{PROGRAM} {command}{rest}`" for command in commands)

@@ -74,7 +74,7 @@ def command() -> TyperGroup:
         name=PROGRAM,
         help=SUMMARY,
         commands={name: _Verb(name, module, summary) for name, module, summary in VERBS},
-        # Those of the verbs, too: a context takes them from the one above it.
+        # This also sets the help options of the verbs: a context inherits them from its parent.
         context_settings={"help_option_names": list(HELP_OPTIONS)},
         rich_markup_mode=None,
         no_args_is_help=True,
@@ -106,7 +106,7 @@ def report(error: Exception) -> Any:
         return exits.ERROR
     if not isinstance(error, typer.BadParameter):
         raise error
-    # Its message begins with the usage of the command.
+    # The message of a usage error begins with the command's usage, which needs a context.
     result: Any = command()
     context = result.context_class(result, info_name=PROGRAM, **result.context_settings)
     for word in sys.argv[1:]:

@@ -30,7 +30,7 @@ _IN_PROJECT: set[Callable[..., Any]] = set()
 
 
 def in_project(suggests: _Suggests) -> _Suggests:
-    """Mark a completion: the arguments that have it may be typed as `PROJECT/NAME`."""
+    """Mark a completion function, so that the arguments that use it accept `PROJECT/NAME`."""
     _IN_PROJECT.add(suggests)
     return suggests
 

@@ -69,13 +69,16 @@ def run() -> NoReturn:
 
 
 def _undecodable_argument() -> int | None:
-    """Return the position of an argument with bytes that are not text. A path may have such."""
+    """Return the position of the first argument that is not valid text, such as an odd path."""
     words = enumerate(sys.argv[1:], 1)
     return next((at for at, word in words if word.encode(errors="replace").decode() != word), None)
 
 
 def _end_output() -> None:
-    """Write what is buffered, or drop it: Python would try again at its exit, and exit with 120."""
+    """Flush standard output, and discard the buffered text if that fails.
+
+    Otherwise Python would try to flush again when it exits, and then exit with code 120.
+    """
     try:
         print(end="", flush=True)
     except OSError:

@@ -8,7 +8,8 @@ PROGRAM = "zlayerd"
 SUMMARY = "A cluster manager for Linux: membership, services, jobs, locks and a key-value store."
 HELP_OPTIONS = ("-h", "--help")
 
-#: By heading in `zlayerd --help`: verb, the module below `verbs` that has it as `app`, and summary.
+#: The verbs, grouped by their heading in `zlayerd --help`. Each entry has the verb's name, the
+#: module below `verbs` that defines its `app`, and its summary.
 _GROUPS = {
     "For everyone": (
         ("dev", "daemons.dev", "Run a server and three workers locally, with a live status table."),

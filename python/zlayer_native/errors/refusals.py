@@ -49,7 +49,7 @@ class NodeNotFound(Refused):
 
 
 class LimitReached(Refused):
-    """A limit of the control state was reached."""
+    """The request would exceed a limit on what the servers store; the message says which."""
 
 
 class ServerIdTaken(Refused):

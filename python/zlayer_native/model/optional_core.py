@@ -1,8 +1,8 @@
-"""Whether this installation has the core. On macOS and Windows it has only the client.
+"""Whether this installation has the compiled core. On macOS and Windows it has only the client.
 
-The client works without the core. Where it is installed, the client uses it for two checks that
-otherwise need a server: of selectors, and of the contents of a backup. The client reaches the core
-only through this module.
+The client works without the core. If the core is installed, the client uses it to check selectors
+and the contents of a backup, which otherwise needs a server. The client reaches the core only
+through this module.
 """
 
 from __future__ import annotations

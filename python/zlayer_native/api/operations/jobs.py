@@ -70,7 +70,8 @@ class JobOperations:
     ) -> JobChanged:
         """Create or update the job; the result's notes include advice on the declaration.
 
-        `only`, as from `only_text`, limits its run to some tasks.
+        `only` limits the job's run to some of its tasks. It has the format that `only_text`
+        returns.
         """
         spec = noted(job_to_spec(job), note)
         await keep_digests(cast("Server", self.core), job, spec)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def noted(spec: Spec, note: VersionNote | None) -> Spec:
-    """Return a spec with the note of its version, unless that is empty."""
+    """Return `spec` with the version's `note` added. An empty note is not added."""
     return {**spec, "note": note} if note and any(note.values()) else spec
 
 

@@ -138,7 +138,7 @@ def is_within(request: Request, grant: str) -> bool:
 
 
 def check_within(request: Request, grant: str) -> None:
-    """Raise a problem unless `is_within`."""
+    """Refuse the request if `grant` reaches outside the project that its token is limited to."""
     if not is_within(request, grant):
         reason = f"keys, prefixes and names of locks must begin with {token(request).project}/"
         raise _outside(request, reason)

@@ -119,7 +119,7 @@ def document(output_format: Format, content: Any) -> None:
 
 
 def line(output_format: Format, content: Any) -> None:
-    """Print one document of a stream: a line of JSON, or a YAML document after `---`."""
+    """Print one document of a stream, as a line of JSON or as a YAML document after `---`."""
     if output_format.value == "json":
         _write(json.dumps(content, separators=(",", ":")))
         return

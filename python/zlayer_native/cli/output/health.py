@@ -19,12 +19,15 @@ def health_cell(judged: Mapping[str, Any]) -> Cell:
 
 
 def verdict_cell(judged: Mapping[str, Any]) -> Cell:
-    """Make the cell of its health and the reason."""
+    """Make a table cell that shows a verdict: the health and its reason."""
     return Cell(suggested.completed(verdict_text(verdict_of(judged))), health_cell(judged).style)
 
 
 def reason_cell(judged: Mapping[str, Any], older: object = None) -> Cell:
-    """Make the cell of the reason; a release before 0.2.0 gives none, and `older` is shown."""
+    """Make a table cell that shows a verdict's reason.
+
+    Releases before 0.2.0 send no verdict; the cell then shows `older`.
+    """
     return advice_cell(judged["verdict"]["reason"] if "verdict" in judged else older)
 
 

@@ -11,9 +11,10 @@ from zlayer_native.model.text import text as formatting
 
 
 class LinePrinter:
-    """Leaves an unfinished line open. If another line comes between, its rest gets a new one.
+    """Prints lines from several writers, and shows a line before its newline has arrived.
 
-    After a carriage return, a terminal draws over such a line; a file or pipe gets a new one.
+    If another writer's line interrupts an unfinished line, the rest continues on a new line. After
+    a carriage return, a terminal redraws the unfinished line, while a file or pipe gets a new line.
 
     Args:
         is_raw: write UTF-8 whatever the locale, and do not escape control characters.
@@ -28,7 +29,7 @@ class LinePrinter:
         self._has_returned = False
 
     def lines(self, writer: Hashable, prefix: str, text: str, to: TextIO) -> None:
-        """Print lines, each after the prefix. The first ends the writer's unfinished one."""
+        """Print lines, each after `prefix`. The first completes the writer's unfinished line."""
         if writer in self._begun:
             first, line_end, text = text.partition("\n")
             self.unfinished(writer, prefix, first, to)

@@ -1,4 +1,4 @@
-"""Where a new secret goes that is shown once: standard output, or a new file of mode 0600."""
+"""Outputs a new secret, which is shown only once, to standard output or a new file of mode 0600."""
 
 from __future__ import annotations
 

@@ -72,7 +72,8 @@ class _Screen:
     def show(self, draw: Callable[[], None]) -> None:
         """Print what `draw` prints, if it differs from the last time."""
         frame = _Frame(self._in_place)
-        remarks = frame if self._in_place else io.StringIO()  # In place they are replaced, too.
+        # When frames replace each other, remarks are part of the frame and are replaced with it.
+        remarks = frame if self._in_place else io.StringIO()
         with contextlib.redirect_stdout(frame), contextlib.redirect_stderr(remarks):
             draw()
         now = (frame.getvalue(), remarks.getvalue())

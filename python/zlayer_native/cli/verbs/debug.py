@@ -54,7 +54,9 @@ def bundle(
 
     collected = Bundle()
     collected.add_machine(config)
-    collected.add_cluster(remote)  # First: the variables of its services are kept out of the logs.
+    # Add the cluster first: that collects the values of its services' variables, which are then
+    # redacted from the logs.
+    collected.add_cluster(remote)
     for log in logs or ():
         collected.add_log(log)
     target = file or Path(time.strftime("zlayerd-debug-%Y%m%dT%H%M%SZ.tar.gz", time.gmtime()))

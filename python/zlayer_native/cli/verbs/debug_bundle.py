@@ -58,7 +58,7 @@ class Bundle:
     def __init__(self) -> None:
         #: Contents by name.
         self.files: dict[str, str] = {}
-        #: Reasons by the name of the file that is missing.
+        #: For each file that is missing from the bundle, the reason.
         self.problems: dict[str, str] = {}
         #: Values of the services' variables, the longest first.
         self._values: list[str] = []
@@ -132,7 +132,7 @@ class Bundle:
 
 
 def _without_secrets(content: Any, values: Sequence[str], *, is_message: bool = True) -> Any:
-    """Copy a document without anything like a token, and its messages without these values.
+    """Copy a document with anything like a token masked, and with `values` masked in messages.
 
     A worker of an earlier version, or a program, may quote a variable in an error.
     """

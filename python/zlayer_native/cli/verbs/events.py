@@ -28,9 +28,9 @@ app = options.new_app()
 
 #: Events of one page, as many as the API gives at once.
 _PAGE_MAX = 1000
-#: Above every revision.
+#: A number that is greater than any revision of the event log.
 _REVISION_MAX = (1 << 63) - 1
-#: Default number of past events: alone, and before following.
+#: Default number of past events to print: without `--follow`, and with it.
 _LIMIT, _LIMIT_FOLLOW = 100, 10
 _WIDTHS = (8, 19, 13, 20, 15, 12)
 
@@ -263,9 +263,9 @@ def _last(items: list[Event], most: int) -> list[Event]:
 
 
 def oldest(api: Api, after: int, wanted: EventFilter, most: int) -> EventsAnswer:
-    """Read the first events that are wanted above a revision, as a page of the API.
+    """Read the oldest matching events after the revision `after`, as a page of the API.
 
-    `lost` is that of the first page: what a reader at `after` can't be given any more.
+    `lost` comes from the first page. It describes the events after `after` that are no longer kept.
     """
 
     def read(after: int) -> EventsAnswer:

@@ -54,7 +54,7 @@ def man(
 
 
 def pages() -> dict[Path, Callable[[], str]]:
-    """Return what makes each page, by the page's place in a folder of manual pages."""
+    """Return the function that renders each page, by the page's path in a `man` folder."""
     from zlayer_native import __version__
     from zlayer_native.cli.verb_table import PROGRAM, SUMMARY, VERBS
     from zlayer_native.cli.verbs.man_page import configuration_page, program_page, verb_page

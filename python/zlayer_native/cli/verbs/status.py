@@ -51,10 +51,12 @@ _NO_SECRET = "no_token"  # noqa: S105 - a word, no secret.
 _LOOK_SECS = 0.1
 #: Seconds for which `--wait` lets nodes make their first connection to a server that has started.
 _CONNECT_SECS = 10.0
-#: Services or jobs that are counted here. Beyond that, the server counts them in its cached list.
+#: Maximum services or jobs that this command fetches and counts itself. If there are more, the
+#: server counts them in its cached list.
 _COUNTED_MAX = 200
 
-#: Alarms whose wording has changed, with the original text that `degraded` keeps for scripts.
+#: Maps reworded alarms to their original text, which the field `degraded` keeps so that scripts do
+#: not break.
 _FOR_PROGRAMS = {"there is no leader": "no server leads"}
 _STATES: Final = ("Ready", "Suspect", "Unreachable", "Draining", "Left")
 

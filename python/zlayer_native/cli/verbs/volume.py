@@ -186,7 +186,8 @@ def remove(
         zlayerd volume rm db.0.data
         zlayerd volume rm db.0.data --node worker-1
     """
-    if node == "":  # Left out of the request, it would select the volume itself.
+    # An empty node would be omitted from the request, which would then select the volume itself.
+    if node == "":
         raise typer.BadParameter("expected the ID or name of a node", param_hint="--node")
     check_can_ask(yes)
     if not yes and node is not None:

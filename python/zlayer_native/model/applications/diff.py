@@ -10,7 +10,7 @@ from typing import Any
 def difference(
     old: Mapping[str, Any], new: Mapping[str, Any], labels: tuple[str, str]
 ) -> list[str]:
-    """Return the lines of a unified diff of both as YAML; none if they are equal."""
+    """Return the lines of a unified diff of two declarations as YAML; none if they are equal."""
     from zlayer_native.model.text.yaml_text import yaml_text
 
     # The cluster fills this key in.

@@ -11,7 +11,7 @@ import difflib
 import re
 from pathlib import Path
 
-#: Together with `name`, any of these keys distinguishes a declaration from `package.json` or a file
+#: A file that has `name` and any of these keys is a declaration, and not a `package.json` or a file
 #: of variables.
 _DECLARATION_KEYS = {
     "exec",
@@ -39,7 +39,10 @@ _NO_CONTENT = re.compile(r"^[ \t]*(?:#|//|%|---).*", re.MULTILINE)
 
 
 def is_declaration(keys: set[str]) -> bool:
-    """Whether these keys are a declaration's. Typos count, so that they don't hide a file."""
+    """Whether a file with these top-level keys is a declaration.
+
+    Mistyped keys count too, so that a typo does not cause the file to be skipped.
+    """
 
     def has(key: str) -> bool:
         return key in keys or bool(difflib.get_close_matches(key, keys, 1, _TYPO_LIKENESS))
@@ -50,7 +53,10 @@ def is_declaration(keys: set[str]) -> bool:
 
 
 def may_declare(file: str) -> bool:
-    """Guess whether a file is a declaration, if it is no mapping or can't be parsed or read."""
+    """Guess from its raw text whether a file is a declaration.
+
+    This is for files that can't be read or parsed, or whose top level is not a mapping.
+    """
     with contextlib.suppress(OSError), Path(file).open("rb") as opened:
         # Reduce UTF-16 and unusual spaces to ASCII.
         start = opened.read(_SEARCHED_BYTES).replace(b"\0", b"").decode("ascii", "ignore")

@@ -73,7 +73,7 @@ class Sources:
             self.problems.append(ConfigProblem((name,), message, origin=origins[name]))
 
     def error(self, problems: Sequence[ConfigProblem]) -> ConfigError:
-        """Return the report of problems that have their origins."""
+        """Return one error that lists these problems. Each problem must have its `origin` set."""
         return report(problems, Layer(), what=self._what)
 
     def _add(self, item: Document | ConfigProblem, variables: FileVars) -> None:

@@ -1,4 +1,4 @@
-"""The identity and the start of one apply, which may take several requests."""
+"""The id and the start time of one `apply`, which may take several requests."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from zlayer_native.model.generated import services
 
-#: They are headers because a server of an earlier release ignores those, but refuses a parameter.
+#: The id and the age are sent as headers, because a server of an earlier release ignores an unknown
+#: header but refuses an unknown parameter.
 ID_HEADER, AGE_HEADER = "zlayer-apply-id", "zlayer-apply-age-ms"
 
-#: The largest id or age. Every reader of JSON keeps it exact.
+#: The largest id or age: the largest integer that every JSON parser represents exactly.
 NUMBER_MAX = (1 << 53) - 1
 
 

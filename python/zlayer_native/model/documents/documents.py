@@ -32,7 +32,8 @@ from zlayer_native.model.reporting.redaction import shown_path
 
 #: The path that means standard input.
 STDIN = "-"
-#: Maximum documents in a file, and service files in a folder: ten times a large installation.
+#: Maximum documents in a file, and maximum service files in a folder. This is ten times as many as
+#: a large installation has.
 DOCUMENTS_MAX = 10_000
 _EXTENSIONS = (".yaml", ".yml", ".json")
 #: Prefix of keys that only hold anchors, as in Compose.
@@ -49,9 +50,9 @@ class Document(NamedTuple):
     path: str
     #: Keys whose values could not be read, which has been reported already.
     unread: set[KeyPath]
-    #: Filled by `expand`.
+    #: The files that the key `env_file` names. `expand` fills this list.
     env_files: list[Path]
-    #: Filled by `expand`: where the variables from those files were written.
+    #: The line that sets each variable in `env_files`. `expand` fills this map.
     env_lines: dict[str, EnvLine]
 
     def vars_warnings(self) -> list[str]:
@@ -80,7 +81,7 @@ def name_of(path: str) -> str:
 
 def files_of(path: str) -> list[str]:
     """Return the service files of a folder, without hidden ones; or the path itself."""
-    # unlike `Path.is_dir`, it never raises
+    # Unlike `Path.is_dir`, `os.path.isdir` never raises.
     if path == STDIN or not os.path.isdir(path):  # noqa: PTH112
         return [path]
     try:

@@ -25,11 +25,11 @@ class EnvLine(NamedTuple):
 
     #: Location, such as `web.env:3`.
     place: str
-    #: What follows its `=`, with any quotes and comment.
+    #: The text after the line's `=`, with any quotes and comment.
     written: str
-    #: Its value before references are replaced.
+    #: The variable's value, before references to other variables are replaced.
     value: str
-    #: The names in its `$NAME` and `$${NAME}` that earlier lines have set.
+    #: The variables that the value refers to as `$NAME` or `$${NAME}`, if earlier lines set them.
     earlier: frozenset[str]
 
 

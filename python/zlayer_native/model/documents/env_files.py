@@ -47,7 +47,8 @@ def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine
     env, secret = (
         {} if is_null(data.get(key)) else data[key] for key in ("env", "env_from_secret")
     )
-    if isinstance(env, dict) and isinstance(secret, dict):  # Else the model reports them.
+    # If either is not a mapping, the model's validation reports that later.
+    if isinstance(env, dict) and isinstance(secret, dict):
         data["env"] = {name: value for name, value in variables.items() if name not in secret} | env
         for name in (*env, *secret):
             lines.pop(name, None)

@@ -120,7 +120,8 @@ class FileVars:
                 return values[name]
             return ""
 
-        # Leave it untyped, so that its key decides whether it is a number even if it was quoted;
-        # YAML requires quotes inside brackets.
+        # Leave the result untyped even if it was quoted, so that the key's type decides whether it
+        # is a number. Quotes don't imply text here: YAML requires them around a reference inside
+        # brackets.
         text = UntypedText(REFERENCE.sub(substitute, value))
         return str(text) if is_null(text) else text

@@ -194,7 +194,8 @@ class Job(Workload):
     def _default_affinity(cls, place: Place) -> Place:
         if "affinity" in place.model_fields_set or place.over is not None:
             return place
-        # It stays unset, and so is not sent: a server of 0.2.0 does not know `auto`.
+        # Do not mark `affinity` as set, so that it is not sent: a server of 0.2.0 does not know
+        # `auto`.
         return Place.model_construct({*place.model_fields_set}, **dict(place, affinity="auto"))
 
     @model_validator(mode="after")

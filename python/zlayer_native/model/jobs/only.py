@@ -17,7 +17,7 @@ PATTERN = f"^({FAILED}|{task_ranges.PATTERN})$"
 
 
 def only_text(only: str | Iterable[int]) -> str:
-    """Return the text form of `failed`, of a text such as `166,180-186`, or of some indexes.
+    """Return `only` as text. It may be `failed`, a text such as `166,180-186`, or task indexes.
 
     Raises:
         InvalidRequest: the value has none of these forms.

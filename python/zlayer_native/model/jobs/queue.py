@@ -12,7 +12,7 @@ SBATCH_LAUNCHER = ("python3", "-ISXutf8", "${REPLICA_FILES}/sbatch")
 
 
 def shown_command(command: str) -> str:
-    """Return an entry's command for a table, with `sbatch` in place of that verb's launcher."""
+    """Return a queue entry's command for a table, with `SBATCH_LAUNCHER` shortened to `sbatch`."""
     name = command.removeprefix(f"{' '.join(SBATCH_LAUNCHER)} ")
     return command if name == command else f"sbatch {name}"
 

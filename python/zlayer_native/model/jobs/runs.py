@@ -9,12 +9,14 @@ from zlayer_native.model.jobs import task_ranges
 
 #: Maximum milliseconds that one request waits for a job to change, as in the core.
 WAIT_MS_MAX = 10_000
-#: Maximum lanes whose output is read concurrently, the same as for a service's replicas.
+#: Maximum lanes (replicas of a job) whose output is read concurrently. A service's replicas have
+#: the same limit.
 LANES_MAX = 100
-#: Seconds between reads of a busy job's progress; faster updates could not be read.
+#: Seconds between reads of a busy job's progress. A person could not follow faster updates.
 _PROGRESS_SECS = 0.1
 
-#: Exit codes of `timeout`, of a shell for SIGKILL, and of a shell for a missing program.
+#: The usual exit codes: 124 as from `timeout`, 137 as a shell reports SIGKILL, and 127 as a shell
+#: reports a missing program.
 _EXIT_CODES = {"timed_out": 124, "out_of_memory": 137, "not_started": 127}
 #: Maximum ranges of tasks that a message names.
 _RANGES_MAX = 8
@@ -26,7 +28,10 @@ def has_ended(run: Mapping[str, Any] | None) -> bool:
 
 
 def pause(run: Mapping[str, Any] | None) -> float:
-    """Return the seconds to wait before the next read, since each task of an array is a change."""
+    """Return the seconds to wait before reading a run's state again.
+
+    An active run with several tasks changes with every task, so reads of it are spaced out.
+    """
     is_busy = run is not None and not has_ended(run) and run["count"] > 1
     return _PROGRESS_SECS if is_busy else 0
 

@@ -1,1 +1,1 @@
-"""The output of services and runs as its reader sees it: lines, parts and gaps."""
+"""Reads the output of services and runs in batches ("parts"), as lines and notes about gaps."""

@@ -6,10 +6,11 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import NotRequired, TypedDict
 
-#: The stream of a line that reports missing output, and the reason.
+#: The `stream` of a line that says that output is missing, and why.
 MISSING = "missing"
 
-#: Prefix of the guard's line about a process's exit; the rest of the line is JSON.
+#: Prefix of the line with which the guard (the replicas' parent process) logs the exit of a
+#: process. The rest of the line is JSON.
 ENDED = "ended: "
 
 #: Prefix of a 0.2.0 worker's line about files that a task left, and that the worker deletes.
@@ -19,7 +20,7 @@ LEFT_FILES = "left files that are not kept: "
 OUTPUTS_WAIT = "the outputs wait, and are not stored yet: "
 OUTPUTS_WAIT_BEFORE = "the outputs wait for room on the node's disk, and a cancel loses them: "
 
-#: Seconds after which a follower shows an unterminated line.
+#: Seconds after which a reader that follows a log shows a line that has no newline yet.
 WAIT_SECS = 1.0
 
 #: Programs' output buffers are multiples of this many bytes.
@@ -58,7 +59,7 @@ class Piece(Missing):
 
 
 class RawPiece(Piece):
-    """A piece with its bytes, as the two ends of a WebSocket have it."""
+    """A piece of output with its original bytes, as sent and received over a WebSocket."""
 
     raw: NotRequired[bytes]
 
@@ -101,8 +102,8 @@ class OutputLines:
         #: Unterminated lines, by replica and stream.
         self._partial_lines: dict[int | str, dict[str, Piece]] = {}
         self._reported: set[tuple[str, str, str]] = set()
-        #: Since when each such line has had text that was not yielded; then, when the last part
-        #: arrived.
+        #: For each unterminated line, the time since which it has had text that was not yielded.
+        #: `_now` is the time at which the last batch of output arrived.
         self._since: dict[tuple[int | str, str], float] = {}
         self._now = 0.0
 
@@ -144,7 +145,10 @@ class OutputLines:
                 self._since[replica, stream] = self._now
 
     def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> Iterator[Piece]:
-        """Yield the wanted lines that have long been unterminated; their rest comes later."""
+        """Yield the lines that have waited `WAIT_SECS` for a newline, if `is_wanted` accepts them.
+
+        The rest of such a line is yielded later.
+        """
         for (replica, stream), since in [*self._since.items()]:
             if self._now - since >= WAIT_SECS:
                 del self._since[replica, stream]
@@ -169,7 +173,10 @@ def is_progress_bar(line: Piece) -> bool:
 
 
 def _fills_buffer(text: str) -> bool:
-    """Whether a full buffer seems to have split a line, allowing for a split character."""
+    """Guess whether a program wrote this text because its output buffer was full.
+
+    The size may be off by a few bytes, since the buffer may have ended within a character.
+    """
     size = len(text.encode(errors="replace")) + 3
     return size >= _BUFFER_BYTES and size % _BUFFER_BYTES <= 6
 

@@ -8,7 +8,7 @@ from typing import Any
 #: The default of `logs.keep_stopped`. For a job it means: as long as the run is listed.
 KEEP_DEFAULT_MS = 86_400_000
 
-#: A worker's error for a lane whose log it has deleted.
+#: The error that a worker returns when it has deleted the log of a lane (a job's replica).
 DELETED = "the log was deleted"
 
 REPLICA_REASON = (
@@ -29,7 +29,7 @@ def _code_from_old_text(error: str) -> str:
 
 
 def lane_reason(age_ms: float, keep_ms: int) -> str:
-    """Explain why a lane's log is gone, given its run's age and its `logs.keep_stopped`."""
+    """Explain why a job replica's log is gone, from the run's age and `logs.keep_stopped`."""
     # Imported late: workers don't need it.
     from zlayer_native.model.scalars.units import duration_text
 

@@ -7,12 +7,13 @@ from collections.abc import Iterable, Iterator
 
 from zlayer_native.model.output.lines import ENDED, MISSING, Piece
 
-#: The guard's line at the start of a lane, which a new guard repeats.
+#: The line that the guard logs when a lane (a job's replica) starts. It is logged again if the
+#: guard restarts.
 _READY = "ready for tasks"
 #: The guard's line about a program that could not be started, and so has written nothing.
 _NOT_STARTED = ENDED + '{"reason":"spawn"'
-#: Maximum tasks of a lane whose success may not be recorded yet, and which may run again on another
-#: node.
+#: Maximum tasks that a lane may have finished before the cluster records their success. Any of
+#: these tasks may run again on another node.
 _UNRECORDED_MAX = 257
 #: Maximum restarts that are reported individually.
 _NOTES_MAX = 10
@@ -28,7 +29,8 @@ class Restarts:
     """Adds a line to the stream `guard` wherever a task's output starts over."""
 
     def __init__(self) -> None:
-        #: The latest tasks of each lane by its fence, and the reverse mapping.
+        #: The latest tasks of each lane, by the lane's fencing token; and for each task, the
+        #: fencing tokens of the lanes that ran it.
         self._tasks: dict[int, deque[int]] = {}
         self._fences: dict[int, set[int]] = {}
         #: The last piece of each task whose attempt did not succeed.
@@ -57,7 +59,10 @@ class Restarts:
             yield piece
 
     def at_success(self) -> Iterator[Piece]:
-        """Once the run has succeeded, yield a line for each task whose next attempt was silent."""
+        """Yield a restart note for each task whose repeated attempt wrote no output.
+
+        Call this once the run has succeeded.
+        """
         for piece in self._unfinished.values():
             yield from self._note(piece, "")
         self._unfinished.clear()

@@ -15,10 +15,10 @@ if TYPE_CHECKING:  # Importing it loads the core, which the command line does no
 
 
 class RunOutputReader:
-    """Tracks which part to request next, and turns parts into blocks of complete lines.
+    """Tracks which batch ("part") of a run's output to request next, and splits parts into lines.
 
-    With `follow` it reads until the run has ended; otherwise what has been written so far, one
-    batch of lanes after another.
+    With `follow` it reads until the run has ended. Otherwise it reads what has been written so far,
+    from one group of lanes (the job's replicas) after another.
 
     Attributes:
         position: parameters of the next request.
@@ -46,7 +46,10 @@ class RunOutputReader:
         self._restarts = Restarts()
 
     def take(self, part: RunOutput) -> list[Piece]:
-        """Return the blocks of lines that a part completes; see `OutputLines.take_blocks`."""
+        """Consume a batch of output, and return the lines that are now complete.
+
+        The lines are grouped in blocks, as by `OutputLines.take_blocks`.
+        """
         items = [*self._restarts.mark(part["items"])]
         if part["run"] is not None and part["run"]["state"] == "succeeded" and self._is_last(part):
             items += self._restarts.at_success()
@@ -79,5 +82,5 @@ class RunOutputReader:
         return lines
 
     def _is_last(self, part: RunOutput) -> bool:
-        """Whether a follower has nothing more to wait for."""
+        """Whether a followed run has ended, and this batch is the last of its output."""
         return "batch" not in self.position and has_ended(part["run"]) and not part["more"]

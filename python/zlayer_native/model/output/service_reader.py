@@ -14,7 +14,7 @@ TAIL_MAX = 100_000
 
 
 class OutputReader:
-    """Turns parts into blocks of complete lines, and detects when it has caught up.
+    """Splits batches ("parts") of output into lines, and detects when it has caught up.
 
     Attributes:
         cursors: where the next part begins.
@@ -48,7 +48,7 @@ class OutputReader:
         return self._lines.is_waiting
 
     def take_waiting(self, is_wanted: Callable[[Piece], bool]) -> list[Piece]:
-        """Return the wanted lines that are still unterminated, unless more can be read."""
+        """Return the unterminated lines that `is_wanted` accepts, unless more can be read."""
         if self._last or any(
             replica["position"] < (replica["end"] or 0) for replica in self._replicas
         ):
@@ -56,7 +56,10 @@ class OutputReader:
         return [*self._lines.take_waiting(is_wanted)]
 
     def take(self, part: Output) -> Iterator[Piece]:
-        """Yield the blocks of lines that a part completes; see `OutputLines.take_blocks`."""
+        """Consume a batch of output, and yield the lines that are now complete.
+
+        The lines are grouped in blocks, as by `OutputLines.take_blocks`.
+        """
         if (tail := self.tail) is None:
             yield from self._take(part)
             return
@@ -77,7 +80,8 @@ class OutputReader:
     def _take(self, part: Output) -> Iterator[Piece]:
         self.cursors = part["cursors"]
         yield from self._lines.take_blocks(part["items"], part["errors"])
-        if "replicas" not in part:  # A server of release 274068e.
+        # A server of release 274068e does not send `replicas`.
+        if "replicas" not in part:
             self.is_at_end = not part["items"]
             self._has_failed = bool(part["errors"])
             return

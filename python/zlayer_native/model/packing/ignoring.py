@@ -21,7 +21,8 @@ from zlayer_native.errors import ConfigError
 _BYTES_MAX, _LINE_BYTES_MAX = 1 << 20, 4096
 #: In brackets: a class, or a character that may begin a range.
 _MEMBER = r"\[:([^\]]*):\]|(\\.|[^\\])(?:-(\\.|[^\]\\]))?"
-#: The lookahead is within the atomic group, or Pythons before 3.11.5 read past the bracket.
+#: The lookahead must be inside the atomic group. Otherwise Python before 3.11.5 matches past the
+#: closing bracket.
 _TOKEN = re.compile(rf"\*+|\[[!^]?+(?>{_MEMBER})(?:(?>(?!\])(?:{_MEMBER})))*+\]|\\?.")
 _CLASSES = {
     **{"alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": r" \t", "cntrl": r"\0-\x1f\x7f"},
@@ -86,7 +87,7 @@ class Patterns:
 
 
 def _expression(line: str) -> str:
-    """Return the regular expression of a line, for a subject of `Patterns`."""
+    """Return a line's regular expression, which matches strings from `Patterns._subject`."""
     parts, is_folder = _parse(line)
     kind = "d" if is_folder else "."
     if parts[:-1] == [_ANY_FOLDERS]:
@@ -152,7 +153,7 @@ def _character(token: str) -> str | None:
 
 
 def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bool]:
-    """Return the file's lines as intended, and whether git reads them in the same way.
+    """Return an ignore file's decoded content, and whether git reads the file in the same way.
 
     Raises:
         ConfigError: the file is too long, or its encoding can't be detected.
@@ -184,7 +185,10 @@ def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bo
 
 
 def _from_utf16(file: Path, written: bytes) -> bytes:
-    """Convert what Windows PowerShell writes. `>>` mixes that with other lines in one file."""
+    """Convert the UTF-16 that Windows PowerShell writes to UTF-8.
+
+    After PowerShell's `>>`, one file may have lines in both encodings.
+    """
     is_little = written.startswith(b"\xff\xfe") and not written.endswith(b"\n")
     if is_little or written.startswith(b"\xfe\xff"):
         with contextlib.suppress(UnicodeError):

@@ -44,7 +44,8 @@ _END = bytes(2 * tarfile.BLOCKSIZE)
 _NAMED_MAX = 5
 #: Whether this system has the executable bit; if not, it is read from git.
 _HAS_MODES = sys.platform != "win32"
-#: No file has this hash. Offering it asks the servers only whether a size is acceptable.
+#: No file has this hash. A client offers to upload it just to learn whether the servers accept an
+#: artifact of some size.
 NO_SHA256 = "0" * 64
 
 
@@ -56,7 +57,7 @@ class Entry(NamedTuple):
     mode: int
     size: int = 0
     target: str = ""
-    #: Each CRLF of the file is packed as a line feed, and `size` counts it so.
+    #: Whether each CRLF of the file is packed as a line feed. `size` is the size after that change.
     has_crlf: bool = False
 
 

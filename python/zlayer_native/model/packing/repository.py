@@ -14,7 +14,8 @@ from typing import NamedTuple
 
 #: Seconds for git to read its index or settings, and to apply the ignore files.
 _GIT_SECS, _MATCHING_SECS = 60, 5
-#: A repository's own settings can name programs: a monitor, hooks, and those that fetch objects.
+#: Keeps git from running programs that a repository's own settings name: a file system monitor,
+#: hooks, and helpers that fetch objects.
 _NO_PROGRAMS = ("--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null")
 _NO_FETCH = {"GIT_ALLOW_PROTOCOL": "", "GIT_NO_LAZY_FETCH": "1"}
 
@@ -152,11 +153,12 @@ def _with_folders(top: str, names: list[str]) -> set[str]:
 
 
 def _ignore_files(top: str, settings: dict[str, str]) -> tuple[Path, ...]:
-    """Return the user's ignore file and the repository's. They are needed without git, too."""
+    """Return the user's and the repository's ignore file, which apply even if git can't run."""
     default_file = f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/git/ignore"
     user_file = os.path.expanduser(settings.get("core.excludesfile", default_file))  # noqa: PTH111 - never raises
     folder = Path(top, ".git")
-    # A submodule or linked work tree names its folder, which may name one that it shares.
+    # In a submodule or a linked work tree, `.git` is a file that points to the git folder. That
+    # folder's `commondir` may in turn point to a folder that several work trees share.
     for pointer in ("", "commondir"):
         with contextlib.suppress(OSError), (folder / pointer).open("rb") as file:
             named = os.fsdecode(file.readline(4200)).removeprefix("gitdir: ").rstrip("\r\n")

@@ -45,7 +45,7 @@ class _Rules:
         return bool(_verdict(self.git_patterns, path))
 
     def below(self, folder: str, *, is_named: bool) -> _Rules:
-        """Return the rules for a subfolder, which a `!` line may name."""
+        """Return the rules for a subfolder. `is_named` says whether a `!` line matches it."""
         is_ignored = self.git_ignores(folder)
         # In a list such as `/*`, `!/src/`, the second line only undoes the first.
         adds = is_named and (
@@ -59,7 +59,7 @@ class _Rules:
 
 
 def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[str]]:
-    """Yield the files, links and folders to send. The folders above them may not be among them.
+    """Yield the files, links and folders to send. Their parent folders may not be yielded.
 
     Raises:
         ConfigError: an ignore file is not valid, or the folder is a virtual environment.

@@ -24,7 +24,7 @@ _LABELS = "labels"
 
 @dataclass(slots=True)
 class _Frame:
-    """An open block or list. A detached one is a duplicate: it is read and dropped."""
+    """A block or list that is being read. If `detached`, its key is a duplicate: it is dropped."""
 
     container: dict[str, Any] | list[Any]
     path: Path

@@ -65,7 +65,8 @@ class _Reader:
         self._builder = builder
         self._expansion = expansion
         self._open: list[_Open] = []
-        #: Only values that are complete, so that none can contain itself.
+        #: The value of each anchor. A value is added only once it is complete, so that it can't
+        #: contain an alias of itself.
         self._anchors: dict[str, object] = {}
 
     def take(self, event: Any) -> None:

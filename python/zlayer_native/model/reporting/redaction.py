@@ -17,10 +17,12 @@ _PEM_BLOCK = re.compile(
 )
 #: A password in an address, as `postgres://user:password@host`.
 _PASSWORD = re.compile(r"(?<=://)[^/@\s:]*:[^/@\s]+(?=@)")
-#: A token carries a CA certificate, so it is never shorter; a path component rarely is this long.
+#: A bootstrap token contains a CA certificate, so it has at least 200 characters. A component of a
+#: path is rarely this long.
 _LINE = re.compile(r"[A-Za-z0-9_=-]{200,}")
 
-#: More than a message ever quotes, so a secret further on can't leak.
+#: Characters that are searched for a secret. No message quotes this many, so a secret further on
+#: can't leak.
 _CHARACTERS_READ = 512
 
 HIDDEN = "text that looks like a secret (not repeated)"

@@ -74,7 +74,7 @@ def _apps_in(source: Source) -> Iterator[_App]:
 
 
 def _called(node: ast.AST) -> str:
-    """Return the last name of what a call calls; nothing for any other node."""
+    """Return the name that a call invokes, such as `b` for `a.b()`; "" for any other node."""
     match node:
         case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)):
             return name

@@ -32,7 +32,7 @@ class Source:
 
     @functools.cached_property
     def tree(self) -> ast.Module:
-        """Its syntax tree; empty if it can't be parsed."""
+        """The file's syntax tree; empty if the file can't be parsed."""
         try:
             with warnings.catch_warnings(action="ignore"):
                 return ast.parse(self.text)

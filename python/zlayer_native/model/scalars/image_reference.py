@@ -14,7 +14,7 @@ _REFERENCE = (
     rf"(?P<path>{_PART}(?:/{_PART})*)(?::(?P<tag>\w[\w.-]{{0,127}}))?"
     r"(?:@(?P<digest>sha256:[0-9a-f]{64}))?"
 )
-#: As in the core.
+#: Maximum characters of an image reference; the same limit as in the core.
 _CHARACTERS_MAX = 456
 
 

@@ -52,7 +52,10 @@ def shown(qualified: str, reader: str = DEFAULT) -> str:
 
 
 def typed(text: str) -> tuple[str | None, str]:
-    """Split `vision/web`, or `vision..web` as JSON has it. Any other text names no project."""
+    """Split `vision/web`, or its JSON form `vision..web`, into the project and the name.
+
+    For any other text, the project is None.
+    """
     match = re.fullmatch(rf"({PROJECT_PATTERN})(?:/|\.\.)([A-Za-z0-9](?:(?!\.\.)[^/])*)", text)
     return (match[1], match[2]) if match else (None, text)
 

@@ -8,7 +8,7 @@ _IN_ORDER = (
     "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP"
     " TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
 )
-#: The number of each name. Of several names, the usual one comes first.
+#: Signal numbers by name. If a signal has several names, the usual one comes first.
 OF_LINUX = {f"SIG{name}": number for number, name in enumerate(_IN_ORDER.split(), 1)}
 OF_LINUX |= {"SIGIOT": 6, "SIGCLD": 17, "SIGPOLL": 29, "SIGRTMAX": 64}
 # musl keeps one more signal for itself than glibc does.

@@ -8,7 +8,7 @@ from fractions import Fraction
 
 _SIZE = re.compile(r"((?:0|[1-9][0-9]{0,17})(?:\.[0-9]{1,9})?) ?([A-Za-z]{0,3})")
 _BINARY = {"TiB": 1 << 40, "GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10, "B": 1}
-#: By unit without its `B`, as Kubernetes writes them.
+#: Bytes in each decimal unit. The units lack their `B`, as Kubernetes writes them.
 _DECIMAL_UNITS = {"T": 10**12, "G": 10**9, "M": 10**6, "K": 1000, "k": 1000}
 
 

@@ -1,4 +1,8 @@
-"""The names of volumes. A shared one is kept as the volume of slot 0 of a service `_NAME`."""
+"""The names of volumes.
+
+A volume is identified by its service, its slot (the replica's number) and its name. A shared volume
+belongs to no service, so it is recorded under a pseudo-service `_NAME`, with slot 0.
+"""
 
 from __future__ import annotations
 

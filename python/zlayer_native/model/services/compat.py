@@ -10,7 +10,7 @@ _FIRST_RUN_MS, _RESTARTED_MS = 2000, 10_000
 
 
 def done_in_ms(service: Mapping[str, Any]) -> int | None:
-    """Work out the field `done_in_ms` as those releases did."""
+    """Compute the field `done_in_ms` as the releases before 0.2.0 did."""
     if service["intent"] != "run":
         return 0 if service["intent"] == "stop" and not service["running"] else None
     replicas = service["replicas"]

@@ -22,7 +22,8 @@ _DISCOVERY = "/api/v1/discovery/traefik"
 _FILES = '{{ env "REPLICA_FILES" }}'
 #: Workers keep the CAs in a file of this name current.
 _CA_FILE = "zlayer-cluster-ca.pem"
-#: Starts Traefik, which is `$0`. If it finds one of these files, it ignores all its variables.
+#: A shell script that starts Traefik, whose path is `$0`. The script checks for these configuration
+#: files first, because Traefik ignores all its environment variables if one exists.
 _START = """\
 for file in /etc/traefik/traefik.toml /etc/traefik/traefik.yaml /etc/traefik/traefik.yml; do
   if [ -e "$file" ]; then
@@ -82,8 +83,8 @@ class Ingress:
         """Return the service, as plain data."""
         https = {"https": self.https_port} if self._has_tls else {}
         settings = self._settings().items()
-        # Use variables, not arguments: Traefik ignores variables if it has arguments, and everyone
-        # could see a token in those.
+        # Configure Traefik with environment variables only. It ignores them if it has arguments,
+        # and a token in an argument would be visible to every user.
         env = {f"TRAEFIK_{key.upper().replace('.', '_')}": value for key, value in settings}
         numbers = range(1, len(self.certificates) + 1) if self.checks_certificates else ()
         declared: dict[str, Any] = {
@@ -145,8 +146,8 @@ class Ingress:
         ca_file = self.ca_pem and f"{_FILES}/{_CA_FILE}"
         dynamic: dict[str, Any] = {"http": server_balancer(self.servers, ca_file)}
         files: dict[str, Any] = {}
-        # Send the names to the servers, so that they can report a route whose middleware is
-        # missing.
+        # Send the names of the middlewares to the servers, so that they can report a route whose
+        # middleware is missing.
         names = {MIDDLEWARES_HEADER: ",".join(["cluster", *self.middlewares])}
         polled = [*self.servers, "*"] if self.follows_servers else self.servers
         names[SERVERS_HEADER] = ",".join(polled)

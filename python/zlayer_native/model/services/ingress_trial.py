@@ -11,10 +11,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-#: The file with that router.
+#: The file that defines the trial's router.
 TRIAL_FILE = "trial.yaml"
 _LAST = "zlayer-end-of-trial"
-#: `$0` is Traefik. With a file of settings, it reads no other one.
+#: The shell script of the trial; `$0` is Traefik's path. The script gives Traefik a settings file,
+#: so that Traefik reads no other one.
 TRIAL = f"""\
 command -v "$0" >/dev/null || exit 0  # The start reports that, as a fault of this node.
 cat >settings.yaml <<END
@@ -50,7 +51,7 @@ def trial_router(middlewares: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _stands_alone(value: Any) -> bool:
-    """Whether a middleware can be built without secrets, plugins, services or others."""
+    """Whether a middleware needs no secrets, plugins, services or other middlewares."""
     if isinstance(value, dict):
         refers = value.keys() & {"secret", "plugin", "service", "chain"}
         return not refers and _stands_alone([*value.values()])

@@ -40,7 +40,7 @@ class Declared(NamedTuple, Generic[W]):
 
     @property
     def origin(self) -> Origin:
-        """The origin of its name."""
+        """The file and line at which the service's or job's `name` is written."""
         return self.places[("name",)]
 
 
@@ -116,7 +116,7 @@ def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
 def checked(
     document: Document, model: type[W], warnings: Sequence[str] = ()
 ) -> Iterator[Declared[W] | ConfigProblem]:
-    """Yield the service of an expanded document, or its problems. It keeps the `warnings`."""
+    """Validate an expanded document; yield its service with `warnings`, or its problems."""
     data, places, path, unread, env_files, env_lines = document
     if model.noun == "job" and is_null(data.get("kind")):
         expected = "kind: job; use `zlayerd service apply` for a service"

@@ -18,8 +18,9 @@ _FAILED = ("rolled_back", "held")
 #: Seconds between reads of a service that keeps changing, and between retries while no server
 #: responds.
 _GAP_SECS, _RETRY_SECS = 0.05, 0.25
-#: Seconds between two reads while the watch is silent. A watch does not report everything (a pause,
-#: or why a replica has no node), and a server may refuse it.
+#: Seconds between two reads of a service while the watch on it reports no change. Polling is needed
+#: because a watch does not report everything (a pause, or why a replica has no node), and a server
+#: may refuse the watch.
 QUIET_SECS = 2.0
 
 
@@ -31,7 +32,10 @@ def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
 
 
 def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[str, Any] | None:
-    """Return the core's record if this version (or any, with None) is waiting for its needs."""
+    """Return the service's field `waiting` if `version` waits for what it needs; otherwise None.
+
+    If `version` is None, any version counts.
+    """
     record = service.get("waiting") if service["intent"] == "run" else None
     return record if record and version in (None, record["version"]) else None
 
@@ -97,7 +101,10 @@ def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None
 
 
 def _has_only_moved(service: Mapping[str, Any], version: int) -> bool:
-    """Whether all later versions are restarts of this one for a new address of a needed service."""
+    """Whether newer versions exist, and all of them are only restarts of `version`.
+
+    The cluster creates such a version when the address of a needed service changes.
+    """
     later = [record for record in service.get("versions", ()) if record["version"] > version]
     messages = [record.get("note", {}).get("message", "") for record in later]
     return bool(later) and all(message.startswith("the address of ") for message in messages)
@@ -126,7 +133,10 @@ def awaited(service: Mapping[str, Any]) -> str:
 
 
 def _further(service: Mapping[str, Any], reasons: Sequence[str]) -> list[str]:
-    """Return the reasons after the first as sentences: the core names a wait by its object."""
+    """Return all reasons but the first, with `waiting for` put before those that are waits.
+
+    For a wait, the core gives only the thing that is waited for.
+    """
     return [f"waiting for {item}" if item in service["waits"] else item for item in reasons[1:]]
 
 

@@ -16,7 +16,7 @@ from zlayer_native.model.workload.blocks import Block
 #: or a silent server may cost it three polls.
 UNREADY_FIRST = "5s"
 
-#: The provider of a middleware that names none.
+#: The Traefik provider that is assumed for a middleware name without `@PROVIDER`.
 FILE_PROVIDER = "file"
 #: The name of a middleware or of its provider.
 MIDDLEWARE_WORD = r"[A-Za-z0-9._-]{1,126}"

@@ -38,7 +38,7 @@ def _same(value: Any) -> Any:
 
 
 def _optional(codec: _Codec, nothing: object = None) -> _Codec:
-    """Convert as `codec`; the spec's None is `nothing` in the file."""
+    """Return a codec like `codec` that also maps None in the spec to `nothing` in the file."""
     return _Codec(
         lambda value: None if value == nothing else codec.to_spec(value),
         lambda value: nothing if value is None else codec.from_spec(value),
@@ -243,7 +243,8 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
         if _has(spec, field):
             _put(declared, key, codec.from_spec(look_up(spec, _path(field))))
     if "route" in declared or ("network" in declared and kind != "job"):
-        # If omitted, it would get the nonzero default for a route or network.
+        # Write the zero explicitly: with a route or a network, an omitted `unready_first` would get
+        # a nonzero default.
         declared["stop"].setdefault("unready_first", "0s")
     return declared
 

@@ -11,7 +11,8 @@ from zlayer_native.errors import InvalidRequest, Refused, Unreachable
 from zlayer_native.model.streams import frames
 from zlayer_native.model.streams.frames import Head
 
-#: Seconds between a worker's empty keep-alive frames, which show each hop that the others are up.
+#: Seconds between a worker's empty keep-alive frames. They tell each process along the stream that
+#: the connection still works.
 ALIVE_SECS = 5.0
 
 

@@ -28,7 +28,8 @@ async def tunnel(
             await writer.drain()
         writer.write_eof()
 
-    _reset_at_close(writer, is_on=True)  # From the start, since this process may be killed.
+    # Arrange for the reset right away, so that it also happens if this process is killed.
+    _reset_at_close(writer, is_on=True)
     try:
         await all_of(send(), receive())
         _reset_at_close(writer, is_on=False)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-#: The core joins reasons with semicolons. Those in a suggested command separate nothing, and nor do
-#: those that introduce the node which comes closest.
+#: Matches the semicolons with which the core joins reasons. It skips semicolons inside a suggested
+#: command, and those before a remark on the node that comes closest to fitting.
 _SEPARATOR = re.compile(r"; (?!the closest is |for the next, )(?=(?:[^`]*`[^`]*`)*[^`]*$)")
 #: How the leader describes the last replica that failed.
 REPLICA_FAILURE = re.compile(r"(?P<replica>\S+\.[0-9]+) on (?:node )?(?P<node>[^\s:]+): ")
@@ -17,5 +17,5 @@ def reasons_in(message: str | None) -> list[str]:
 
 
 def cause_first(message: str | None) -> list[str]:
-    """Return the reasons of a message; a failed replica is first, as the rest follows from it."""
+    """Return a message's reasons, with a replica's failure first, since that causes the others."""
     return sorted(reasons_in(message), key=lambda reason: not REPLICA_FAILURE.match(reason))

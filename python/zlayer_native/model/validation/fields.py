@@ -292,7 +292,8 @@ Rate = Annotated[int, whole(0, 1_000_000)]
 Bytes = Annotated[int, Takes(_bytes, kind="size", values=_BYTES_EXPECTED)]
 Seconds = Annotated[int, duration(1)]
 SecondsOrZero = Annotated[int, duration(0)]
-#: Never below the default of 0.7 s: a leader relies on every server waiting at least that long.
+#: An election timeout is never below the default of 0.7 s: a leader relies on every server waiting
+#: at least that long.
 ElectionTimeout = Annotated[int | None, _or_null(duration(1, 60))]
 Switch = Annotated[bool, Takes(_switch, kind="switch", values="true, false")]
 PortsText = Annotated[str, Takes(_ports, kind="ports", values=_PORTS_EXPECTED)]

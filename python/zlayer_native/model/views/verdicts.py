@@ -27,4 +27,5 @@ def verdict_text(verdict: Mapping[str, Any]) -> str:
 
 def ready_of(service: Mapping[str, Any]) -> int:
     """Return the number of a service's replicas that serve, as its verdict counts them."""
-    return int(service.get("serving", service["ready"]))  # Before 0.3.0, there is only the latter.
+    # Releases before 0.3.0 send only `ready`.
+    return int(service.get("serving", service["ready"]))

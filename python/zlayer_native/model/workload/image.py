@@ -13,7 +13,8 @@ from zlayer_native.model.reporting.origins import Path
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.scalars.image_reference import for_podman
 
-#: As in Docker. Each stop of a process 1 that has no handler for its signal takes this long.
+#: The default `stop.timeout` when the image's program is process 1, as in Docker. Process 1 ignores
+#: a stop signal that it has no handler for, so every stop of such a program takes this long.
 PROCESS_1_STOP_TIMEOUT = "10s"
 
 
@@ -92,7 +93,7 @@ def image_to_spec(keys: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def run_from_spec(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Return those keys that are set among the ones for the program and its image."""
+    """Return the service file's keys for a spec's program and image, leaving out unset keys."""
     keys = dict(spec["run"])
     if image := spec.get("image"):
         name = image["reference"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-#: Short, because it shares a replica's detail of 256 bytes with other warnings.
+#: The warning is short, because all warnings about a replica share its `detail` of 256 bytes.
 CHECK_NOT_RUN = "warning: the image's HEALTHCHECK is not run: put it into `health.exec`"
 
 

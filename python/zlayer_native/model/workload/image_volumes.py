@@ -25,6 +25,6 @@ def uncovered_warning(paths: Iterable[str], mount_points: Iterable[str | None]) 
 
 
 def warned_paths(detail: str) -> list[str]:
-    """Return the paths that such a warning in a replica's status names."""
+    """Return the paths that an `uncovered_warning` in a replica's status names."""
     match = re.search(f"{_BEFORE}(.+?), so what is written", detail)
     return match[1].split(", ") if match else []

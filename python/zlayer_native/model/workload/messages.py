@@ -21,7 +21,7 @@ from zlayer_native.model.reporting.problems import (
 )
 from zlayer_native.model.workload import spellings
 
-#: The keys that only one kind has, by that kind.
+#: The keys that only jobs have, and the keys that only services have.
 OWN_KEYS = {
     "job": (
         "count", "each", "parallel", "retries", "requeue_on", "backoff", "timeout", "priority",
@@ -33,7 +33,7 @@ OWN_KEYS = {
         "certificates", "restart", "update",
     ),
 }  # fmt: skip
-#: What the other kind has instead of such a key.
+#: For a key of jobs, the key that services use instead, and vice versa.
 _COUNTERPARTS = {
     "count": "replicas",
     "parallel": "update.parallel",

@@ -112,7 +112,7 @@ def published_from_spec(spec: Mapping[str, Any]) -> list[str]:
 
 
 def unreachable_warning(networks: Iterable[str], need: str, needed: Mapping[str, Any]) -> str:
-    """Warn if these networks can't reach a needed service, given as its file's keys."""
+    """Warn if `networks` can't reach the service `need`, whose declaration is `needed`."""
     declared = needed.get("network") or ()
     theirs = [declared] if isinstance(declared, str) else [*declared]
     is_open = not theirs or needed.get("publish") or needed.get("route")

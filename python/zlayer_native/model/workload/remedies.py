@@ -32,10 +32,12 @@ class Remedy(NamedTuple):
 
 
 class _Rule(NamedTuple):
-    #: Searched for in the cause or the output. `{0}` in the advice stands for its group.
+    #: A regular expression that is searched for in a failure's cause or in the program's output.
+    #: `{0}` in the advice stands for the expression's group.
     pattern: str
     key: str
-    #: `{key}` stands for the key, or for its option.
+    #: The text of the advice. `{key}` stands for the file's key, or for the matching option of
+    #: `zlayerd run`.
     advice: str
     #: Applies only if the declaration has none of these keys.
     unless: tuple[str, ...] = ()
@@ -120,7 +122,7 @@ _OF_CAUSE = (
     ),
 )
 
-#: For a program that has exited with an error.
+#: The rules that are matched against the output of a program that has exited with an error.
 _OF_OUTPUT = (
     _Rule(
         _NO_MODULE,

@@ -19,7 +19,8 @@ RESTART_POLICIES = {
     **dict.fromkeys(("never", "no"), "never"),
 }
 
-#: By block: our key, and other tools' keys for it in lower case, without `_` and `-`.
+#: For each block of the file, maps our keys to the keys that other tools use for the same thing.
+#: Their keys are in lower case, without `_` and `-`.
 _KEYS: dict[Path, dict[str, tuple[str, ...]]] = {
     (): {
         "exec": ("command", "cmd", "args", "entrypoint", "execstart"),

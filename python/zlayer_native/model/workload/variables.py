@@ -119,7 +119,10 @@ def addresses_used(service: Workload, need: str) -> set[str]:
 
 
 def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> str | None:
-    """Warn of address variables that a need, declared as `needed`, does not provide."""
+    """Warn if a workload uses address variables that the service or job `need` does not provide.
+
+    `needed` is the declaration of `need`.
+    """
     used = addresses_used(service, need) - {*service.env, *service.env_from_secret}
     given = [f"{_upper(need)}_{port}" for port in ("HOST", *map(port_variable, needed["ports"]))]
     networks = needed.get("network", ())
@@ -152,7 +155,7 @@ def script_positions(words: Sequence[str]) -> set[int]:
             positions.add(index)
             is_code_next = words[index - 1].endswith("o")  # As in `bash -e -o pipefail`.
         is_code_next |= has_interpreter and bool(_CODE_OPTION.fullmatch(word))
-        # After its script, the options are the script's own.
+        # Options after an interpreter's script belong to the script, not to the interpreter.
         has_interpreter &= (
             word.startswith(("-", "+"))
             or words[index - 1] in ("-W", "-X")
@@ -174,6 +177,6 @@ def _unresolved_in_command(words: tuple[str, ...], known: set[str]) -> str:
 def _unresolved(text: str, is_known: Callable[[str], bool]) -> str:
     """List the references in a text that will not be substituted."""
     plain = (match[0] for match in _REFERENCE.finditer(text) if not is_known(match["name"]))
-    # Without the default, which may be a password.
+    # Show `${NAME:-default}` without its default, which may be a password.
     others = (f"{start}…}}" for start in _WITH_OPERATOR.findall(text))
     return ", ".join(dict.fromkeys((*plain, *others)))

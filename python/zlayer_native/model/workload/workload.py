@@ -164,7 +164,7 @@ class Workload(Block):
             yield ("args",), self.args
 
     def _own_variables(self) -> tuple[str, ...]:
-        """Return the variables that processes get because of their kind."""
+        """Return the variables that the cluster sets only for this kind: services, or jobs."""
         return ("REPLICA_DIR",)
 
     def _driver_errors(self, keys: tuple[str, ...], expected: str) -> Errors:

@@ -69,7 +69,9 @@ class AdminSecret:
         self._tokens = tokens
 
     async def share(self, core: Server, own_id: int) -> None:
-        """Record the secret's hash in the cluster whenever it changes or is revoked.
+        """Keep the cluster's record of this server's admin secret up to date.
+
+        The secret's hash is sent whenever the secret changes, and an empty hash once it is revoked.
 
         Args:
             core: a running core with other servers.

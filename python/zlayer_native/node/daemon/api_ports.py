@@ -48,7 +48,10 @@ class ApiPorts:
 
     @classmethod
     def open(cls, config: Config) -> ApiPorts:
-        """Bind the ports. If the operator configured none, either default address is enough.
+        """Bind the ports of the HTTP API.
+
+        If the operator has not set `http.bind`, the API may listen both at its default and at
+        `api_addr`. It is then enough that one of the two addresses can be bound.
 
         Raises:
             ConfigError: no address can be used, or this server is already running.

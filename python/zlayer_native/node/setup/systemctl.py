@@ -13,7 +13,8 @@ from pathlib import Path
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.processes import exits
 
-#: The search path that systemd gives a service. That of `su` lacks `useradd`.
+#: The `PATH` that systemd gives a service. After `su`, the caller's own `PATH` may lack the folder
+#: that has `useradd`.
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _PROPERTIES = (
     "ActiveState,ExecMainCode,ExecMainStatus,MainPID,NeedDaemonReload,StatusText,UnitFileState"

@@ -11,7 +11,8 @@ from typing import TextIO
 from zlayer_native.errors import ConfigError
 from zlayer_native.system.files.private_files import read_private, write_private
 
-#: Marks the folder as that of `dev`, and is locked while a cluster runs in it.
+#: This file marks a folder as belonging to `zlayerd dev`. It is locked while a cluster runs in the
+#: folder.
 _LOCK = "dev.lock"
 #: The ports of the last run, by purpose.
 _PORTS = "ports.json"

@@ -391,7 +391,9 @@ class Agent:
             self.member = Membership(identity, self.member.labels)
 
     async def _leave(self, session: SessionLike) -> None:
-        # A removed node needs no goodbye, and a superseded worker must not end its copy's session.
+        # Do not announce the departure if the server has refused this worker. Either the node was
+        # removed, or another process has taken over its identity, and leaving would end the session
+        # of that process.
         if not self._left_by_thread and not _is_refused(session) and not self._keeps_replicas:
             _log_goodbye(await session.leave(self._leave_secs(session)))
 

@@ -18,7 +18,10 @@ PATTERN = f"^(?:{_ONE}(?:,{_ONE})*)?$"
 
 
 class Shown(NamedTuple):
-    """The prefix of a read that the reader already has. Positions exist only between reads."""
+    """The start of a log read's text, which the reader has already received.
+
+    A log position can only point between two reads, so progress within a read is recorded here.
+    """
 
     characters: int = 0
     #: CRC-32 of that prefix, because after a rotation the same position has other text.

@@ -65,7 +65,7 @@ async def read_run_output(core: Administers, name: str, position: Position) -> R
 async def read_lanes(
     core: Administers, job: JobView, position: Position, before: Cursors
 ) -> RunOutput:
-    """Read the next part of the lanes that a job has, without waiting."""
+    """Read the next batch of output from a job's lanes (its replicas), without waiting."""
     name, lanes = job["name"], job["lanes"]
     if "batch" in position:
         lanes = lanes[position["batch"] * LANES_MAX :][:LANES_MAX]

@@ -123,7 +123,7 @@ def create(
     if api.project_query and remote.project is None:
         output.note(f"{name} is limited to the project {api.project_query['project']}")
     if access := created.get("access"):
-        # Not wrapped or shortened: it is copied.
+        # Print the command without wrapping or shortening it, because the user will copy it.
         print(_context_command(name, access, out), file=sys.stderr)
 
 

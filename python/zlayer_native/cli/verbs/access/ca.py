@@ -85,7 +85,10 @@ def rotate(
 
 
 def _wait_for_end(api: Api, begun: CaAnswer, limit: int) -> tuple[CaAnswer, str]:
-    """Wait up to `limit` seconds; return the last answer, and why the CA is not replaced, if so."""
+    """Wait up to `limit` seconds for a CA rotation to end.
+
+    Return the last response, and the reason if the CA has not been replaced.
+    """
     trouble = Trouble(output.note)
     end = time.monotonic() + limit
     last, last_message = begun, ""

@@ -118,7 +118,10 @@ def put(
 def _users(
     api: Api, done: SecretStored | SecretsStored, names: Collection[str], *, wait: bool
 ) -> tuple[list[str], list[str]]:
-    """Return the services and jobs that use the secrets, as far as they are needed."""
+    """Return the services and jobs that use the secrets.
+
+    They are looked up only with `wait`, or if the change has restarted something.
+    """
     try:
         return (
             users_of(api.secrets_index()["items"], names) if wait or done["restarted"] else ([], [])

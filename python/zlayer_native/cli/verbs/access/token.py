@@ -119,7 +119,8 @@ def create(
         request["ttl_secs"] = secs
     else:
         request["longest"] = True
-    if allow:  # Left out without any: a server of an earlier version does not know it.
+    # Send `grants` only if there are some: a server of an earlier version does not know the field.
+    if allow:
         request["grants"] = allow
     elif role == "client":
         raise typer.BadParameter(

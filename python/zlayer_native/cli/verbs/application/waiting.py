@@ -93,7 +93,8 @@ def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -
     try:
         with contextlib.closing(states):
             while not (release := ended_release(application := next(states), number)):
-                # One service for each poll, so that a large release costs no more requests.
+                # Read only one service per poll, so that a large release needs no more requests
+                # than a small one.
                 if (member := next(turns, None)) and (service := _service(api, member)):
                     causes[member].show_new(service)
                 if (

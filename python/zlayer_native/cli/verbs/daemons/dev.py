@@ -66,7 +66,8 @@ def dev(
     from zlayer_native.node.temporary.local_cluster import LocalCluster
     from zlayer_native.system.files.mount_points import mounts_within
 
-    # They end it as Ctrl-C does: the block below stops what was started.
+    # SIGTERM and SIGHUP end the command as Ctrl-C does, so that the block below stops the processes
+    # that it has started.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     folder = None
@@ -217,7 +218,7 @@ def _state(node: Node) -> str:
 
 
 def _deploy_demo(api: Api, replicas: int) -> None:
-    """Create the demo, unless the user has been quicker to take its name."""
+    """Create the demo service, unless the user has already created a service with its name."""
     try:
         api.services_apply(_DEMO, _demo(replicas), if_revision=0)
     except ApiError as error:
@@ -249,7 +250,10 @@ def _demo(replicas: int) -> Service:
 
 
 def _address(replica: ReplicaView) -> str:
-    """The user may have replaced the demo with a service that has other ports."""
+    """Return the URL of a demo replica, or a remark if the replica has no port `http`.
+
+    The port may be missing because the user can replace the demo with another service.
+    """
     port = replica["ports"].get("http")
     return "no HTTP port" if port is None else f"http://127.0.0.1:{port}/"
 
@@ -290,7 +294,7 @@ def _table(cluster: LocalCluster, view: _View) -> Table:
     table = Table(caption=_summary(view.status), caption_justify="left")
     for column in ("worker", "pid", "id", "state", "TTL", "next beat in", "lease ends in", "runs"):
         is_text = column in ("worker", "state", "runs")
-        # Folded and not cut: a name that is not whole is of no use to any command.
+        # Wrap long cells instead of truncating them: a truncated name can't be used in a command.
         table.add_column(column, justify="left" if is_text else "right", overflow="fold")
     for node in view.nodes:
         child = cluster.workers.get(node["name"])

@@ -243,7 +243,8 @@ def _run(request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: 
                 set_up(target)
             except ConfigError:
                 raise
-            except ZLayerError as error:  # Only its start shows that a machine is a clone.
+            # That this machine is a clone of another shows only when its daemon starts.
+            except ZLayerError as error:
                 if (rejoin := rejoin_of(request, target, error)) is None:
                     raise
         if rejoin is not None:
@@ -255,7 +256,7 @@ def _run(request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: 
 
 
 def _carry_out(plan: Sequence[Step], *, dry_run: bool, yes: bool) -> bool:
-    """Ask and run the steps, or only show them; return whether they have run."""
+    """Confirm and run the steps, or with `dry_run` only show them. Return whether they ran."""
     from zlayer_native.node.setup import steps
 
     if dry_run:

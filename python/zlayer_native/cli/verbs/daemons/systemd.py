@@ -15,7 +15,8 @@ app = options.new_app("Print unit files for systemd.", group=True)
 _print = options.new_app("Print a hardened unit for a server or a worker.", group=True)
 app.add_typer(_print, name="print")
 
-#: Folder of a unit's state. The default of a daemon depends on the user who starts it.
+#: The data folder in a unit. The unit sets it explicitly, because a daemon's default depends on the
+#: user who starts it.
 _DATA_DIR = Path("/var/lib/zlayerd")
 _SHARED_FOLDER = (
     f"warning: a server's unit uses the folder {_DATA_DIR} too, and the two would take each"

@@ -15,7 +15,7 @@ from zlayer_native.node.daemon.worker_options import DETAILS, EXAMPLE, OPTIONS, 
 
 
 def _worker(**_: Any) -> None:
-    """Run nothing: `run` does that before typer is loaded."""
+    """Do nothing: `cli.run` starts the worker itself, before typer is loaded."""
 
 
 def _parameter(option: Option) -> Parameter:

@@ -30,7 +30,7 @@ def size() -> tuple[int, int]:
 
 @contextlib.contextmanager
 def raw() -> Iterator[None]:
-    """Pass every key on, Ctrl-C and Ctrl-Z too."""
+    """Put the terminal in raw mode, so that every key is passed on, even Ctrl-C and Ctrl-Z."""
     before = termios.tcgetattr(0)
     try:
         tty.setraw(0, termios.TCSADRAIN)
@@ -78,5 +78,6 @@ def write(descriptor: int, data: memoryview) -> None:
     while data:
         try:
             data = data[os.write(descriptor, data) :]
-        except BlockingIOError:  # Another program has left it so.
+        # Another program has made the descriptor non-blocking.
+        except BlockingIOError:
             select.select([], [descriptor], [])

@@ -36,7 +36,11 @@ class Signals:
 
     @contextlib.contextmanager
     def handled(self) -> Iterator[None]:
-        """Handle the signals within the block. One that leaves it, or SIGPIPE, exits with 128+N."""
+        """Install the signal handlers for the duration of the block.
+
+        If `Signalled` propagates out of the block, or a pipe breaks, the process exits with 128
+        plus the signal's number.
+        """
         before = {
             number: signal.signal(number, self._take)
             for number in STOP_SIGNALS
@@ -55,7 +59,7 @@ class Signals:
                 signal.signal(number, handler)
 
     def release(self) -> None:
-        """Raise for the signal that was held back, if any, and from now on at once."""
+        """Stop deferring signals, and raise `Signalled` if one has already arrived."""
         self._is_holding = False
         if self._first is not None:
             raise Signalled(self._first[0])

@@ -43,7 +43,8 @@ def converse(
         escape = _Escape()
         while has_input and (data := await local.read_input()):
             yield escape.keys(data) if is_raw else data
-        if has_terminal and not has_input:  # The end of input would be a Ctrl-D there.
+        # Never signal the end of input: the remote terminal would turn it into a Ctrl-D.
+        if has_terminal and not has_input:
             await asyncio.Event().wait()
 
     async def session() -> AsyncGenerator[tuple[int, bytes]]:
@@ -52,7 +53,9 @@ def converse(
         is_resized = asyncio.Event()
         resolved = await targets.find(backend, target) if isinstance(target, str) else target
         with await resolved.open(backend, kind) as stream, contextlib.ExitStack() as stack:
-            yield 1, b""  # Errors before this one are printed on a terminal that is not raw.
+            # The terminal becomes raw only after this empty chunk, so earlier errors print
+            # normally.
+            yield 1, b""
             if has_terminal:
                 stack.enter_context(local.on_resize(is_resized.set))
                 request["terminal"] = {
@@ -98,7 +101,7 @@ class _Escape:
         self._is_at_start, self._held = True, b""
 
     def keys(self, typed: bytes) -> bytes:
-        """Return what is passed on."""
+        """Return the typed bytes that should be sent to the remote command."""
         keys = b""
         for key in map(bytes, zip(typed)):
             if (held := self._held) and key == b".":

@@ -56,7 +56,8 @@ async def read_input() -> bytes:
         with contextlib.suppress(RuntimeError):  # The session has ended.
             loop.call_soon_threadsafe(arrived.put_nowait, data)
 
-    # Not a thread of the loop's pool: Python would wait for it, and so for a key, at its exit.
+    # Use a daemon thread. At exit, Python would wait for a thread of the loop's pool, which would
+    # block until a key is pressed.
     threading.Thread(target=read, daemon=True).start()
     return await arrived.get()
 

@@ -154,7 +154,7 @@ class AttachedRun:
             raise
 
     def _print_output(self) -> RunSummary | None:
-        """Return the run as it was at the last part."""
+        """Print the run's output; return the run's state as of the last batch of output."""
         run = None
         as_it_comes = self._is_single and not self._label
         self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
@@ -178,7 +178,7 @@ class AttachedRun:
         return run
 
     def _pass_on(self, pieces: Iterable[Piece]) -> None:
-        """Write the bytes of each piece to the stream that they were written to."""
+        """Copy each chunk of the task's standard output or error to the same local stream."""
         for piece in pieces:
             if (stream := _stream_of(piece)) is None:
                 continue
@@ -213,7 +213,8 @@ class AttachedRun:
 
     def _wait_for_unread(self, last: RunOutput) -> None:
         """Retry for a while if a worker does not respond; after that, its output counts as lost."""
-        # The last attempt of a single task has written all of its output anew.
+        # For a single task only the last lane (replica) matters, because the task's last attempt
+        # has written all of the output again.
         lanes = last["replicas"][-1:] if self._is_single else last["replicas"]
         if any(lane["failed"] and not lane["gap"] for lane in lanes):
             if self._deadline is None:
@@ -262,7 +263,7 @@ class AttachedRun:
         return runs.exit_code(failures[0]["end"]) if has_failed else exits.DEGRADED
 
     def _explain(self, job: JobShown, failure: FailureView) -> None:
-        """Add to the output of a single task what it does not say itself."""
+        """Explain a single task's failure where its output does not, and suggest a fix."""
         if not (isinstance(failure["end"], dict) and "exit" in failure["end"]):
             note_reasons(f"{self._name}: {failure['text']}")
         elif self._last_errors.endswith(_NO_INPUT):
@@ -279,7 +280,10 @@ def _stream_of(piece: Piece) -> TextIO | None:
 
 
 def _may_split(line: Piece) -> bool:
-    """Whether a line is shown before its end. A program that reads the output needs it whole."""
+    """Whether a line may be printed before its newline arrives.
+
+    A program that reads this command's standard output needs whole lines.
+    """
     return line["stream"] == "stderr" or is_progress_bar(line) or sys.stdout.isatty()
 
 
@@ -318,18 +322,21 @@ class InteractiveRun(AttachedRun):
         try:
             converse(self._api, Target.of(self._name, ready[0]), "attach", [], **self._how)
         except ZLayerError as error:
-            # A worker that has lost its caller ends the task too, so this is not waited for long.
+            # Wait only briefly for the cancellation: the worker also ends the task by itself once
+            # its caller has disconnected.
             try:
                 self._cancel(_CANCEL_SECS)
             except ApiError as failed:
                 error.add_note(failed.__notes__[-1])
             raise
-        self._deadline = 0  # Only the worker's remarks are left to read: no gap in them counts.
+        # Only the worker's remarks are left to read, so missing output is neither waited for nor
+        # counted as lost.
+        self._deadline = 0
         super()._print_output()
         self._reader.has_gap = False
 
     def _pass_on(self, pieces: Iterable[Piece]) -> None:
-        """Leave out the logged output: it is that of the installation, which is long over."""
+        """Print nothing: the log only has the output of the installation, which is over."""
 
     def _print(self, block: Piece, *, with_lines: bool) -> None:
         if block["stream"] == "guard":

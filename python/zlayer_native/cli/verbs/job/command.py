@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", group=True)
 
-#: Above the maximum number of lanes in a run.
+#: A limit that is greater than the number of lanes (replicas) that any run can have.
 _ALL_LANES = 10_000
 
 

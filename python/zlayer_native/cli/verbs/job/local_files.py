@@ -13,7 +13,10 @@ _HEAD_BYTES = 4096
 
 
 def _named(words: Sequence[str]) -> Iterator[str]:
-    """Yield the words that name files from the current folder. An absolute path may hang here."""
+    """Yield the words that are relative paths of existing files.
+
+    Absolute paths are skipped, since looking one up may hang on this machine.
+    """
     relative = (word for word in words if not word.startswith("/"))
     # Path.is_file raises for a word that is too long to be a name.
     return (word for word in relative if os.path.isfile(word))  # noqa: PTH113
@@ -30,7 +33,7 @@ def note_directives(words: Sequence[str]) -> None:
 
 
 def note_backslashes(words: Sequence[str]) -> None:
-    """Say that a path as Windows writes it, such as PowerShell completes, names no file there."""
+    """Warn that a path with backslashes, as PowerShell completes it, won't work on Linux."""
     for name in _named([word for word in words if os.sep != "/" and os.sep in word]):
         output.note(f"the command runs on Linux, where {name} is no path: write it with /")
 

@@ -64,7 +64,7 @@ def logs(
 
 @contextlib.contextmanager
 def _noticing_service(api: Api, name: str) -> Iterator[None]:
-    """If there is no such job but a service, suggest the command for that."""
+    """If the job is not found but a service has its name, suggest the command for services."""
     try:
         yield
     except ApiError as error:
@@ -90,7 +90,7 @@ def print_run_blocks(
 
 
 def _labelled(block: Piece, output_format: Format) -> Piece:
-    """Add the node's name to output that belongs to a lane rather than to a task."""
+    """Add the node's name to output that comes from a job's replica itself, not from a task."""
     is_missing = block["stream"] == MISSING
     is_for_people = is_missing or not (
         output.is_document(output_format) or output_format is Format.NAME

@@ -72,7 +72,7 @@ def unfinished(api: Api, job: JobShown, prefix: str) -> FailureReport:
 
 
 def _failures(job: JobShown) -> list[FailureView]:
-    """Return the failures by frequency, but the ranks that another rank has ended last."""
+    """Return the failures by frequency. Ranks of a gang that another rank stopped come last."""
     return sorted(job["failures"], key=lambda failure: failure["text"].startswith("rank "))
 
 

@@ -79,7 +79,8 @@ def remove(
                     output.note(f"{job}: skipped, because it has changed meanwhile")
                     continue
                 errors.append(error)
-                if error.status not in (400, 403, 404, 409):  # The others would fail likewise.
+                # Any other error would also occur for the remaining jobs.
+                if error.status not in (400, 403, 404, 409):
                     break
             else:
                 display.change(output_format, answer, f"{job}: being removed")

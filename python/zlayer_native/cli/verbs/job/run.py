@@ -28,7 +28,8 @@ app = options.new_app()
 
 #: Exit codes of interpreters and shells that can't find a file.
 _FAILED = (1, 2, 127)
-#: Log files of 10 MiB for a single task: it may write an archive faster than that is read.
+#: Number of 10 MiB log files that are kept for a single task. The task may write an archive to its
+#: output faster than this command reads it.
 _LOG_FILES = 50
 
 

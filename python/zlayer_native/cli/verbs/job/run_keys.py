@@ -67,7 +67,7 @@ def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -
             }
         if "network" in service:
             job.setdefault("network", service["network"])
-        # Its variables may name them.
+        # Copy the service's ports too, because its variables may refer to them.
         job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
         declared = service.get("volumes", {})
         if shared := {name: item for name, item in declared.items() if item.get("shared")}:
@@ -167,7 +167,7 @@ def requirements_of(file: str, artifact: Path | None) -> str | list[str]:
 
 
 def _packages(file: str) -> str | list[str]:
-    """Read a local file of requirements as a list; return its name if it has to go as it is."""
+    """Return a local requirements file as a list, or its name if the file must be uploaded."""
     try:
         content = read_limited(Path(file).absolute(), requirements_file.FILE_BYTES_MAX)
         lines = requirements_file.lines_of(requirements_file.text_of(content, file))

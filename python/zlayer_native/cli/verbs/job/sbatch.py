@@ -82,7 +82,10 @@ def sbatch(
 
 
 def main(words: list[str], remote: Remote) -> None:
-    """Run the installed `sbatch`, whose scripts get Slurm's values where 0.3.0 had others."""
+    """Run the `sbatch` that `zlayerd slurm install` writes.
+
+    Its scripts get the same values as under Slurm, even where release 0.3.0 gave them other values.
+    """
     line = arguments.read_words(words, own=["--usage"])
     if line.own:
         print(f"Usage: sbatch [OPTIONS] [SCRIPT [ARGS]]\n\n{_honoured()}")
@@ -163,7 +166,10 @@ def _content(file: str, name: str) -> bytes:
 
 
 def _report(job: JobShown, request: Request) -> int:
-    """Say why a job did not succeed. Return Slurm's code: the highest, or 1 without an exit."""
+    """Say why a job did not succeed, and return the exit code that Slurm would give.
+
+    That is the highest exit code of the tasks, or 1 if a task failed without exiting.
+    """
     from zlayer_native.model.jobs import runs
 
     number = job["name"]

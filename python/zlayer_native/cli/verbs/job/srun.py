@@ -1,4 +1,4 @@
-"""`srun` outside a job: a job as that of `sbatch`, followed as that of `zlayerd run`."""
+"""`srun` outside a job: submits a job as `sbatch` does, and follows it as `zlayerd run` does."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def srun(words: list[str], remote: Remote) -> int:
 
 
 def _request(options: srun_options.Options) -> Request:
-    """Give the job's options to `sbatch`, and the step's to an `srun` in that job."""
+    """Build an `sbatch` request from the job's options; its script runs `srun` with the others."""
     if "jobid" in options.given:
         raise ConfigError(
             "--jobid: enter a running job with `zlayerd exec NAME.0 -- COMMAND`, where NAME is its"

@@ -17,7 +17,7 @@ from zlayer_native.system.processes.exits import UNKNOWN_CODE
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import Job, JobChanged
 
-#: The option of each key whose name differs.
+#: The option of `zlayerd run` for each job key whose option is not named after it.
 _OPTIONS = {
     "exec": "COMMAND",
     "env_from_secret": "--secret",

@@ -18,7 +18,7 @@ app = options.new_app()
 
 
 def _hours(seconds: float) -> Cell:
-    """A short trial gets more decimals, so that it does not look like no usage."""
+    """Return a cell with the time in hours. Short times get more decimals, to not show as 0."""
     return Cell(f"{seconds / 3600:.{2 if seconds >= 360 else 4}f}" if seconds else 0)
 
 

@@ -94,7 +94,8 @@ def wait_until_gone(api: Api, name: str, timeout: float) -> None:
     """
     try:
         with contextlib.closing(states(api, name, None, timeout)) as jobs:
-            next(job for job in jobs if not job["removing"])  # A new job has taken the name.
+            # A job that is not being removed is a new one with the same name.
+            next(job for job in jobs if not job["removing"])
     except ApiError as error:
         if error.code != "job_not_found":
             raise

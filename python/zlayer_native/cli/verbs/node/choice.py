@@ -67,7 +67,7 @@ def listed(words: Iterable[str] | None) -> list[str]:
 
 
 def split(words: Sequence[str], mark: str) -> tuple[Sequence[str], Sequence[str]]:
-    """Divide arguments into nodes, which come first, and values, all of which have the mark."""
+    """Split arguments into nodes and values. The values begin at the first word with `mark`."""
     count = next((index for index, word in enumerate(words) if mark in word), len(words))
     return words[:count], words[count:]
 
@@ -117,7 +117,7 @@ class Found(Generic[_Identity]):
         self.errors.append(error)
 
     def check(self) -> None:
-        """End the command if there was an error: with its code, or 1 where there are several.
+        """Exit if any node had an error: with the errors' exit code, or 1 if their codes differ.
 
         Raises:
             typer.Exit: there was one.

@@ -284,7 +284,8 @@ def _print(node: Node, now_ms: float) -> None:
     )
 
 
-#: None: the asked server does not lead, and found no leader.
+#: The text for a node's field `connected`. That field is None if the responding server is not the
+#: leader, and found no leader to ask.
 _CONNECTED = {True: "yes", False: "no", None: None}
 
 

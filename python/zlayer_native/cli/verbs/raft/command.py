@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import Member, NewServer, ServerList
 
 
-#: Seconds; a new server gets the whole log before it votes, and a follower waits 75 for that.
+#: Timeout of a change of the servers, in seconds. A new server must receive the whole log before it
+#: votes, and a follower waits 75 seconds for that.
 _CHANGE_SECS = 90.0
 
 app = options.new_app("Manage servers, leadership and backups.", group=True)

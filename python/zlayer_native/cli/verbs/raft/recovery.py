@@ -110,7 +110,7 @@ def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
 
 
 def _server(folder: Path, node_id: int | None) -> tuple[int, str]:
-    """Return the id of the server that a CA folder is of, and its cluster's."""
+    """Return the id of the server that owns a CA folder, and the id of its cluster."""
     joined = JoinedServer.read(folder)
     with files.judged_as_after_start():
         return node_id or (1 if joined is None else joined.node_id), read_cluster_id(folder)
@@ -180,7 +180,8 @@ def _answers(addr: str) -> bool | None:
 
 
 async def _connect(ip: str, port: int) -> None:
-    # Each address has the whole time: a server that is overlooked leads to two clusters.
+    # Each address gets the full timeout, because overlooking a running server would result in two
+    # clusters.
     async with time_limit(_CONNECT_SECS):
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_connection(asyncio.Protocol, ip, port)

@@ -33,11 +33,11 @@ class RestoredSecrets:
     def __init__(self, backup: Path, keys: Path | None, ca: CaConfig, *, may_lose: bool) -> None:
         self._records = read_secrets(backup)
         self._key = None if keys is None else _open(keys, ca).secret_key
-        #: Names of those that have to be put again.
+        #: Names of the secrets that can't be decrypted, and have to be stored again.
         self.lost = [
             record["name"] for record in self._records if not self._opens(record, record["value"])
         ]
-        #: Whether one of them belongs to a job, and so can't be put again.
+        #: Whether a lost secret belongs to a job, and so can't be stored again.
         self.is_any_lost_for_job = any(
             record["value"].get("for_job") and not self._opens(record, record["value"])
             for record in self._records
@@ -57,7 +57,7 @@ class RestoredSecrets:
             if self._key is None or not self._opens(record, value):
                 return value
             name = record["name"]
-            # Versions of services name a value by its id.
+            # Keep the id, because versions of services refer to a secret's value by it.
             return {**value, **key.seal(name, self._key.open(name, value)), "id": value["id"]}
 
         return [

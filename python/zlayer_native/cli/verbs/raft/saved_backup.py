@@ -16,7 +16,9 @@ if TYPE_CHECKING:
 
 
 def checked(file: Path, api: Api) -> BackupHeader:
-    """Verify a backup and return its header. For a newer server's, the checksum is enough.
+    """Verify a backup and return its header.
+
+    If a newer server wrote the backup, only its checksum is verified.
 
     Raises:
         CoreError: the file is damaged, or is no backup.

@@ -24,7 +24,7 @@ from zlayer_native.errors import ZLayerError
 
 
 def outcomes(api: Api, parts: Sequence[Part], apply_options: How) -> Generator[Outcome]:
-    """Yield each part once it is applied. Uploads have a progress bar."""
+    """Apply the services and jobs, and yield the outcome of each. Uploads have a progress bar."""
     apply_options = replace(apply_options, store=functools.partial(uploading.upload, api))
     return each(apply_all(backend_of(api), parts, apply_options))
 
@@ -32,13 +32,16 @@ def outcomes(api: Api, parts: Sequence[Part], apply_options: How) -> Generator[O
 def released(
     api: Api, app: str, parts: Sequence[Part], apply_options: How, *, prune: bool
 ) -> Released:
-    """Make the parts a release. Uploads have a progress bar."""
+    """Apply the services and jobs as one release of an application. Uploads have a progress bar."""
     apply_options = replace(apply_options, store=functools.partial(uploading.upload, api))
     return complete(release(backend_of(api), app, parts, apply_options, prune=prune))
 
 
 def _left_after(failed: Outcome) -> str:
-    """Name the parts that are left. They were never sent, so `job retry` can't start them."""
+    """Name the services and jobs that were not applied because of a failure.
+
+    They were never sent to the cluster, so `job retry` can't start them.
+    """
     remaining = not_applied(failed.left)
     name = failed.part.name
     if failed.part.kind != "jobs":
@@ -53,10 +56,10 @@ def one_after_another(
     output_format: Format,
     follow_up: Callable[[Outcome], None],
 ) -> None:
-    """Apply parts, and print the document of the cluster's answers if `output_format` is one.
+    """Apply services and jobs in turn. For JSON or YAML output, print the cluster's responses.
 
-    `follow_up` gets each outcome before the next part is applied. If it fails, the parts that are
-    left are named.
+    `follow_up` gets each outcome before the next service or job is applied. If it fails, the error
+    names those that were not applied.
     """
     answers: list[dict[str, object]] = []
     try:

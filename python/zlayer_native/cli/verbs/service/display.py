@@ -171,7 +171,8 @@ _REPLICAS: Listing[ReplicaView] = Listing(
 )
 
 
-#: Every node gives a reason, so there is none only where there are no nodes.
+#: Shown if replicas can't be placed and no reason is given. Every node gives a reason, so this
+#: happens only in a cluster without nodes.
 _NO_WORKERS = (
     "the cluster has no workers: enrol one with `zlayerd token create` and `zlayerd worker`, or set"
     " `cluster.mode: single-node` to run services on the server"

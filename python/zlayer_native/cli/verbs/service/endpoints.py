@@ -127,7 +127,10 @@ def _run(command: str, text: str) -> str:
 def _run_at_each_change(
     command: str, output_format: Format, changes: Iterator[EndpointsShown]
 ) -> None:
-    """Run the command with the latest endpoints; what changes while it runs leads to one run."""
+    """Run the command with the latest endpoints whenever they change.
+
+    All changes that arrive while the command runs cause just one further run.
+    """
     updates: queue.SimpleQueue[EndpointsShown | Exception] = queue.SimpleQueue()
 
     def read() -> None:

@@ -152,7 +152,11 @@ def print_waiting(
     take: Callable[[Callable[[Piece], bool]], list[Piece]],
     printer: LinePrinter,
 ) -> None:
-    """Print the lines that have no end yet. Documents are whole lines, but for a progress bar."""
+    """Print the lines that have no newline yet.
+
+    With `-o json`, `-o yaml` or `-o name`, only progress bars are printed; other lines wait for
+    their newline.
+    """
     if output.is_document(output_format) or output_format is Format.NAME:
         print_blocks(output_format, take(is_progress_bar))
         return

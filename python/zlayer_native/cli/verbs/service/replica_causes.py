@@ -33,7 +33,8 @@ _CAUSES_MAX = 5
 _LOGS_MAX = 3
 #: Milliseconds for which a failing probe is a normal part of a start.
 _STARTING_MS = 5000
-#: Seconds between a change and the start of the wait for it, and by which clocks may differ.
+#: Seconds of slack, for the delay between a change and the start of the wait, and for differences
+#: between clocks.
 _SLACK_SECS = 3
 
 
@@ -59,20 +60,27 @@ class ReplicaCauses:
         self._name = name
         self._version = version
         self._began = (time.monotonic() if began is None else began) - _SLACK_SECS
-        #: The declaration of that version. After a rollback, the service shows another.
+        #: The declaration of the awaited version. It is saved here because after a rollback the
+        #: service shows another version's.
         self._declared: Service | None = None
         #: The failures that were shown, by their detail.
         self._shown: dict[str, _Failure] = {}
-        #: Fence and restarts of the replicas whose past is known; -1 restarts for a former one.
+        #: The fencing token and restart count of each replica that was already checked for past
+        #: failures. The count is -1 for a replica that has ended.
         self._checked: set[tuple[int, int]] = set()
-        #: Fences of the former replicas at the first read.
+        #: Fencing tokens of the replicas that had already ended at the first read.
         self._first_former: set[int] | None = None
         self._progress: set[str] = set()
         self._last_line = ""
 
     def show_progress(self, progress: str) -> None:
-        """Print a line if it has changed. A crash loop goes back and forth, which is no news."""
-        key = progress.partition(", tried again in ")[0]  # A countdown is no news either.
+        """Print a progress line, unless it repeats the previous one.
+
+        Once a failure has been shown, no earlier line is repeated either, because a replica that
+        keeps crashing cycles through the same states.
+        """
+        # Ignore the countdown to the next attempt when comparing lines.
+        key = progress.partition(", tried again in ")[0]
         if key != self._last_line and not (self._shown and key in self._progress):
             self._progress.add(key)
             self._last_line = key
@@ -100,7 +108,11 @@ class ReplicaCauses:
             output.note(remark)
 
     def led_by_cause(self, service: ServiceShown | None, lines: Sequence[str]) -> Sequence[str]:
-        """Put the last failure of a replica before lines that only say what followed from it."""
+        """Return `lines` with the latest failure of a replica added as the first line.
+
+        That failure is the cause, and `lines` describe its consequences. Nothing is added if the
+        first line already names a failure, or if none is known.
+        """
         if REPLICA_FAILURE.search(lines[0]):
             return lines
         known = cause_first(service["message"] if service else None)[:1]
@@ -171,7 +183,7 @@ class ReplicaCauses:
         return _Failure(candidates[0], cause, _output_for(cause, attempts))
 
     def _failures(self, service: ServiceShown) -> Iterator[_Failure]:
-        """Yield the present failures with a new cause, and those since the last read."""
+        """Yield current failures whose cause is new, and failures since the last read."""
         troubled = cast("list[ReplicaView]", rollout.in_trouble(service))
         for replica in troubled:
             is_starting = replica["state"] == "starting" and not replica["restarts"]

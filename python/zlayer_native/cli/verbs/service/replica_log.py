@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 #: Prefix of the guard's line at each start of the program.
 _STARTED = "started as process"
-#: Parts of a log that are read to find its end; of a longer log, only the last seconds are read.
+#: Maximum number of requests with which a log is read to its end. If the log is longer, only its
+#: last `_RECENT_SECS` seconds are read.
 _PARTS_MAX, _RECENT_SECS = 8, 5
 
 
@@ -60,7 +61,10 @@ def last_attempts(api: Api, service: str, replica: ReplicaView | FormerReplica) 
 
 
 def _is_at_end(part: Output) -> bool:
-    """Whether a part reaches the end of the log. That of a crash loop never stops growing."""
+    """Whether a response reaches the end that the log had when it was read.
+
+    Waiting for an empty response is not enough: the log of a crashing replica keeps growing.
+    """
     logs = part.get("replicas", ())  # A server of release 274068e does not send them.
     return not part["items"] or any(0 < (log["end"] or 0) <= log["position"] for log in logs)
 

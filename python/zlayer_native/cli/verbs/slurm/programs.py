@@ -14,7 +14,7 @@ from zlayer_native.cli.verb_table import SLURM_COMMANDS
 from zlayer_native.errors import ConfigError, NotSupported
 from zlayer_native.system.files.whole_file import whole_file
 
-#: The second line of each. Every later release must recognise it.
+#: The second line of each program. Every later release must recognise it.
 _MARK = b"# Written by `zlayerd slurm install`, which may replace it.\n"
 #: Longest first line that Linux reads.
 _SHEBANG_BYTES_MAX = 255
@@ -58,7 +58,11 @@ def _is_foreign(path: Path) -> bool:
 
 
 def _shebang() -> bytes:
-    """Ignore the `PYTHONPATH` and `PYTHONHOME` of a `module load`, unless this package needs it."""
+    """Return the `#!` line of the programs.
+
+    It makes Python ignore the `PYTHONPATH` and `PYTHONHOME` that `module load` may set, unless this
+    package is itself found through `PYTHONPATH`.
+    """
     searched = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     is_needed = any(Path(folder, "zlayer_native").is_dir() for folder in searched)
     python = sys.executable

@@ -79,7 +79,8 @@ class GuardedCommand:
             ZLayerError: the guard failed; the command's processes were killed.
         """
         ignored = [number for number in _PASSED_ON if signal.getsignal(number) == signal.SIG_IGN]
-        # What the caller ignores is handled only after the start, so that the command inherits it.
+        # Handlers for the signals that the caller ignores are installed only after the command has
+        # started, so that the command inherits them as ignored.
         with self._channel, self._passing_on(set(_PASSED_ON) - set(ignored)):
             inherited = _adopt_orphans()
             last: dict[str, Any] = {"type": ""}
@@ -103,7 +104,8 @@ class GuardedCommand:
 
     def _start(self) -> subprocess.Popen[bytes]:
         with self._guards_end:
-            # The copy is inherited, and never takes the place of a closed standard stream.
+            # Duplicate the descriptor for the guard to inherit. The duplicate is 3 or higher, so it
+            # never takes the place of a closed standard stream.
             descriptor = fcntl.fcntl(self._guards_end, fcntl.F_DUPFD, 3)
         numbers = (descriptor, self._stop_timeout * 1000, *self._lease)
         try:
@@ -172,9 +174,10 @@ class GuardedCommand:
 
 
 def _adopt_orphans() -> set[psutil.Process]:
-    """Become the parent of what a killed guard leaves behind; return the children so far.
+    """Make this process a subreaper, and return the children that it already has.
 
-    A shell that ran `exec zlayerd` has left its own children to this process.
+    If the guard is killed, the command's processes then become children of this process. Children
+    that exist already are not the command's: a shell that ran `exec zlayerd` has left them.
     """
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     return set(_children())

@@ -19,7 +19,7 @@ _CHANGES = ("put", "deleted")
 
 
 def follow_values(api: Api, prefix: str, after: int) -> Iterator[ValueChange]:
-    """Yield the values that there are, or the changes since the revision `after`, without end.
+    """Yield all current values, or the changes since the revision `after`; then follow changes.
 
     Where the server lists all values again, only what differs is yielded, deletions included.
 
@@ -27,7 +27,8 @@ def follow_values(api: Api, prefix: str, after: int) -> Iterator[ValueChange]:
         ApiError: the first connection failed, or a later error is permanent.
     """
     known = KnownValues()
-    listed: set[str] | None = None  # The keys of a listing, while it lasts.
+    # The keys received so far while the server lists all values; otherwise None.
+    listed: set[str] | None = None
     pending: list[
         ValueChange
     ] = []  # Buffered until the `revision` frame; resent after a reconnect.
@@ -71,6 +72,7 @@ def follow_values(api: Api, prefix: str, after: int) -> Iterator[ValueChange]:
                 deleted = known.missing_from(listed)
                 revision = frame.revision
                 pending.extend({"key": key, "revision": revision, "value": None} for key in deleted)
-                listed, after = None, 0  # From here on, all that the reader has is known.
+                # From here on, `known` has every value that the caller has received.
+                listed, after = None, 0
             yield from filter(is_news, pending)
             pending.clear()

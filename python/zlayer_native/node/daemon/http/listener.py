@@ -200,8 +200,9 @@ class HttpListener:
         loop = asyncio.get_running_loop()
         while True:
             await self.gate.is_used.wait()
-            # Compare deadlines with the time before the sleep, during which the sockets are read,
-            # so that a busy event loop does not time out clients.
+            # Take the time before sleeping, and compare the clients' deadlines with that time. The
+            # event loop reads the sockets during the sleep, so a client does not time out just
+            # because the loop was too busy to read its data.
             began = loop.time()
             await asyncio.sleep(_SWEEP_SECS)
             for protocol in list(state.connections):
