@@ -144,13 +144,17 @@ class Server(Requests, Administers):
     async def propose(self, command: commands.Command) -> commands.Outcome: ...
     async def propose(self, command: commands.Command) -> commands.Outcome:
         """Commit a command and return its outcome; see `calls.Proposes`."""
-        return cast("commands.Outcome", await self._send_settled(self._node.submit, command))
+        return cast(
+            "commands.Outcome", await self._send_with_level_retries(self._node.submit, command)
+        )
 
     async def _send_admin_request(self, request: admin.AdminRequest) -> object:
         send = functools.partial(self._node.admin_request, project=self.scope)
-        return await self._send_settled(send, request)
+        return await self._send_with_level_retries(send, request)
 
-    async def _send_settled(self, send: Callable[[int, bytes], None], document: object) -> object:
+    async def _send_with_level_retries(
+        self, send: Callable[[int, bytes], None], document: object
+    ) -> object:
         """Send a document and return the response, retrying while the feature level rises."""
         payload = json.dumps(document).encode()
         return await once_settled(lambda: self._call(lambda ticket: send(ticket, payload)))

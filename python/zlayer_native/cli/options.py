@@ -12,7 +12,7 @@ from zlayer_native.cli.app import App
 from zlayer_native.cli.output import Format
 
 
-def _taking(metavar: str) -> Callable[..., Any]:
+def _option_factory(metavar: str) -> Callable[..., Any]:
     """Return a factory for options with this metavar, which takes the help text and the flags."""
 
     def option(help_text: str, *flags: str, **more: Any) -> Any:
@@ -21,11 +21,11 @@ def _taking(metavar: str) -> Callable[..., Any]:
     return option
 
 
-address = _taking("HOST:PORT")
-duration = _taking("DURATION")
-file = _taking("FILE")
-folder = _taking("DIR")
-number = _taking("N")
+address = _option_factory("HOST:PORT")
+duration = _option_factory("DURATION")
+file = _option_factory("FILE")
+folder = _option_factory("DIR")
+number = _option_factory("N")
 
 Output = Annotated[
     Format,

@@ -71,7 +71,7 @@ class Applications:
     ) -> Json[ApplicationsPage]:
         """List the applications, each with its health and its newest release."""
         is_all = access.lists_all(request, query)
-        caller, dead = _as_caller(request), _dead_routes(request)
+        caller, dead = _operations_for_caller(request), _dead_routes(request)
         page, projects = await caller.listing(all_projects=is_all), {*map(project_of, dead)}
         for item in page["items"]:
             if (project := _project_of(request, item["name"])) in projects:
@@ -83,7 +83,7 @@ class Applications:
 
     async def show(self, request: Request) -> Json[ApplicationView]:
         """Get an application with its kept releases, and its services and jobs."""
-        application = await _as_caller(request).show(_name(request))
+        application = await _operations_for_caller(request).show(_name(request))
         project = _project_of(request, application["name"])
         mark_dead_routes(application, project, _dead_routes(request))
         published = published_ports(access.core(request).within(project), application["members"])
@@ -101,7 +101,7 @@ class Applications:
             reason = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
             raise parsing.invalid_field("declarations", reason)
         declared = [*map(_declared, body.declarations)]
-        result = await _as_caller(request).release(
+        result = await _operations_for_caller(request).release(
             name,
             declared,
             {"message": body.message, "commit": body.commit},
@@ -115,21 +115,23 @@ class Applications:
     async def roll_back(self, request: Request, body: EarlierRelease) -> Json[ApplicationChanged]:
         """Make a release with the declarations of an earlier one. No job runs for it."""
         force = access.may_force(request, body.force)
-        return Json(await _as_caller(request).roll_back(_name(request), body.to, force=force))
+        return Json(
+            await _operations_for_caller(request).roll_back(_name(request), body.to, force=force)
+        )
 
     async def remove(self, request: Request, query: Forcing) -> Json[ApplicationChanged]:
         """Delete an application, and remove its services and jobs. Volumes and secrets stay."""
         force = access.may_force(request, query.force)
-        return Json(await _as_caller(request).remove(_name(request), force=force))
+        return Json(await _operations_for_caller(request).remove(_name(request), force=force))
 
     async def sources(self, request: Request) -> Json[SourcesPage]:
         """List the services and jobs that were last applied with a `source` in this folder."""
         if not is_name(folder := request.path_params["name"]):
             raise parsing.invalid_field("name", f"expected {NAME_EXPECTED}")
-        return Json(await _as_caller(request).sources(folder))
+        return Json(await _operations_for_caller(request).sources(folder))
 
 
-def _as_caller(request: Request) -> ApplicationOperations:
+def _operations_for_caller(request: Request) -> ApplicationOperations:
     caller = actor.name(request)
     return ApplicationOperations(access.core(request), caller, accounts.member(request))
 

@@ -86,7 +86,7 @@ class Bundle:
             self._add("cluster/status.json", api.overview_status)
             if "cluster/status.json" in self.problems:
                 return  # The other requests would time out too.
-            self._add("cluster/services.json", lambda: self._noted(_services(api)))
+            self._add("cluster/services.json", lambda: self._remember_env_values(_services(api)))
             self._add("cluster/ready.json", lambda: {"is_ready": api.is_ready()})
             self._add("cluster/servers.json", api.servers_index)
             self._add("cluster/feature-level.json", api.servers_feature_level)
@@ -97,7 +97,7 @@ class Bundle:
             self._add("cluster/events.json", lambda: newest(api, EventFilter(), _EVENTS_MAX))
             self._add("cluster/metrics.txt", lambda: _metrics(api))
 
-    def _noted(self, services: dict[str, Any]) -> dict[str, Any]:
+    def _remember_env_values(self, services: dict[str, Any]) -> dict[str, Any]:
         """Remember these services' variables, so that later files are redacted."""
         values = {value for value in env_values(services) if len(value) >= _VALUE_CHARACTERS_MIN}
         self._values = sorted(values, key=len, reverse=True)

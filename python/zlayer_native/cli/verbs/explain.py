@@ -43,14 +43,14 @@ def explain(
     from zlayer_native.model.services.declaration import Service
 
     known = {item.key: item for item in (*file_keys(Service, "service."), *file_keys(Job, "job."))}
-    path = _resolved(key, ["service", "job", *known])
+    path = _full_key_path(key, ["service", "job", *known])
     items = [item for name, item in known.items() if f"{name}.".startswith(f"{path}.")]
     document = {"items": [item._asdict() for item in items]}
     names = [item.key for item in items]
     output.show(output_format, document, names, lambda wide: _draw(path, items, wide))
 
 
-def _resolved(key: str, paths: list[str]) -> str:
+def _full_key_path(key: str, paths: list[str]) -> str:
     """Return the full path of a key, which may lack `service.` or `job.`."""
     from zlayer_native.model.reporting.problems import nearest, shown
 

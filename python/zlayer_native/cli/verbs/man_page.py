@@ -147,18 +147,18 @@ def _prose(text: str) -> Iterator[str]:
             title, *lines = paragraph.removeprefix(KEEP_LINES).splitlines()
             yield from (".PP", _escaped(title), ".nf", *(_escaped(line) for line in lines), ".fi")
         else:
-            yield from (".PP", _marked(" ".join(paragraph.split())))
+            yield from (".PP", _bold_code_spans(" ".join(paragraph.split())))
 
 
 def _definitions(pairs: Sequence[tuple[str, str]]) -> Iterator[str]:
     for term, text in pairs:
         first, *more = text.split("\n\n")
-        yield from (".TP", _bold(term), _marked(" ".join(first.split())))
+        yield from (".TP", _bold(term), _bold_code_spans(" ".join(first.split())))
         for paragraph in more:
-            yield from (".IP", _marked(paragraph))
+            yield from (".IP", _bold_code_spans(paragraph))
 
 
-def _marked(text: str) -> str:
+def _bold_code_spans(text: str) -> str:
     """Render text between backquotes in bold."""
     return _CODE.sub(r"\\fB\1\\fR", _escaped(text))
 

@@ -52,16 +52,19 @@ class Patterns:
 
     def verdict(self, path: str) -> bool | None:
         """Return whether the last line that matches leaves a path out; None if no line matches."""
-        match = self._all.fullmatch(self._subject(path))
+        match = self._all.fullmatch(self._text_to_match(path))
         return None if match is None else self._lines[(match.lastindex or 0) - 1][0] != "!"
 
     def has_line_against(self, path: str) -> bool:
         """Whether any line excludes a path, even if a later one includes it again."""
-        return self._excluding.fullmatch(self._subject(path)) is not None
+        return self._excluding.fullmatch(self._text_to_match(path)) is not None
 
     def names_below(self, folder: str) -> bool:
         """Whether a `!` line has a path that leads into this folder."""
-        return self._leading.fullmatch(os.fsencode(folder[len(self._folder) :])) is not None
+        return (
+            self._folders_to_included.fullmatch(os.fsencode(folder[len(self._folder) :]))
+            is not None
+        )
 
     @functools.cached_property
     def _all(self) -> re.Pattern[bytes]:
@@ -72,13 +75,13 @@ class Patterns:
         return self._any_of([_expression(line) for line in self._lines if line[0] != "!"])
 
     @functools.cached_property
-    def _leading(self) -> re.Pattern[bytes]:
+    def _folders_to_included(self) -> re.Pattern[bytes]:
         return self._any_of([_folders_towards(line) for line in self._lines if line[0] == "!"])
 
     def _any_of(self, expressions: Sequence[str]) -> re.Pattern[bytes]:
         return re.compile(("|".join(expressions) or _NEVER).encode("latin-1"), self._flags)
 
-    def _subject(self, path: str) -> bytes:
+    def _text_to_match(self, path: str) -> bytes:
         """Return the string to match: kind, name, then path. Most patterns only test the name."""
         relative = path[len(self._folder) :].removesuffix("/")
         return os.fsencode(
@@ -87,7 +90,7 @@ class Patterns:
 
 
 def _expression(line: str) -> str:
-    """Return a line's regular expression, which matches strings from `Patterns._subject`."""
+    """Return a line's regular expression, which matches strings from `Patterns._text_to_match`."""
     parts, is_folder = _parse(line)
     kind = "d" if is_folder else "."
     if parts[:-1] == [_ANY_FOLDERS]:

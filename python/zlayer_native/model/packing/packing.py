@@ -146,7 +146,7 @@ def pack(
         ConfigError: a file can't be read or packed, or changes meanwhile. `chunks` raises it, too.
     """
     warnings: dict[str, None] = {}
-    with _read_errors(source):
+    with _translate_read_errors(source):
         if source.is_dir():
             root = source.resolve()
             name = FOLDER_NAME
@@ -281,7 +281,7 @@ def _archive(
 def _content(path: str, entry: Entry, suspects: _Suspects | None = None) -> Iterator[bytes]:
     """Yield the bytes of a file's entry, and let `suspects` review the first of them."""
     remaining = entry.size
-    with _read_errors(path), contextlib.closing(_chunks(path, remaining)) as chunks:
+    with _translate_read_errors(path), contextlib.closing(_chunks(path, remaining)) as chunks:
         for chunk in with_line_feeds(chunks) if entry.has_crlf else chunks:
             if suspects is not None:
                 suspects.review(entry, chunk)
@@ -306,7 +306,7 @@ def _chunks(path: str, size: int = _CHUNK_BYTES) -> Generator[bytes]:
 
 
 @contextlib.contextmanager
-def _read_errors(path: Path | str) -> Iterator[None]:
+def _translate_read_errors(path: Path | str) -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -80,7 +80,7 @@ def report(problems: Iterable[ConfigProblem], layer: Layer, *, what: str) -> Con
         layer: supplies the origins of the values.
         what: title of the report, such as a file's path.
     """
-    placed = sorted({_placed(problem, layer) for problem in problems})
+    placed = sorted({_sort_key_and_line(problem, layer) for problem in problems})
     lines = [line for _, line in placed[:PROBLEMS_MAX]]
     count = "1 problem" if len(lines) == 1 else f"{len(lines)} problems"
     if len(placed) > PROBLEMS_MAX:
@@ -99,7 +99,9 @@ def place_of(problem: ConfigProblem, layer: Layer) -> Origin:
     return layer.origin_of(problem.path)
 
 
-def _placed(problem: ConfigProblem, layer: Layer) -> tuple[tuple[int, int, str, str], str]:
+def _sort_key_and_line(
+    problem: ConfigProblem, layer: Layer
+) -> tuple[tuple[int, int, str, str], str]:
     origin = place_of(problem, layer)
     key = dotted(problem.path)
     return (*origin.sort_key(), key), _line(origin, key, problem.text, problem.expected)

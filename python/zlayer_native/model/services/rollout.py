@@ -82,7 +82,7 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
         outcome = f"{name} is held: apply a fix, resume it, or roll it back to version {earlier}"
     if not (reasons := cause_first(service["message"])):
         return outcome
-    return "\n".join([f"{name} failed: {reasons[0]}", outcome, *_further(service, reasons)])
+    return "\n".join([f"{name} failed: {reasons[0]}", outcome, *_further_reasons(service, reasons)])
 
 
 def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
@@ -93,14 +93,14 @@ def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None
     if intent == "run" and verb == "stop":
         return f"{name} was started again meanwhile"
     is_replaced = service["version"] != version and service["phase"] in ("rolling", "done")
-    if waiting(service, version) or _has_only_moved(service, version):
+    if waiting(service, version) or _has_only_address_restarts(service, version):
         return None
     if is_replaced and verb in ("apply", "rollback"):
         return f"{name} was changed meanwhile: version {service['version']} replaces {version}"
     return None
 
 
-def _has_only_moved(service: Mapping[str, Any], version: int) -> bool:
+def _has_only_address_restarts(service: Mapping[str, Any], version: int) -> bool:
     """Whether newer versions exist, and all of them are only restarts of `version`.
 
     The cluster creates such a version when the address of a needed service changes.
@@ -122,17 +122,17 @@ def awaited(service: Mapping[str, Any]) -> str:
         ready = f"{service.get('serving', service['ready'])} of {service['wanted']} are ready"
         reasons = [next((f"{name} is still stopping" for name in stopping), ready)]
     if REPLICA_FAILURE.match(reasons[0]):
-        return "\n".join([reasons[0], *_further(service, reasons)])
+        return "\n".join([reasons[0], *_further_reasons(service, reasons)])
     replica_states = [*map(cause, in_trouble(service)), *preparations(service)]
     if replica_states:
         reasons = [*reasons_in(replica_states[0]), *reasons]
     # The message of an older server lacks the reason.
     if service["reasons"] and "node_name" not in service["reasons"][0]:
         reasons.append(reason_text(service["reasons"][0]))
-    return "\n".join([reasons[0], *_further(service, reasons)])
+    return "\n".join([reasons[0], *_further_reasons(service, reasons)])
 
 
-def _further(service: Mapping[str, Any], reasons: Sequence[str]) -> list[str]:
+def _further_reasons(service: Mapping[str, Any], reasons: Sequence[str]) -> list[str]:
     """Return all reasons but the first, with `waiting for` put before those that are waits.
 
     For a wait, the core gives only the thing that is waited for.

@@ -64,12 +64,12 @@ def _upper(name: str) -> str:
 def fill(text: str, known: Mapping[str, str]) -> str:
     """Replace `${NAME}` by its value and `$${NAME}` by `${NAME}`; leave unknown names alone."""
 
-    def replaced(match: re.Match[str]) -> str:
+    def substitute(match: re.Match[str]) -> str:
         if match["name"] not in known:
             return match[0]
         return match[0][1:] if match["escape"] else known[match["name"]]
 
-    return _REFERENCE.sub(replaced, text)
+    return _REFERENCE.sub(substitute, text)
 
 
 def given_variables(service: Workload) -> set[str]:

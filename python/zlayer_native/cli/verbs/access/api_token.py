@@ -222,12 +222,12 @@ def revoke(remote: Remote, name: _Name, output_format: options.Output = Format.T
     if work := response.get("work"):
         output.note(f"work of {name} goes on until it is removed, or applied with another token:")
         for item in work["items"]:
-            output.note(f"  {_owned(item, api.project)}")
+            output.note(f"  {_describe_owned(item, api.project)}")
         if more := work["total"] - len(work["items"]):
             output.note(f"  and {more} more")
 
 
-def _owned(item: OwnedItem, chosen: str) -> str:
+def _describe_owned(item: OwnedItem, chosen: str) -> str:
     """Describe a service or job of a revoked token."""
     name = shown(item["name"], "" if chosen else DEFAULT)
     if not item["is_job"]:

@@ -43,7 +43,7 @@ def command(
     from zlayer_native.cli.following import backend_of, complete
     from zlayer_native.client.inside.ports import forward
 
-    wanted = [*map(_parsed, ports)]
+    wanted = [*map(_parse_ports, ports)]
 
     async def serve() -> None:
         for local, far in wanted:
@@ -56,7 +56,7 @@ def command(
         complete(serve())
 
 
-def _parsed(word: str) -> tuple[int | None, str]:
+def _parse_ports(word: str) -> tuple[int | None, str]:
     match = _PORTS.fullmatch(word)
     if match is None or int(match["local"] or 0) > _PORT_MAX:
         raise typer.BadParameter(

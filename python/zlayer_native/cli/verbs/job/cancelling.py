@@ -91,7 +91,11 @@ def cancel(
             body["tasks"] = tasks["tasks"]
             _cancel_tasks(api, names[0], body, output_format, force=force)
             return
-        targets = [*_owned(api, owner, names)] if owner else [_Target(item, run) for item in names]
+        targets = (
+            [*_unfinished_runs_of(api, owner, names)]
+            if owner
+            else [_Target(item, run) for item in names]
+        )
         stopping: list[_Target] = []
         errors: list[ApiError] = []
         for target in targets:
@@ -100,7 +104,7 @@ def cancel(
             except ApiError as error:
                 errors.append(error)
         for job, number in stopping if wait else ():
-            output.note(f"{job}: {_awaited(api, job, number, limit)}")
+            output.note(f"{job}: {_wait_and_describe(api, job, number, limit)}")
     display.fail_with(errors)
 
 
@@ -112,7 +116,7 @@ def _body(run: int | None, now: bool) -> RunToCancel:
     return body
 
 
-def _awaited(api: Api, name: str, run: int | None, limit: float) -> str:
+def _wait_and_describe(api: Api, name: str, run: int | None, limit: float) -> str:
     """Wait for a run to end, and describe the result. The job may be removed meanwhile."""
     try:
         ended = run_of(waiting.wait_for_end(api, name, run, limit))
@@ -123,7 +127,7 @@ def _awaited(api: Api, name: str, run: int | None, limit: float) -> str:
     return f"run {ended['run']} {ended['state']}"
 
 
-def _owned(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
+def _unfinished_runs_of(api: Api, owner: str, names: list[str]) -> Iterator[_Target]:
     """Yield an owner's unfinished runs. Those that wait come first, so that they never start."""
     for name in names:  # A mistyped name is an error, not a job without runs.
         api.jobs_show(name, max_lanes=0)
@@ -164,7 +168,7 @@ def _cancel(
             output_format, response, f"{name}: removed"
         )  # Its removal had waited for the tasks.
         return []
-    display.change(output_format, response, f"{name}: {_cancelled(response, kept)}")
+    display.change(output_format, response, f"{name}: {_describe_cancellation(response, kept)}")
     numbers = (item["run"] for item in kept if item["state"] == "cancelling")
     return [_Target(name, number) for number in numbers if run in (None, number)]
 
@@ -182,7 +186,7 @@ def _cancel_tasks(
     display.change(output_format, response, f"{name}: {summary}")
 
 
-def _cancelled(response: JobChanged, kept: list[RunSummary]) -> str:
+def _describe_cancellation(response: JobChanged, kept: list[RunSummary]) -> str:
     meant: Sequence[int | None]
     meant = response.get("cancelled") or [response["run"]]  # Releases before 0.2.0 name only one.
     states: dict[int | None, str] = {

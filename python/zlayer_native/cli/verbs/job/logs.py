@@ -49,7 +49,7 @@ def logs(
         zlayerd job logs train --follow
     """
     printer = LinePrinter()
-    with remote.connect() as api, contextlib.closing(printer), _noticing_service(api, name):
+    with remote.connect() as api, contextlib.closing(printer), _suggest_service_logs(api, name):
         start_ms = 0 if since is None else since_ms(api, since)
         name, task = job_and_task(api, name, task)
         reader = RunOutputReader(follow=do_follow, run=run, task=task, since_ms=start_ms, tail=tail)
@@ -63,7 +63,7 @@ def logs(
 
 
 @contextlib.contextmanager
-def _noticing_service(api: Api, name: str) -> Iterator[None]:
+def _suggest_service_logs(api: Api, name: str) -> Iterator[None]:
     """If the job is not found but a service has its name, suggest the command for services."""
     try:
         yield
@@ -86,10 +86,10 @@ def print_run_blocks(
         if is_restart_note(block):
             printer.note(f"{block['replica']}: {block['text']}")
         else:
-            print_blocks(output_format, [_labelled(block, output_format)], printer)
+            print_blocks(output_format, [_with_node_name(block, output_format)], printer)
 
 
-def _labelled(block: Piece, output_format: Format) -> Piece:
+def _with_node_name(block: Piece, output_format: Format) -> Piece:
     """Add the node's name to output that comes from a job's replica itself, not from a task."""
     is_missing = block["stream"] == MISSING
     is_for_people = is_missing or not (

@@ -39,7 +39,7 @@ def _row(entry: QueueEntry, now_ms: int, wide: bool) -> list[Cell]:
         Cell(text.span(max(0, now_ms - entry["created_ms"]))),
         *([Cell(entry["run"]), Cell(entry["preemptible"])] if wide else []),
         Cell(_nodes(entry.get("nodes", ()), wide)),
-        Cell(_cut(shown_command(entry.get("command", "")), wide)),
+        Cell(_truncate_command(shown_command(entry.get("command", "")), wide)),
         advice_cell(entry["reason"] and entry["reason"].removeprefix("waiting for room: ")),
     ]
 
@@ -48,7 +48,7 @@ def _nodes(names: Sequence[str], wide: bool) -> str:
     return ",".join(names if wide or len(names) <= _NODES_SHOWN else [*names[:_NODES_SHOWN], "…"])
 
 
-def _cut(command: str, wide: bool) -> str:
+def _truncate_command(command: str, wide: bool) -> str:
     return command if wide or len(command) <= _COMMAND_SHOWN else f"{command[:_COMMAND_SHOWN]}…"
 
 

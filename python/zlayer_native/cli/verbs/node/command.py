@@ -272,8 +272,8 @@ def _print(node: Node, now_ms: float) -> None:
             ("lease left", Cell(text.span(node["lease_remaining_ms"]))),
             ("ttl", Cell(text.span(node["ttl_ms"]))),
             ("cpu", Cell(_cpu(profile, resources))),
-            ("memory", Cell(_of(memory, profile.get("memory_bytes")))),
-            ("disk", Cell(_of(disk, profile.get("disk_bytes")))),
+            ("memory", Cell(_format_used_of_total(memory, profile.get("memory_bytes")))),
+            ("disk", Cell(_format_used_of_total(disk, profile.get("disk_bytes")))),
             ("machine", Cell(machine)),
             ("version", Cell(profile.get("version"))),
             ("certificate", Cell(text.until(node["certificate_not_after_ms"]))),
@@ -316,7 +316,7 @@ def _cpu(profile: Profile, resources: ResourceUse | None) -> str:
     return cores if used is None else f"{used / 1000:.2f} of {cores}"
 
 
-def _of(used: float | None, total: float | None) -> str:
+def _format_used_of_total(used: float | None, total: float | None) -> str:
     return f"{text.size(used)} of {text.size(total or None)}"
 
 

@@ -46,7 +46,8 @@ class RestoredWork:
         """Refuse a folder of artifacts that is not complete."""
         if self._missing:
             raise ConfigError(
-                f"--artifacts {folder} lacks {self._lack()}, such as {next(iter(self._missing))}:"
+                f"--artifacts {folder} lacks {self._describe_missing()}, such as"
+                f" {next(iter(self._missing))}:"
                 " name the folder that `save --artifacts` wrote, or add --allow-missing-artifacts"
                 " and apply those files again after the restore"
             )
@@ -64,7 +65,8 @@ class RestoredWork:
         """Say what the operator has to do or to expect."""
         if self._missing:
             output.note(
-                f"the restored server lacks {self._lack()}. A node without a cached copy can't"
+                f"the restored server lacks {self._describe_missing()}."
+                " A node without a cached copy can't"
                 " start them: apply their files again, or copy the folder of `save --artifacts`"
                 " to artifacts/ in the data directory. Outputs do not come back by applying files:"
                 " `zlayerd job trigger NAME` makes those of a job again"
@@ -82,27 +84,29 @@ class RestoredWork:
             )
         if unfinished := self._work["unfinished"]:
             output.note(
-                f"jobs with unfinished runs in the backup: {_some(unfinished)}. Their tasks that"
+                f"jobs with unfinished runs in the backup: {_list_first_names(unfinished)}."
+                " Their tasks that"
                 " finished after the backup was saved run again, unless you cancel those runs"
             )
         if due := [f"{name} ({text.local_time(at)})" for name, at in self._work["due"].items()]:
             output.note(
-                f"schedules that have been due since the backup was saved: {_some(due)}. Those"
+                "schedules that have been due since the backup was saved:"
+                f" {_list_first_names(due)}. Those"
                 " runs may have happened, so they count as missed and are not started; `zlayerd"
                 " job trigger NAME` starts one"
             )
 
-    def _lack(self) -> str:
+    def _describe_missing(self) -> str:
         users = sorted({name for names in self._missing.values() for name in names})
         count = len(self._missing)
-        return f"{count} artifact{'s' * (count != 1)} of {_some(users)}"
+        return f"{count} artifact{'s' * (count != 1)} of {_list_first_names(users)}"
 
 
 def volumes_of(names: Collection[str]) -> str:
     """Count volumes, and name some."""
-    return f"{len(names)} volume{'s' * (len(names) != 1)} ({_some(names)})"
+    return f"{len(names)} volume{'s' * (len(names) != 1)} ({_list_first_names(names)})"
 
 
-def _some(names: Collection[str]) -> str:
+def _list_first_names(names: Collection[str]) -> str:
     more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return ", ".join([*map(shown, names)][:_NAMED_MAX]) + more

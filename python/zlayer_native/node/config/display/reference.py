@@ -81,7 +81,7 @@ def _keys(model: type[BaseModel], prefix: str, mode: tuple[str, ...] = ()) -> It
 
 
 def _key(dotted: str, field: FieldInfo, mode: tuple[str, ...], text: str) -> Key:
-    kind, values = _type(field)
+    kind, values = _kind_and_values(field)
     required, default = field.is_required(), _default(field)
     if dotted == "cluster.mode":
         values, default = ", ".join(registry.MODE_NAMES), registry.DEFAULT_MODE
@@ -93,7 +93,7 @@ def _key(dotted: str, field: FieldInfo, mode: tuple[str, ...], text: str) -> Key
     return Key(dotted, mode, kind, values, required, default, SINCE[dotted], variable, text)
 
 
-def _type(field: FieldInfo) -> tuple[str, str]:
+def _kind_and_values(field: FieldInfo) -> tuple[str, str]:
     """Return the kind of a field's value, and a description of the accepted values."""
     for marker in field.metadata:
         if isinstance(marker, Takes):
