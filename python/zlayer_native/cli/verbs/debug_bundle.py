@@ -58,7 +58,7 @@ class Bundle:
     def __init__(self) -> None:
         #: Contents by name.
         self.files: dict[str, str] = {}
-        #: Reasons by the name of the file that is missing.
+        #: For each file that is missing from the bundle, the reason.
         self.problems: dict[str, str] = {}
         #: Values of the services' variables, the longest first.
         self._values: list[str] = []
@@ -86,7 +86,7 @@ class Bundle:
             self._add("cluster/status.json", api.overview_status)
             if "cluster/status.json" in self.problems:
                 return  # The other requests would time out too.
-            self._add("cluster/services.json", lambda: self._noted(_services(api)))
+            self._add("cluster/services.json", lambda: self._remember_env_values(_services(api)))
             self._add("cluster/ready.json", lambda: {"is_ready": api.is_ready()})
             self._add("cluster/servers.json", api.servers_index)
             self._add("cluster/feature-level.json", api.servers_feature_level)
@@ -97,7 +97,7 @@ class Bundle:
             self._add("cluster/events.json", lambda: newest(api, EventFilter(), _EVENTS_MAX))
             self._add("cluster/metrics.txt", lambda: _metrics(api))
 
-    def _noted(self, services: dict[str, Any]) -> dict[str, Any]:
+    def _remember_env_values(self, services: dict[str, Any]) -> dict[str, Any]:
         """Remember these services' variables, so that later files are redacted."""
         values = {value for value in env_values(services) if len(value) >= _VALUE_CHARACTERS_MIN}
         self._values = sorted(values, key=len, reverse=True)
@@ -132,7 +132,7 @@ class Bundle:
 
 
 def _without_secrets(content: Any, values: Sequence[str], *, is_message: bool = True) -> Any:
-    """Copy a document without anything like a token, and its messages without these values.
+    """Copy a document with anything like a token masked, and with `values` masked in messages.
 
     A worker of an earlier version, or a program, may quote a variable in an error.
     """

@@ -21,7 +21,8 @@ from zlayer_native.errors import ConfigError
 _BYTES_MAX, _LINE_BYTES_MAX = 1 << 20, 4096
 #: In brackets: a class, or a character that may begin a range.
 _MEMBER = r"\[:([^\]]*):\]|(\\.|[^\\])(?:-(\\.|[^\]\\]))?"
-#: The lookahead is within the atomic group, or Pythons before 3.11.5 read past the bracket.
+#: The lookahead must be inside the atomic group. Otherwise Python before 3.11.5 matches past the
+#: closing bracket.
 _TOKEN = re.compile(rf"\*+|\[[!^]?+(?>{_MEMBER})(?:(?>(?!\])(?:{_MEMBER})))*+\]|\\?.")
 _CLASSES = {
     **{"alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": r" \t", "cntrl": r"\0-\x1f\x7f"},
@@ -51,16 +52,19 @@ class Patterns:
 
     def verdict(self, path: str) -> bool | None:
         """Return whether the last line that matches leaves a path out; None if no line matches."""
-        match = self._all.fullmatch(self._subject(path))
+        match = self._all.fullmatch(self._text_to_match(path))
         return None if match is None else self._lines[(match.lastindex or 0) - 1][0] != "!"
 
     def has_line_against(self, path: str) -> bool:
         """Whether any line excludes a path, even if a later one includes it again."""
-        return self._excluding.fullmatch(self._subject(path)) is not None
+        return self._excluding.fullmatch(self._text_to_match(path)) is not None
 
     def names_below(self, folder: str) -> bool:
         """Whether a `!` line has a path that leads into this folder."""
-        return self._leading.fullmatch(os.fsencode(folder[len(self._folder) :])) is not None
+        return (
+            self._folders_to_included.fullmatch(os.fsencode(folder[len(self._folder) :]))
+            is not None
+        )
 
     @functools.cached_property
     def _all(self) -> re.Pattern[bytes]:
@@ -71,13 +75,13 @@ class Patterns:
         return self._any_of([_expression(line) for line in self._lines if line[0] != "!"])
 
     @functools.cached_property
-    def _leading(self) -> re.Pattern[bytes]:
+    def _folders_to_included(self) -> re.Pattern[bytes]:
         return self._any_of([_folders_towards(line) for line in self._lines if line[0] == "!"])
 
     def _any_of(self, expressions: Sequence[str]) -> re.Pattern[bytes]:
         return re.compile(("|".join(expressions) or _NEVER).encode("latin-1"), self._flags)
 
-    def _subject(self, path: str) -> bytes:
+    def _text_to_match(self, path: str) -> bytes:
         """Return the string to match: kind, name, then path. Most patterns only test the name."""
         relative = path[len(self._folder) :].removesuffix("/")
         return os.fsencode(
@@ -86,7 +90,7 @@ class Patterns:
 
 
 def _expression(line: str) -> str:
-    """Return the regular expression of a line, for a subject of `Patterns`."""
+    """Return a line's regular expression, which matches strings from `Patterns._text_to_match`."""
     parts, is_folder = _parse(line)
     kind = "d" if is_folder else "."
     if parts[:-1] == [_ANY_FOLDERS]:
@@ -152,7 +156,7 @@ def _character(token: str) -> str | None:
 
 
 def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bool]:
-    """Return the file's lines as intended, and whether git reads them in the same way.
+    """Return an ignore file's decoded content, and whether git reads the file in the same way.
 
     Raises:
         ConfigError: the file is too long, or its encoding can't be detected.
@@ -184,7 +188,10 @@ def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bo
 
 
 def _from_utf16(file: Path, written: bytes) -> bytes:
-    """Convert what Windows PowerShell writes. `>>` mixes that with other lines in one file."""
+    """Convert the UTF-16 that Windows PowerShell writes to UTF-8.
+
+    After PowerShell's `>>`, one file may have lines in both encodings.
+    """
     is_little = written.startswith(b"\xff\xfe") and not written.endswith(b"\n")
     if is_little or written.startswith(b"\xfe\xff"):
         with contextlib.suppress(UnicodeError):

@@ -44,7 +44,8 @@ _END = bytes(2 * tarfile.BLOCKSIZE)
 _NAMED_MAX = 5
 #: Whether this system has the executable bit; if not, it is read from git.
 _HAS_MODES = sys.platform != "win32"
-#: No file has this hash. Offering it asks the servers only whether a size is acceptable.
+#: No file has this hash. A client offers to upload it just to learn whether the servers accept an
+#: artifact of some size.
 NO_SHA256 = "0" * 64
 
 
@@ -56,7 +57,7 @@ class Entry(NamedTuple):
     mode: int
     size: int = 0
     target: str = ""
-    #: Each CRLF of the file is packed as a line feed, and `size` counts it so.
+    #: Whether each CRLF of the file is packed as a line feed. `size` is the size after that change.
     has_crlf: bool = False
 
 
@@ -145,7 +146,7 @@ def pack(
         ConfigError: a file can't be read or packed, or changes meanwhile. `chunks` raises it, too.
     """
     warnings: dict[str, None] = {}
-    with _read_errors(source):
+    with _translate_read_errors(source):
         if source.is_dir():
             root = source.resolve()
             name = FOLDER_NAME
@@ -280,7 +281,7 @@ def _archive(
 def _content(path: str, entry: Entry, suspects: _Suspects | None = None) -> Iterator[bytes]:
     """Yield the bytes of a file's entry, and let `suspects` review the first of them."""
     remaining = entry.size
-    with _read_errors(path), contextlib.closing(_chunks(path, remaining)) as chunks:
+    with _translate_read_errors(path), contextlib.closing(_chunks(path, remaining)) as chunks:
         for chunk in with_line_feeds(chunks) if entry.has_crlf else chunks:
             if suspects is not None:
                 suspects.review(entry, chunk)
@@ -305,7 +306,7 @@ def _chunks(path: str, size: int = _CHUNK_BYTES) -> Generator[bytes]:
 
 
 @contextlib.contextmanager
-def _read_errors(path: Path | str) -> Iterator[None]:
+def _translate_read_errors(path: Path | str) -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -18,8 +18,9 @@ _FAILED = ("rolled_back", "held")
 #: Seconds between reads of a service that keeps changing, and between retries while no server
 #: responds.
 _GAP_SECS, _RETRY_SECS = 0.05, 0.25
-#: Seconds between two reads while the watch is silent. A watch does not report everything (a pause,
-#: or why a replica has no node), and a server may refuse it.
+#: Seconds between two reads of a service while the watch on it reports no change. Polling is needed
+#: because a watch does not report everything (a pause, or why a replica has no node), and a server
+#: may refuse the watch.
 QUIET_SECS = 2.0
 
 
@@ -31,7 +32,10 @@ def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
 
 
 def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[str, Any] | None:
-    """Return the core's record if this version (or any, with None) is waiting for its needs."""
+    """Return the service's field `waiting` if `version` waits for what it needs; otherwise None.
+
+    If `version` is None, any version counts.
+    """
     record = service.get("waiting") if service["intent"] == "run" else None
     return record if record and version in (None, record["version"]) else None
 
@@ -78,7 +82,7 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
         outcome = f"{name} is held: apply a fix, resume it, or roll it back to version {earlier}"
     if not (reasons := cause_first(service["message"])):
         return outcome
-    return "\n".join([f"{name} failed: {reasons[0]}", outcome, *_further(service, reasons)])
+    return "\n".join([f"{name} failed: {reasons[0]}", outcome, *_further_reasons(service, reasons)])
 
 
 def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
@@ -89,15 +93,18 @@ def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None
     if intent == "run" and verb == "stop":
         return f"{name} was started again meanwhile"
     is_replaced = service["version"] != version and service["phase"] in ("rolling", "done")
-    if waiting(service, version) or _has_only_moved(service, version):
+    if waiting(service, version) or _has_only_address_restarts(service, version):
         return None
     if is_replaced and verb in ("apply", "rollback"):
         return f"{name} was changed meanwhile: version {service['version']} replaces {version}"
     return None
 
 
-def _has_only_moved(service: Mapping[str, Any], version: int) -> bool:
-    """Whether all later versions are restarts of this one for a new address of a needed service."""
+def _has_only_address_restarts(service: Mapping[str, Any], version: int) -> bool:
+    """Whether newer versions exist, and all of them are only restarts of `version`.
+
+    The cluster creates such a version when the address of a needed service changes.
+    """
     later = [record for record in service.get("versions", ()) if record["version"] > version]
     messages = [record.get("note", {}).get("message", "") for record in later]
     return bool(later) and all(message.startswith("the address of ") for message in messages)
@@ -115,18 +122,21 @@ def awaited(service: Mapping[str, Any]) -> str:
         ready = f"{service.get('serving', service['ready'])} of {service['wanted']} are ready"
         reasons = [next((f"{name} is still stopping" for name in stopping), ready)]
     if REPLICA_FAILURE.match(reasons[0]):
-        return "\n".join([reasons[0], *_further(service, reasons)])
+        return "\n".join([reasons[0], *_further_reasons(service, reasons)])
     replica_states = [*map(cause, in_trouble(service)), *preparations(service)]
     if replica_states:
         reasons = [*reasons_in(replica_states[0]), *reasons]
     # The message of an older server lacks the reason.
     if service["reasons"] and "node_name" not in service["reasons"][0]:
         reasons.append(reason_text(service["reasons"][0]))
-    return "\n".join([reasons[0], *_further(service, reasons)])
+    return "\n".join([reasons[0], *_further_reasons(service, reasons)])
 
 
-def _further(service: Mapping[str, Any], reasons: Sequence[str]) -> list[str]:
-    """Return the reasons after the first as sentences: the core names a wait by its object."""
+def _further_reasons(service: Mapping[str, Any], reasons: Sequence[str]) -> list[str]:
+    """Return all reasons but the first, with `waiting for` put before those that are waits.
+
+    For a wait, the core gives only the thing that is waited for.
+    """
     return [f"waiting for {item}" if item in service["waits"] else item for item in reasons[1:]]
 
 
