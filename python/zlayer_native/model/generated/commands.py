@@ -58,7 +58,10 @@ class RemoveNode(TypedDict):
 
 
 class HoldExpiry(TypedDict):
-    """Records that the mass-expiry brake is delaying lease expiry. Returns `Done`."""
+    """
+    Records that expiry is being delayed because too many leases ran out at once (the
+    mass-expiry brake). Returns `Done`.
+    """
 
     type: Literal["hold_expiry"]
     due: int
@@ -197,8 +200,8 @@ class AcquireLock(TypedDict):
 
 class ReleaseLocks(TypedDict):
     """
-    Releases locks that are still held under these fences, and takes waiters with these fences
-    out of their queues. Returns `Released`.
+    Releases locks, or gives up places in their queues. Each item affects only the holder or
+    waiter that has its fencing token. Returns `Released`.
     """
 
     type: Literal["release_locks"]
@@ -513,7 +516,7 @@ class Queued(TypedDict):
 
     type: Literal["queued"]
     fence: int
-    """Fence under which the lock will be held."""
+    """Fencing token that the caller will have once it holds the lock."""
     ahead: int
     """Number of waiters ahead in the queue."""
 
@@ -922,8 +925,8 @@ class PutSecrets(TypedDict):
 
 class SwitchVolumes(TypedDict):
     """
-    Atomically switches the volumes of several held slots to their copies on one node. Returns
-    `Done`, also for a retry. Requires feature level 6.
+    Atomically switches the volumes of several slots, which are kept stopped for the move, to
+    their copies on one node. Returns `Done`, also for a retry. Requires feature level 6.
     """
 
     type: Literal["switch_volumes"]

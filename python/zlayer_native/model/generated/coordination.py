@@ -22,12 +22,15 @@ class LockRequest(TypedDict):
 
 
 class HeldLock(TypedDict):
-    """A lock's name, and the fence with which it was or will be granted."""
+    """
+    Identifies one acquisition of a lock: the lock's name, and the fencing token with which
+    the lock was or will be granted.
+    """
 
     name: str
     """Name of the lock."""
     fence: int
-    """Fence with which it was granted."""
+    """Fencing token of the acquisition: a number that rises with each new holder of the lock."""
 
 
 class Condition(TypedDict):
@@ -60,7 +63,7 @@ class BindingLockFields(TypedDict):
     name: str
     """Name of the lock."""
     fence: int
-    """Fence under which it is held."""
+    """Fencing token of the holder, which identifies this acquisition of the lock."""
 
 
 class LockTurn(TypedDict):

@@ -35,7 +35,10 @@ class JobsQuery(TypedDict):
 
 
 class JobQuery(TypedDict):
-    """One job with one of its runs, now or once it has changed."""
+    """
+    A request for the state of one job and one of its runs. The request is answered at once,
+    or can wait until the job has changed.
+    """
 
     name: str
     """Name of the job."""

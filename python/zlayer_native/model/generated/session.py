@@ -88,24 +88,24 @@ class GuardDeath(TypedDict):
 
 class LeftFiles(TypedDict):
     """
-    A worker's report of the files that the tasks of one lane have left, other than their
-    stored outputs.
+    A worker's report of the files that the tasks of one job replica (a lane) have left on the
+    node, other than their stored outputs.
     """
 
     job: str
     """Name of the job."""
     fence: int
-    """Fence of the lane."""
+    """Fence (unique number) of the replica."""
     files: int
     """Number of files that remain on the node."""
     bytes: int
     """Total size of the files, in bytes."""
     task: int
-    """Index of a task whose folder has the files of `names`."""
+    """Index of the task whose folder holds the files that `names` lists."""
     names: list[str]
     """The largest files in that folder; may be empty."""
     deleted: bool
-    """Whether the worker has deleted files of the lane to free disk space."""
+    """Whether the worker has deleted some of the replica's files to free disk space."""
 
 
 class DiskVolume(TypedDict):
@@ -122,7 +122,10 @@ class DiskVolume(TypedDict):
     is_staged: NotRequired[bool]
     """The copy was received by a move or an import, and has not been put to use."""
     superseded_at: NotRequired[int | None]
-    """If the copy is the source of a move: the slot's number of failed moves at that time."""
+    """
+    Set if a move has marked this copy as superseded: the slot's `failed_moves` at that time.
+    The mark is void once that count is higher.
+    """
 
 
 class Connected(TypedDict):
@@ -483,7 +486,7 @@ TaskEnd: TypeAlias = (
 
 
 class Lane(TypedDict):
-    """The tasks that one replica of a job has to run."""
+    """The queue of tasks that one replica of a job runs, one after another."""
 
     run: int
     """Number of the run."""
@@ -492,7 +495,10 @@ class Lane(TypedDict):
     next_seq: int
     """Sequence number of the next task that is assigned to the lane."""
     recall_below: int
-    """Tasks with a lower sequence number are returned to the run unless they have started."""
+    """
+    Tasks with a sequence number below this are recalled: the worker returns them to the run
+    unless they have started.
+    """
     gang: GangMember | None
     """The lane's position in its gang, if the job is a gang."""
     kill: NotRequired[bool]
@@ -524,14 +530,14 @@ class ReplicaStatus(TypedDict):
 
 class TaskOutcome(TypedDict):
     """
-    Tasks of one lane that ended in the same way. Their sequence numbers and their indexes are
-    both consecutive.
+    The outcome of tasks that ran in one lane (one replica of a job) and ended in the same
+    way. Their sequence numbers and their indexes are both consecutive.
     """
 
     fence: int
-    """Fence of the lane."""
+    """Fence (unique number) of the replica that had the tasks."""
     seq: int
-    """Sequence number of the first task in its lane."""
+    """Sequence number of the first task in that replica's queue."""
     first: int
     """Index of the first task."""
     count: int

@@ -626,8 +626,8 @@ class Spec(TypedDict):
     """
     job: NotRequired[JobSpec | None]
     """
-    Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the
-    defaults.
+    Tasks, retries and schedule of a job. Setting this field implies `kind: job`, and `kind:
+    job` without this field implies the default job settings.
     """
     needs: NotRequired[list[str]]
     """
@@ -640,8 +640,8 @@ class Spec(TypedDict):
     """Only in a request: the note of the new version, if the request creates one."""
     owner: NotRequired[str]
     """
-    Name of the token whose own account is `user`; empty if the service runs as its project's
-    account. The leader sets this field.
+    Name of the API token whose personal account is `user`; empty if the service runs as its
+    project's account. The leader sets this field.
     """
     pids: NotRequired[int | None]
     """Maximum number of processes and threads of a replica; none for no limit."""
@@ -649,9 +649,9 @@ class Spec(TypedDict):
     """Name of the service's project; empty in `default`. The leader sets this field."""
     reachable_route: NotRequired[bool]
     """
-    A replica is unhealthy while the route's port listens on loopback alone and its node has
-    another address. The leader sets it in new versions, once all nodes are new enough;
-    without it, that is only a warning.
+    Whether a replica counts as unhealthy while the route's port listens only on loopback,
+    although its node has another address. If false, that only causes a warning. The leader
+    sets this field in new versions, once all nodes are new enough.
     """
     requirements: NotRequired[Requirements | None]
     """Python packages that the worker installs for the program."""

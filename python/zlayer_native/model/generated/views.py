@@ -463,12 +463,15 @@ class NodesQuery(TypedDict):
 
 
 class EventsQuery(TypedDict):
-    """Which events to read. As JSON."""
+    """A query that selects events. Callers pass it as JSON."""
 
     after: NotRequired[int]
     """Only revisions above this."""
     before: NotRequired[int | None]
-    """Only revisions below this, and of those the newest; `None`: the oldest of all."""
+    """
+    If set, return the newest events with a revision below this one. If `None`, return the
+    oldest events that match.
+    """
     limit: int
     """Maximum number of events."""
     classes: NotRequired[list[EventClass]]
