@@ -130,18 +130,25 @@ impl<'a> Round<'a> {
         // `healthy_for` come later, because the other slots may only seem to serve.
         let unlucky = &self.rollout.memory.unlucky;
         parts.sort_by_key(|parts| {
-            let is_untried =
-                !parts.others.is_empty() && !parts.others.iter().any(|other| self.is_steady(other));
             let may_serve = parts.serving() != Serving::No;
-            (may_serve, unlucky.contains(&parts.slot), !(may_serve && is_untried), parts.slot)
+            (may_serve, unlucky.contains(&parts.slot), !self.only_seems_to_serve(parts), parts.slot)
         });
+        // A rollback counts such slots as down before it stops a steady replica, even if their own
+        // stops have to wait.
+        let mut doubtful_slots = 0;
         for parts in &parts {
+            let is_doubtful = self.rollout.goes_back && self.only_seems_to_serve(parts);
+            if !is_doubtful {
+                self.stops.slots_down += std::mem::take(&mut doubtful_slots);
+            }
+            let down_before = self.stops.slots_down;
             self.await_stopping(parts);
             match parts.target {
                 Some(target) => self.finish_update(parts, target),
                 None if parts.others.is_empty() => self.fill_empty(parts),
                 None => self.begin_update(parts, room_for),
             }
+            doubtful_slots += u32::from(is_doubtful && self.stops.slots_down == down_before);
         }
         // The rollout must not end before some replica of the new version has proven healthy.
         // Otherwise a version that fails when it first runs would not be rolled back.
@@ -422,5 +429,12 @@ impl<'a> Round<'a> {
     fn is_steady(&self, replica: &ReplicaView) -> bool {
         matches!(replica.stage, Stage::Healthy { since }
             if self.now.since(since) >= self.policy.healthy_for_ms)
+    }
+
+    /// Whether a slot that awaits the target serves, but with no steady replica.
+    fn only_seems_to_serve(&self, parts: &Parts<'_>) -> bool {
+        parts.target.is_none()
+            && parts.serving() == Serving::Yes
+            && !parts.others.iter().any(|other| self.is_steady(other))
     }
 }
