@@ -1,6 +1,7 @@
-//! The result of [`SortedMap::entry`].
+//! [`SortedMap::entry`] and its result.
 
-use crate::map::{Position, SortedMap};
+use crate::map::SortedMap;
+use crate::position::Position;
 
 /// The place of one key in a map.
 pub enum Entry<'a, K, V> {
@@ -21,6 +22,16 @@ pub struct VacantEntry<'a, K, V> {
     pub(crate) map: &'a mut SortedMap<K, V>,
     pub(crate) position: Position,
     pub(crate) key: K,
+}
+
+impl<K: Ord, V> SortedMap<K, V> {
+    /// Look up a key in order to change or insert its value.
+    pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
+        match self.find(&key) {
+            Ok(position) => Entry::Occupied(OccupiedEntry { map: self, position }),
+            Err(position) => Entry::Vacant(VacantEntry { map: self, position, key }),
+        }
+    }
 }
 
 impl<'a, K, V> Entry<'a, K, V> {

@@ -3,7 +3,7 @@
 use std::iter::Flatten;
 use std::{slice, vec};
 
-use crate::map::Position;
+use crate::position::Position;
 
 /// An iterator over the entries between two keys.
 pub struct Range<'a, K, V> {

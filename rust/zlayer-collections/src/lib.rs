@@ -8,6 +8,7 @@ mod encoding;
 mod entry;
 mod iter;
 mod map;
+mod position;
 mod set;
 #[cfg(test)]
 mod tests;

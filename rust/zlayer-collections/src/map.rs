@@ -6,22 +6,11 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::{Bound, Index, RangeBounds};
 
-use crate::entry::{Entry, OccupiedEntry, VacantEntry};
 use crate::iter::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, Values, ValuesMut};
+use crate::position::Position;
 
 /// Maximum number of entries in a chunk, and so the most that an insertion or a removal moves.
 pub(crate) const CHUNK_MAX: usize = if cfg!(test) { 4 } else { 128 };
-
-/// The position of an entry, or of the gap before it. The end of the map is index 0 of the chunk after the last.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
-    pub(crate) chunk: usize,
-    pub(crate) index: usize,
-}
-
-impl Position {
-    pub(crate) const START: Self = Self { chunk: 0, index: 0 };
-}
 
 /// An ordered map. Its methods behave like those of [`std::collections::BTreeMap`].
 ///
@@ -177,7 +166,7 @@ impl<K, V> SortedMap<K, V> {
 
 impl<K: Ord, V> SortedMap<K, V> {
     /// Return the position of a key, or as an error the position at which the key belongs.
-    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Position, Position>
+    pub(crate) fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Position, Position>
     where
         K: Borrow<Q>,
     {
@@ -268,14 +257,6 @@ impl<K: Ord, V> SortedMap<K, V> {
         match self.last_key_value() {
             Some((last, _)) if last.cmp(&key).is_ge() => drop(self.insert(key, value)),
             _ => _ = self.insert_at(self.end(), key, value),
-        }
-    }
-
-    /// Look up a key in order to change or insert its value.
-    pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
-        match self.find(&key) {
-            Ok(position) => Entry::Occupied(OccupiedEntry { map: self, position }),
-            Err(position) => Entry::Vacant(VacantEntry { map: self, position, key }),
         }
     }
 

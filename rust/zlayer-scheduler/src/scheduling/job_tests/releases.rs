@@ -163,7 +163,7 @@ fn failed_service_rolls_back_the_whole_release_through_an_election() {
 }
 
 #[test]
-fn service_rolled_back_for_anothers_failure_is_healthy() {
+fn service_rolled_back_because_another_failed_is_healthy() {
     let mut rig = cluster();
     release_both(&mut rig, "1", "1");
     release_both(&mut rig, "broken", "2");
