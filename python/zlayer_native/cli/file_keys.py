@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
@@ -43,6 +44,34 @@ def file_keys(model: type[BaseModel], above: str = "") -> Iterator[FileKey]:
             raise LookupError(f"{model.__name__}: describe `{key}` below `Attributes:`")
         if block := model_at(model, (key,), {}):
             yield from file_keys(block, f"{above}{key}.")
+
+
+def key_types(model: type[BaseModel], above: str = "") -> dict[str, str]:
+    """Return the type of each key, such as `[string, ...]`, by the key's path."""
+    schema = model.model_json_schema()
+    types = {}
+    for key, field in schema["properties"].items():
+        types[f"{above}{key}"] = _type_of(field)
+        if block := model_at(model, (key,), {}):
+            types |= key_types(block, f"{above}{key}.")
+    return types
+
+
+def _type_of(schema: dict[str, Any]) -> str:
+    """Describe a JSON schema in the terms of a YAML file."""
+    if "anyOf" in schema:
+        choices = [_type_of(item) for item in schema["anyOf"] if item.get("type") != "null"]
+        return " or ".join(dict.fromkeys(choices))
+    if words := schema.get("enum") or ("const" in schema and [schema["const"]]):
+        return " or ".join(f"`{word}`" for word in words)
+    if isinstance(items := schema.get("items"), dict):
+        return f"[{_type_of(items)}, ...]"
+    if isinstance(values := schema.get("additionalProperties"), dict):
+        return f"{{NAME: {_type_of(values)}, ...}}"
+    kind: str = schema.get("type", "object")
+    if kind == "string" and re.fullmatch(r"[0-9.]+(ms|[smhd])", str(schema.get("default"))):
+        return "duration, such as 30s or 5m"
+    return {"boolean": "`true` or `false`", "object": "{KEY: VALUE, ...}"}.get(kind, kind)
 
 
 def _written(default: object) -> str:

@@ -73,6 +73,8 @@ _NOUNS = {
 #: Verbs whose arguments may have another form here, and are not repeated in a hint.
 _OTHER_ARGUMENTS = ("logs", "scancel", "sinfo", "squeue", "srun")
 _NODE_COMMANDS = {"ls": "node ls", "inspect": "node inspect", "rm": "node remove"}
+#: What users try after `node` to add one.
+_JOIN_WORDS = ("add", "create", "enrol", "enroll", "join", "new", "register")
 #: The groups whose arguments are never secrets, and may be repeated in a hint.
 _PLAIN_GROUPS = ("app", "job", "node", "service", "volume")
 
@@ -106,6 +108,11 @@ def command_hint(
     group: str, word: str, arguments: Sequence[str], commands: Collection[str]
 ) -> str | None:
     """Return the hint for a word that a group with these commands lacks; None if there is none."""
+    if group == "node" and word in _JOIN_WORDS:
+        return (
+            f"No such command {word!r}. A machine joins by running `{PROGRAM} worker`:"
+            f" `{PROGRAM} token create` prints the whole command."
+        )
     command = next((name for name in _WORDS.get(word, ()) if name in commands), None)
     if command is None:
         return None

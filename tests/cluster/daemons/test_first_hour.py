@@ -117,12 +117,16 @@ def test_only_the_failed_tasks_of_a_sweep_run_again_with_the_corrected_code(tmp_
     sweep = ["--each", "options.txt", "--split", "--artifact", ".", "--", "sh", "try.sh"]
     failed = zlayerd("run", "--name", "sweep", *sweep, folder=tmp_path, code=1)
     assert sorted(failed.stdout.splitlines()) == ["old 2 a b", "old 2 c"]
-    assert "repeat this command with --only failed" in failed.stderr
+    assert "repeat this command with --only failed before `--`" in failed.stderr
+    assert "a retry runs the same code" in zlayerd("job", "retry", "sweep", "--wait", code=3).stderr
     script.write_text('echo "new $# $2"\n')
     refused = zlayerd("run", "--name", "sweep", *sweep, folder=tmp_path, code=2)
-    assert "add --only failed" in refused.stderr
+    assert "add --only failed before `--`" in refused.stderr
     repeated = zlayerd("run", "--name", "sweep", "--only", "failed", *sweep, folder=tmp_path)
-    assert sorted(repeated.stdout.splitlines()) == ["new 2 $(false);*", "old 2 a b", "old 2 c"]
-    assert "the output of the other tasks is from the earlier run" in repeated.stderr
+    assert repeated.stdout == "new 2 $(false);*\n"
+    assert "started again" not in repeated.stderr
+    assert repeated.stderr.endswith("sweep: 3 of 3 tasks have now succeeded\n")
+    again = zlayerd("run", "--name", "sweep", "--only", "0", *sweep, folder=tmp_path)
+    assert again.stdout == "new 2 a b\n"
     unknown = zlayerd("run", "--name", "other", "--only", "failed", *sweep, folder=tmp_path, code=2)
     assert "there is no run other" in unknown.stderr

@@ -18,6 +18,7 @@ from zlayer_native.client.http import dev_clusters
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.dev_clusters import DevCluster
 from zlayer_native.model.text.yaml_text import yaml_text
+from zlayer_native.node.daemon.worker_options import OPTIONS
 
 
 @pytest.fixture(autouse=True)
@@ -175,3 +176,45 @@ def test_yaml_shows_accents_and_escapes_what_is_invisible() -> None:
     assert text == 'größe: Grüße 店\ntrick: "\\xE9\\u202E\\x9B"\nafter: é\n'
     assert yaml.safe_load(text) == document
     assert yaml_text(document, allow_unicode=False).isascii()
+
+
+@pytest.mark.parametrize(
+    ("key", "shown"),
+    [
+        ("service.env", "type: {NAME: string, ...}"),
+        ("service.env", "{GREETING: hello"),
+        ("job.exec", "type: [string, ...]"),
+        ("health.every", "type: duration"),
+        ("restart.on", "type: `always` or `failure` or `never`"),
+    ],
+)
+def test_explain_shows_the_form_of_a_key(alone: Zlayerd, key: str, shown: str) -> None:
+    assert shown in alone("explain", key).out
+
+
+@pytest.mark.parametrize("options", [[], ["--job"]])
+def test_new_writes_a_commented_env(alone: Zlayerd, options: list[str]) -> None:
+    alone("new", *options)
+    text = Path("zlayer.yaml").read_text()
+    assert yaml.safe_load(text.replace("# env:", "env:"))["env"] == {"GREETING": "hello"}
+
+
+@pytest.mark.parametrize("word", ["add", "join"])
+def test_adding_a_node_leads_to_a_token(alone: Zlayerd, word: str) -> None:
+    assert "`zlayerd token create`" in alone("node", word, "w4", code=2).err
+
+
+@pytest.mark.parametrize(
+    ("verb", "says"),
+    [
+        ("node", "zlayerd token create"),
+        ("dev", "service called demo"),
+        ("run", "into the current folder"),
+    ],
+)
+def test_help_answers_a_first_question(alone: Zlayerd, verb: str, says: str) -> None:
+    assert says in " ".join(alone(verb, "--help").out.split())
+
+
+def test_the_help_of_worker_gives_the_default_data_dir() -> None:
+    assert "/var/lib/zlayerd" in next(item.help for item in OPTIONS if item.name == "data_dir")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -61,6 +62,11 @@ class FailureReport:
             *self.reasons,
             *([f"fix: {self.remedy.text}"] if self.remedy else []),
         ]
+
+
+def output_key(output: Sequence[str]) -> str:
+    """Return what a report shows of `output`, without numbers such as timestamps and PIDs."""
+    return re.sub(r"[0-9]+", "0", "\n".join(output[-_LINES_SHOWN:]))
 
 
 def explain_hint(kind: str, remedy: Remedy) -> str:

@@ -28,7 +28,7 @@ def explain(
     ] = "service",
     output_format: options.Output = Format.TABLE,
 ) -> None:
-    """Describe the keys of a service or job file, with their defaults.
+    """Describe the keys of a service or job file, with their types and defaults.
 
     A key such as `health.every` is written in a file as `health: {every: 5s}`. For the keys of a
     daemon's configuration, see `zlayerd config reference`.
@@ -38,16 +38,17 @@ def explain(
         zlayerd explain service.health
         zlayerd explain job.retries
     """
-    from zlayer_native.cli.file_keys import file_keys
+    from zlayer_native.cli.file_keys import file_keys, key_types
     from zlayer_native.model.jobs.declaration import Job
     from zlayer_native.model.services.declaration import Service
 
     known = {item.key: item for item in (*file_keys(Service, "service."), *file_keys(Job, "job."))}
     path = _full_key_path(key, ["service", "job", *known])
     items = [item for name, item in known.items() if f"{name}.".startswith(f"{path}.")]
-    document = {"items": [item._asdict() for item in items]}
+    types = key_types(Job, "job.") if path.startswith("job") else key_types(Service, "service.")
+    document = {"items": [{**item._asdict(), "type": types[item.key]} for item in items]}
     names = [item.key for item in items]
-    output.show(output_format, document, names, lambda wide: _draw(path, items, wide))
+    output.show(output_format, document, names, lambda wide: _draw(path, items, types, wide))
 
 
 def _full_key_path(key: str, paths: list[str]) -> str:
@@ -71,7 +72,7 @@ def _full_key_path(key: str, paths: list[str]) -> str:
     raise typer.BadParameter(f"there is no key {shown(key)}; {advice}")
 
 
-def _draw(path: str, items: list[FileKey], wide: bool) -> None:
+def _draw(path: str, items: list[FileKey], types: dict[str, str], wide: bool) -> None:
     """Print each key with its meaning. Of a whole file, print only the top level unless `wide`."""
     import shutil
     import textwrap
@@ -87,7 +88,8 @@ def _draw(path: str, items: list[FileKey], wide: bool) -> None:
         output.fixed(heading, [0] * len(heading))
         inner = [key for block, key in map(_split, items) if block == item.key]
         lists_inner = inner and (is_overview or not item.meaning)
-        for paragraph in (item.meaning, f"keys: {', '.join(inner)}" if lists_inner else ""):
+        keys = f"keys: {', '.join(inner)}" if lists_inner else ""
+        for paragraph in (item.meaning, f"type: {types[item.key]}", keys):
             for line in textwrap.wrap(paragraph, max(width - len(_INDENT), 20)):
                 output.plain_line(_INDENT + line)
     if is_overview:

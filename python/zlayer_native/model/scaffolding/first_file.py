@@ -101,11 +101,14 @@ def _exec_lines(launch: Launch | None) -> list[str]:
 def _service_lines(launch: Launch | None) -> Iterator[str]:
     if launch is None or launch.port is None:
         yield _commented("# ports: {http: auto}", "for a server: a free port, in $PORT_HTTP")
+        yield _ENV_LINE
     else:
         meaning = "a free port, in $PORT_HTTP" if launch.port == "auto" else "the command's port"
         yield _commented(f"ports: {{http: {launch.port}}}", meaning)
         if launch.reads_port_variable:
-            yield f"env: {{PORT: {_scalar(PORT)}}}"
+            yield _commented(f"env: {{PORT: {_scalar(PORT)}}}", _ENV_MEANING)
+        else:
+            yield _ENV_LINE
         yield _commented("health: {tcp: true}", "or request a page, as in {http: /health}")
     yield _commented("replicas: 1", "how many copies to run")
     yield _commented("update: {healthy_for: 3s}", "a new version that fails sooner is rolled back")
@@ -115,7 +118,10 @@ def _commented(line: str, comment: str) -> str:
     return f"{line:{_COMMENT_COLUMN - 2}}  # {comment}"
 
 
+_ENV_MEANING = "environment variables; those of your shell are not passed on"
+_ENV_LINE = _commented("# env: {GREETING: hello}", _ENV_MEANING)
 _JOB_LINES = (
+    _ENV_LINE,
     _commented("count: 1", "how many tasks to run; each gets its number in $TASK_INDEX"),
     _commented("retries: 0", "how often a failed task is tried again"),
     _commented("# outputs: [results/]", "files to keep, for `zlayerd job get NAME`"),

@@ -49,6 +49,8 @@ _NOT_SHIPPED = "your files are not on the node: send them with {artifact}"
 _NOT_INSTALLED = "{0} is not installed on the node: check its name, or add its package to {key}"
 _PORT_TAKEN = "stop the other process, or let the cluster choose a free port with `auto` in {key}"
 _NO_MODULE = r"(?:No module named|Could not import module) ['\"]?(\w+)"
+_NOT_LISTENING = r"waiting for the program to listen on \S+:([0-9]+)"
+_TRACEBACK_LINE = r'(?m)^Traceback \(most recent call last\):|^ +File ".+", line [0-9]+'
 
 #: The first rule that matches applies.
 _OF_CAUSE = (
@@ -98,7 +100,7 @@ _OF_CAUSE = (
         "correct the names and versions in {key}",
     ),
     _Rule(
-        r"waiting for the program to listen on \S+:([0-9]+)",
+        _NOT_LISTENING,
         "ports",
         "unless the program is slow to start, it listens on another port than {0}: pass it"
         " ${{PORT_<NAME>}}, or give its fixed port in {key}",
@@ -153,7 +155,12 @@ _OF_OUTPUT = (
 
 
 def remedy_for(
-    cause: str, output: Sequence[str], declared: Mapping[str, Any], *, as_options: bool = False
+    cause: str,
+    output: Sequence[str],
+    declared: Mapping[str, Any],
+    *,
+    as_options: bool = False,
+    has_exited: bool = False,
 ) -> Remedy | None:
     """Return the likely fix for a failure; None if it is not a known one.
 
@@ -162,10 +169,16 @@ def remedy_for(
         output: the last lines that the program wrote.
         declared: the service or job.
         as_options: name the options of `zlayerd run` instead of the keys of a file.
+        has_exited: the program is known to have exited, even if `cause` does not say so.
     """
-    searches = [(rule, cause) for rule in _OF_CAUSE]
-    if re.search(r"exit code [1-9]", cause):
-        searches += [(rule, "\n".join(output)) for rule in _OF_OUTPUT]
+    written = "\n".join(output)
+    has_crashed = has_exited or "exit code" in cause or re.search(_TRACEBACK_LINE, written)
+    # A program that has crashed listens on no port at all, and its output has the reason.
+    searches = [
+        (rule, cause) for rule in _OF_CAUSE if not (has_crashed and rule.pattern == _NOT_LISTENING)
+    ]
+    if re.search(r"exit code [1-9]", cause) or (has_crashed and re.search(_NOT_LISTENING, cause)):
+        searches += [(rule, written) for rule in _OF_OUTPUT]
     for rule, text in searches:
         if (match := re.search(rule.pattern, text)) and not any(map(declared.get, rule.unless)):
             key = _OPTIONS.get(rule.key, f"--{rule.key}") if as_options else rule.key

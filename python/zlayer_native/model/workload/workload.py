@@ -83,7 +83,7 @@ class Workload(Block):
         workdir: working directory, as an absolute path; by default a folder for each slot.
         umask: octal digits such as `027`.
         needs: services that must be healthy, and jobs that must have succeeded, before it starts.
-        env: environment variables.
+        env: environment variables: `{GREETING: hello, WORKERS: "4"}`.
         env_from_secret: variables whose values are secrets: `{DB_PASSWORD: db}`.
         files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
             `{base64: …}`. With `at: /etc/app.conf` beside that, an image or a sandbox also has the

@@ -78,7 +78,13 @@ OPTIONS = (
         "Address at which others reach this worker's replicas; defaults to its own address on"
         " the way to the servers.",
     ),
-    Option(("--data-dir",), "data_dir", "DIR", "Directory for the worker's state."),
+    Option(
+        ("--data-dir",),
+        "data_dir",
+        "DIR",
+        "Directory for the worker's state; by default /var/lib/zlayerd for root, and otherwise"
+        " ~/.local/share/zlayerd.",
+    ),
     Option(
         ("--set",),
         "settings",

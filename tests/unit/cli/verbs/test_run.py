@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
 import typer
 
-from zlayer_native.cli.verbs.job import local_files, removing
+from zlayer_native.cli.verbs.job import local_files, removing, results
 from zlayer_native.cli.verbs.job.run_keys import keeping, look_up, requirements_of
 from zlayer_native.cli.verbs.job.submitting import submit
 from zlayer_native.errors import ApiError
@@ -111,3 +112,15 @@ def test_like_takes_the_network_but_no_names_or_published_ports(
     look_up(Mock(services_show=lambda _: {"spec": service}), job, None, "web")
     assert job["network"] == network
     assert not job.keys() & {"aliases", "publish"}
+
+
+@pytest.mark.parametrize(
+    ("kept", "reason"),
+    [({"outputs": 1}, "fetching the outputs shortens"), ({"checkpoints": 1}, "has checkpoints")],
+)
+def test_the_retention_of_results_has_a_reason(
+    capsys: pytest.CaptureFixture[str], kept: dict[str, int], reason: str
+) -> None:
+    run: Any = {"run": 1, "count": 1, "ended_ms": 1, "kept_until_ms": 3_600_000, **kept}
+    results.note("train", run)
+    assert reason in capsys.readouterr().err

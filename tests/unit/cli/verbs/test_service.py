@@ -18,6 +18,7 @@ from zlayer_native.cli.verbs.service import file as service_file
 from zlayer_native.client.http import backend
 from zlayer_native.errors import NoLeader
 from zlayer_native.model.services import parse_service, rollout, to_spec
+from zlayer_native.model.workload.remedies import remedy_for
 
 WEB = {"name": "web", "exec": ["web"], "ports": {"http": "auto"}}
 TWO = "name: web\nexec: [web]\n---\nname: mail\npython: shop.mail:main\nreplicas: 4\n"
@@ -446,3 +447,45 @@ def test_other_changes_wait_as_well(zlayerd: Zlayerd, services: FakeServices) ->
         in zlayerd("service", "scale", "web=+1", *wait, code=1).err
     )
     assert "--wait" in zlayerd("service", "rebalance", "web", "--dry-run", "--wait", code=2).err
+
+
+def test_logs_point_to_the_output_of_a_rolled_back_update(
+    zlayerd: Zlayerd, services: FakeServices
+) -> None:
+    services.former = [1]
+    assert zlayerd("service", "logs", "web").err == ""
+    services.views["web"].update(phase="rolled_back")
+    assert "`zlayerd service logs web --previous`" in zlayerd("service", "logs", "web").err
+    assert zlayerd("service", "logs", "web", "--previous").err == ""
+
+
+def test_apply_says_how_to_find_the_address(
+    zlayerd: Zlayerd, services: FakeServices, file: Path
+) -> None:
+    file.write_text(json.dumps(WEB))
+    told = zlayerd("service", "apply", file, "--wait").err
+    assert told.endswith("`zlayerd service endpoints web` shows where it listens\n")
+
+
+def test_a_crash_is_shown_once_and_not_blamed_on_the_port(
+    zlayerd: Zlayerd, services: FakeServices, file: Path
+) -> None:
+    waiting = "waiting for the program to listen on 127.0.0.1:20001"
+    crash = "  File \"<frozen os>\", line 679, in __getitem__\nKeyError: 'GREETING'\n"
+    services.replicas = {
+        slot: {"version": 2, "state": "unhealthy", "detail": detail}
+        for slot, detail in enumerate([waiting, "exit code 1"])
+    }
+    services.output = {slot: [(1, "stderr", f"pid {slot}\n{crash}")] for slot in (0, 1)}
+    held = {"phase": "held", "message": f"web.0 on node w00: {waiting}"}
+    services.progress = [{"phase": "rolling", "ready": 0}, {"ready": 1}, held]
+    told = zlayerd("service", "apply", "-f", file, "--wait", code=3).err
+    assert told.count("KeyError") == 1
+    assert "another port" not in told
+    assert "set GREETING with `env`" in told
+
+
+def test_a_program_that_has_exited_gets_no_advice_on_ports() -> None:
+    cause = "waiting for the program to listen on 127.0.0.1:20001"
+    assert remedy_for(cause, ["starting"], {}) is not None
+    assert remedy_for(cause, ["starting"], {}, has_exited=True) is None

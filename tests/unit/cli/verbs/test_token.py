@@ -83,6 +83,9 @@ def test_out_writes_the_token_into_a_new_private_file(zlayerd: Zlayerd, tmp_path
     assert decode(written.strip()).claims.uses_max == 1
     assert path.stat().st_mode & 0o777 == 0o600
     assert written.strip() not in done.out + done.err
+    assert done.out == ""
+    assert "  zlayerd worker --server " in done.err
+    assert done.err.endswith(" --token-file join.token\n")
     assert str(path) in zlayerd("token", "create", "--out", path, code=1).err
     assert path.read_text() == written
 

@@ -134,8 +134,11 @@ def create(
             _warn(created)
         if quiet or out is not None:
             sink(created["token"])
-            return
-    output.show(output_format, created, [created["jti"]], lambda _: _print_new(created))
+    if out is None and not quiet:
+        output.show(output_format, created, [created["jti"]], lambda _: _print_new(created))
+    elif out is not None and not quiet:
+        output.note("copy the file to each machine that joins, keep its mode 0600, and use there:")
+        output.note(f"  {_join_command(created, out.name)}")
 
 
 #: The uses of a `--reusable` token: as many machines of each role as a cluster will ever enrol.
@@ -153,21 +156,28 @@ def _warn(created: TokenMade) -> None:
 
 #: How a machine joins; `--raft` is where the other servers will dial a new one.
 _JOINS = {
-    "worker": "worker {servers} --token-file -",
-    "server": "server {servers} --join - --raft HOST:3671",
+    "worker": "worker {servers} --token-file {file}",
+    "server": "server {servers} --join {file} --raft HOST:3671",
 }
-_CLIENT = "zlayer_native.Client(servers={servers!r}, token_file='FILE')"
+_CLIENT = "zlayer_native.Client(servers={servers!r}, token_file={file!r})"
+
+
+def _join_command(created: TokenMade, file: str) -> str:
+    """Return the command, or for a client the call, that joins with the token in `file`."""
+    addresses, role = [str(item) for item in created["join_addresses"]], created["role"]
+    if role == "client":
+        return _CLIENT.format(servers=addresses, file=file)
+    # Quote the addresses: they come from the server, and are pasted into a shell.
+    dialled = " ".join(f"--server {shlex.quote(address)}" for address in addresses)
+    return f"zlayerd {_JOINS[role].format(servers=dialled, file=shlex.quote(file))}"
 
 
 def _print_new(created: TokenMade) -> None:
-    # Quote the addresses: they come from the server, and are pasted into a shell.
-    addresses, role = [str(item) for item in created["join_addresses"]], created["role"]
-    dialled = " ".join(f"--server {shlex.quote(address)}" for address in addresses)
-    if role == "client":
+    if created["role"] == "client":
         instructions = [
             "Put the token into a file of mode 0600, and name that in the program:",
             "",
-            f"  {_CLIENT.format(servers=addresses)}",
+            f"  {_join_command(created, 'FILE')}",
         ]
     else:
         # Not `echo TOKEN | …`: the shell's history would keep a live token.
@@ -175,7 +185,7 @@ def _print_new(created: TokenMade) -> None:
             "Run this on each machine that joins, paste the token, and end it with Enter and"
             " Ctrl-D:",
             "",
-            f"  zlayerd {_JOINS[role].format(servers=dialled)}",
+            f"  {_join_command(created, '-')}",
             "",
             "Or put the token into a file of mode 0600 and name it in the place of the `-`.",
         ]

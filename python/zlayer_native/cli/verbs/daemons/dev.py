@@ -59,6 +59,8 @@ def dev(
     Commands in your other terminals use this cluster, unless they have a context, an address or an
     API secret. Ctrl-C stops everything, and deletes the cluster unless you give --data-dir.
 
+    A new cluster runs a sample web service called demo; `zlayerd service rm demo` removes it.
+
     Examples:
         zlayerd dev --workers 5
         zlayerd dev --data-dir ~/dev-cluster

@@ -62,6 +62,7 @@ class AttachedRun:
     The output of a single task is passed on unchanged as it comes, that of several in whole lines.
 
     With `is_slurm`, no fix is suggested, because a fix names the options of `zlayerd run`.
+    `earlier_fences` are the lanes that the run has inherited, whose output is not shown again.
 
     Attributes:
         run: the run, once it has been seen to end.
@@ -78,8 +79,10 @@ class AttachedRun:
         count: int,
         label: bool,
         is_slurm: bool = False,
+        earlier_fences: frozenset[int] = frozenset(),
     ) -> None:
         self.run: RunSummary | None = None
+        self._earlier_fences = earlier_fences
         self._is_slurm = is_slurm
         self._number = new.run
         self._api = api
@@ -158,7 +161,8 @@ class AttachedRun:
         run = None
         as_it_comes = self._is_single and not self._label
         self._reader.position["wait_ms"] = int(_QUIET_SECS * 1000)
-        for part in parts(self._api, self._name, self._reader, follow=True):
+        for whole in parts(self._api, self._name, self._reader, follow=True):
+            part = _without_lanes(whole, self._earlier_fences)
             blocks = self._reader.take(part)
             if as_it_comes:
                 self._pass_on(part["items"])
@@ -273,6 +277,20 @@ class AttachedRun:
         # `run` itself names the local file that the task lacked.
         if remedy and remedy.key != "artifact" and not self._is_slurm:
             output.note(f"fix: {remedy.text}")
+
+
+def _without_lanes(part: RunOutput, fences: frozenset[int]) -> RunOutput:
+    """Return a part without the output of these lanes, and without their read errors."""
+    if not fences:
+        return part
+    lanes = [lane for lane in part["replicas"] if lane["fence"] not in fences]
+    return {
+        **part,
+        "items": [piece for piece in part["items"] if piece.get("fence") not in fences],
+        "replicas": lanes,
+        # An error does not name its lane.
+        "errors": part["errors"] if any(lane["failed"] for lane in lanes) else [],
+    }
 
 
 def _stream_of(piece: Piece) -> TextIO | None:

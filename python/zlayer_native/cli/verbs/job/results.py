@@ -41,7 +41,12 @@ def note(
         output.note(f"{name}: {contents} stored, and a retry goes on from there")
     has_outputs = bool(run.get("outputs")) and not are_outputs_fetched
     if (until := run.get("kept_until_ms")) and (has_files or has_outputs or saved):
-        output.note(f"{name}: its results are kept until {text.local_time(until)}")
+        reason = "fetching the outputs shortens --keep-for to an hour, or a day with --detach"
+        if has_files or saved:
+            reason = (
+                f"all of --keep-for, because it has {'left files' if has_files else 'checkpoints'}"
+            )
+        output.note(f"{name}: its results are kept until {text.local_time(until)} ({reason})")
 
 
 def _files(left: LeftView) -> str:

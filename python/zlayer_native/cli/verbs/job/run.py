@@ -206,7 +206,9 @@ def run(
         list[str] | None,
         _option(
             "PATH",
-            "File, folder or pattern to bring here afterwards; repeatable.",
+            "File, folder or pattern to download afterwards into the current folder, or with"
+            " several tasks into 0/, 1/ and so on; repeatable. If that is inside --artifact, list"
+            " the results in .zlayerignore.",
         ),
     ] = None,
     checkpoint: Annotated[
@@ -262,7 +264,7 @@ def run(
         zlayerd run -n 200 --retries 2 --artifact . -- python3 shard.py
         zlayerd run --name sweep --each options.txt --split --artifact . -- python3 train.py
         zlayerd run --name shards --only failed -n 200 --artifact . -- python3 shard.py
-        zlayerd run --artifact . --fetch model.pt -- python3 train.py
+        zlayerd run --artifact src --fetch model.pt -- python3 train.py
         zlayerd run -it --like web -- bash
         zlayerd run --gang -n 4 --gpu 1 --detach -- python3 -m train
     """
@@ -354,11 +356,11 @@ def run(
             job |= {} if has_caller else {"wait_for_reader": True}
             new = submit(api, chosen, job, is_generated=name is None, repeat=repeat)
             if repeat is not None and count > 1:
-                output.note(
-                    f"{chosen}: repeating {_tasks_text(repeat.only)}; the output of the other"
-                    " tasks is from the earlier run"
-                )
-            attached = AttachedRun(api, chosen, new, count=count, label=label)
+                output.note(f"{chosen}: repeating {_tasks_text(repeat.only)}")
+            earlier = repeat.fences if repeat else frozenset()
+            attached = AttachedRun(
+                api, chosen, new, count=count, label=label, earlier_fences=earlier
+            )
             if has_caller:
                 attached = InteractiveRun(
                     api, chosen, new, has_input=has_input, has_terminal=terminal
@@ -370,12 +372,16 @@ def run(
         if has_failed_tasks and count > 1 and not gang and only is None:
             flags = "--only failed" if name else f"--name {chosen} --only failed"
             output.note(
-                f"after a fix, repeat this command with {flags} to run only the failed tasks"
+                f"after a fix, repeat this command with {flags} before `--` and the program, to run"
+                " only the failed tasks"
             )
         if fetch:
             results.fetch_here(api, chosen, (new.run, count), artifact, has_failed=code != 0)
         if attached.run is not None:
             results.note(chosen, attached.run, are_outputs_fetched=True)
+            if repeat is not None and count > 1:
+                succeeded = attached.run["succeeded"]
+                output.note(f"{chosen}: {succeeded} of {count} tasks have now succeeded")
     raise SystemExit(code)
 
 

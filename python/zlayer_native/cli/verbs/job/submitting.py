@@ -46,10 +46,11 @@ class Submitted(NamedTuple):
 
 
 class Repeat(NamedTuple):
-    """The tasks of an earlier run to repeat, and the revision of its job."""
+    """The tasks of an earlier run to repeat, the revision of its job, and its lanes' fences."""
 
     only: str
     revision: int
+    fences: frozenset[int] = frozenset()
 
 
 def repeat_of(api: Api, name: str, only: str) -> Repeat:
@@ -58,7 +59,7 @@ def repeat_of(api: Api, name: str, only: str) -> Repeat:
 
     only = only_text(only)
     try:
-        earlier = api.jobs_show(name, max_lanes=0)
+        earlier = api.jobs_show(name)
     except ApiError as error:
         if error.code != "job_not_found":
             raise
@@ -67,7 +68,7 @@ def repeat_of(api: Api, name: str, only: str) -> Repeat:
     if not earlier["spec"].get("temporary"):
         reason = f"{name} is from a job file; use `zlayerd job apply` with that file and --only"
         raise typer.BadParameter(suggested.completed(reason), param_hint="--only")
-    return Repeat(only, earlier["revision"])
+    return Repeat(only, earlier["revision"], frozenset(lane["fence"] for lane in earlier["lanes"]))
 
 
 def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
@@ -105,8 +106,8 @@ def submit(
             error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
         if error.code == "revision_mismatch" and repeat is None:
             reason = (
-                f"{name} exists already; add --only failed to repeat its failed tasks, choose"
-                f" another name, or `zlayerd job rm {name}`"
+                f"{name} exists already; add --only failed before `--` and the program to repeat"
+                f" its failed tasks, choose another name, or `zlayerd job rm {name}`"
             )
             raise typer.BadParameter(suggested.completed(reason), param_hint="--name") from None
         if error.code != "invalid_request":
@@ -127,7 +128,7 @@ def _put(
 ) -> JobChanged:
     """Send the job. While the server rejects it as invalid, retry without one more optional key."""
     optional = [key for key in _OPTIONAL if key in job]
-    only, revision = repeat or (None, 0)
+    only, revision = (repeat.only, repeat.revision) if repeat else (None, 0)
     while True:
         body = cast("Job", job)  # The server validates the keys.
         try:

@@ -42,7 +42,11 @@ if TYPE_CHECKING:
     )
     from zlayer_native.client.http.paging import Page
 
-app = options.new_app("List, inspect, drain and remove nodes.", group=True)
+app = options.new_app(
+    "List, inspect, drain and remove nodes.\n\nTo add a node, run `zlayerd token create`. It prints"
+    " the command with which a machine joins.",
+    group=True,
+)
 
 
 @app.command("ls")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Hashable, Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Annotated
 
 import typer
@@ -86,6 +86,8 @@ def logs(
         flows = [
             service_output(backend_of(api), *item, which, follow=do_follow) for item in readers
         ]
+        if do_follow and not previous:
+            _note_rollbacks(api, names)
         try:
             with closing(each(merged(flows))) as parts:
                 for index, part in parts:
@@ -103,10 +105,24 @@ def logs(
         finally:
             for _, reader in readers:
                 print_blocks(output_format, reader.end(), printer)
+        if not (do_follow or previous or errors):
+            _note_rollbacks(api, names)
     if errors:
         raise errors[0] if len(readers) == 1 else typer.Exit(exits.code_of(errors[0]))
     if not all(reader.is_complete for _, reader in readers):
         raise typer.Exit(exits.DEGRADED)
+
+
+def _note_rollbacks(api: Api, names: Iterable[str]) -> None:
+    """Point to the output of failed updates, which the current replicas do not have."""
+    for name in dict.fromkeys(names):
+        with suppress(ZLayerError):  # Reading the logs reports the error.
+            service = api.services_show(name)
+            if service["phase"] == "rolled_back" and service["former"]:
+                output.note(
+                    f"{name}: its last update was rolled back; `zlayerd service logs {name}"
+                    " --previous` shows the output of the replicas that ended"
+                )
 
 
 def _explain_absence(api: Api, name: str, error: ApiError) -> None:

@@ -81,10 +81,20 @@ def wait_until_done(
                 causes.show_remarks(service)
                 ready = f"{ready_of(service)} of {service['wanted']} ready"
                 output.note(f"{name}: done, {'stopped' if verb == 'stop' else ready}")
+                if verb == "apply":
+                    _show_address_command(service)
                 return
             causes.show_progress(_progress(service))
             causes.show_new(service)
             is_room_explained = is_room_explained or _show_placement_fix(service)
+
+
+def _show_address_command(service: ServiceShown) -> None:
+    """Name the command that shows where a service listens, if it has ports on its nodes."""
+    name, ports = service["name"], [*service["spec"].get("ports", ())]
+    if ports and service["wanted"] and not service["spec"].get("network"):
+        port = f" --port {'http' if 'http' in ports else ports[0]}" if ports[1:] else ""
+        output.note(f"`zlayerd service endpoints {name}{port}` shows where it listens")
 
 
 def _show_placement_fix(service: ServiceShown) -> bool:

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native.cli import output
-from zlayer_native.cli.output.failures import FailureReport, explain_hint
+from zlayer_native.cli.output.failures import FailureReport, explain_hint, output_key
 from zlayer_native.cli.verbs.service.replica_log import Attempt, last_attempts
 from zlayer_native.client.http.client import Api
 from zlayer_native.model.services import rollout
 from zlayer_native.model.text import cluster_clock
 from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first, reasons_in
-from zlayer_native.model.workload.remedies import remedy_for
+from zlayer_native.model.workload.remedies import Remedy, remedy_for
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import (
@@ -72,6 +72,10 @@ class ReplicaCauses:
         self._first_former: set[int] | None = None
         self._progress: set[str] = set()
         self._last_line = ""
+        #: The `output_key` of each output that was printed.
+        self._printed: set[str] = set()
+        #: Whether a log has shown that the program exited by itself.
+        self._has_exited = False
 
     def show_progress(self, progress: str) -> None:
         """Print a progress line, unless it repeats the previous one.
@@ -97,10 +101,9 @@ class ReplicaCauses:
                 self._shown[failure.detail] = failure
                 self._last_line = failure.detail
                 cause, *reasons = reasons_in(_cause(failure))
-                remedy = remedy_for(cause, failure.output, self._declared or {})
-                FailureReport(
-                    cause, failure.replica["name"], failure.output, reasons, remedy
-                ).print()
+                remedy = self._remedy(cause, failure.output)
+                lines = self._unless_printed(failure.output)
+                FailureReport(cause, failure.replica["name"], lines, reasons, remedy).print()
 
     def show_remarks(self, service: ServiceShown) -> None:
         """Print what nodes say of healthy replicas, such as a limit that is not enforced."""
@@ -136,21 +139,31 @@ class ReplicaCauses:
         if shown and not (culprit and culprit.output):
             culprit = shown
         report = FailureReport(cause, reasons=reasons)
-        report.remedy = remedy_for(cause, culprit.output if culprit else (), self._declared or {})
-        above = self._shown.get(self._last_line)
-        is_above = (
-            above
-            and above.output
-            and culprit
-            and (above is shown or above.output == culprit.output)
-        )
+        report.remedy = self._remedy(cause, culprit.output if culprit else ())
+        is_above = shown and shown.output and shown is self._shown.get(self._last_line)
         if culprit and not is_above:
-            report.writer, report.output = culprit.replica["name"], culprit.output
+            report.writer = culprit.replica["name"]
+            report.output = self._unless_printed(culprit.output)
         if report.remedy:
             report.hint = explain_hint("service", report.remedy)
         elif service:
             report.hint = self._hint(service, culprit)
         return report
+
+    def _remedy(self, cause: str, lines: Sequence[str]) -> Remedy | None:
+        return remedy_for(cause, lines, self._declared or {}, has_exited=self._has_exited)
+
+    def _unless_printed(self, lines: Sequence[str]) -> Sequence[str]:
+        """Return output that is about to be printed; nothing if the same was printed before."""
+        if (key := output_key(lines)) in self._printed:
+            return ()
+        self._printed.add(key)
+        return lines
+
+    def _attempts(self, replica: ReplicaView | FormerReplica) -> list[Attempt]:
+        attempts = last_attempts(self._api, self._name, replica)
+        self._has_exited |= any(attempt.end.startswith("exit code") for attempt in attempts)
+        return attempts
 
     def _hint(self, service: ServiceShown, culprit: _Failure | None) -> str:
         name = self._name
@@ -179,7 +192,7 @@ class ReplicaCauses:
             return None
         if not candidates:
             return None
-        attempts = last_attempts(self._api, self._name, candidates[0])
+        attempts = self._attempts(candidates[0])
         return _Failure(candidates[0], cause, _output_for(cause, attempts))
 
     def _failures(self, service: ServiceShown) -> Iterator[_Failure]:
@@ -190,7 +203,7 @@ class ReplicaCauses:
             if is_starting and (replica["since_ms_ago"] or 0) < _STARTING_MS:
                 continue
             if (detail := replica["detail"]) not in self._shown and len(self._shown) < _CAUSES_MAX:
-                attempts = last_attempts(self._api, self._name, replica)
+                attempts = self._attempts(replica)
                 yield _Failure(replica, detail, _output_for(detail, attempts))
         if self._first_former is None:
             self._first_former = {replica["fence"] for replica in service["former"]}
@@ -222,7 +235,7 @@ class ReplicaCauses:
     ) -> _Failure | None:
         """Return why a replica was restarted or replaced, unless that was before the change."""
         began_ms = (cluster_clock.now() - (time.monotonic() - self._began)) * 1000
-        attempts = last_attempts(self._api, self._name, replica)
+        attempts = self._attempts(replica)
         if ended := next((attempt for attempt in attempts if attempt.end), None):
             return (
                 _Failure(replica, ended.end, [*ended.output]) if ended.at_ms >= began_ms else None
