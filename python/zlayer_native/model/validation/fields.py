@@ -173,7 +173,7 @@ def _choose(value: object, options: Sequence[str]) -> str:
     word = _text(value, expected)
     if word in options:
         return word
-    closest = nearest(word, options)
+    closest = options[0] if len(options) == 1 else nearest(word, options)
     hint = f", did you mean {closest}?" if closest else ""
     raise field_error(f"got {shown(word)}{hint}", expected)
 
