@@ -10,6 +10,7 @@ never receives the secret of another.
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -119,7 +120,7 @@ class Remote:
         """Return the user's running `zlayerd dev`, unless anything names another cluster."""
         if self.addr is not None or self.token or self.token_file or self._context_name():
             return None
-        if has_default_secret():
+        if sys.platform != "linux" or has_default_secret():
             return None
         from zlayer_native.client.http import dev_clusters
 

@@ -2,15 +2,16 @@
 
 Each `dev` writes its address to a file in `~/.config/zlayerd/dev/`, and holds a lock on that file.
 The kernel releases the lock however `dev` ends, so the file of a dead cluster is never used.
+Like `dev`, this module needs Linux.
 """
 
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import json
 import os
 import stat
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -32,8 +33,6 @@ class DevCluster(NamedTuple):
 
 def find() -> DevCluster | None:
     """Return this user's running `dev` cluster; of several, the one that started first."""
-    if sys.platform != "linux":
-        return None
     with contextlib.suppress(OSError, RuntimeError), _opened_folder() as folder:
         for name in _names(folder):
             with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
@@ -51,8 +50,6 @@ def announced(cluster: DevCluster) -> Iterator[None]:
         OSError: the file can't be written, or its folder is not private.
         RuntimeError: the user has no home folder.
     """
-    import fcntl
-
     path = _folder_path()
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.mkdir(mode=0o700, exist_ok=True)
@@ -107,8 +104,6 @@ def _read_if_locked(folder: int, name: str) -> bytes | None:
     Raises:
         OSError: the file can't be read, or is not this user's alone.
     """
-    import fcntl
-
     file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
     try:
         if not _is_private(os.fstat(file)):
