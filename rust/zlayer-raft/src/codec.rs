@@ -3,8 +3,8 @@
 
 use std::io::Write;
 
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
 use zlayer_core::command::{Command, Entry};
 use zlayer_core::state::State;
 
@@ -106,15 +106,21 @@ pub fn unpack_command(bytes: &[u8], depth_max: usize) -> Result<Command, String>
     Command::deserialize(&mut reader).map_err(|error| error.to_string())
 }
 
-/// Converts a JSON value to a command.
+/// Reads a command from another self-describing format, such as JSON.
 ///
-/// The value takes a detour through `MessagePack`, so that the command's deserializer, which reaches
-/// about 150 types, is compiled for one format only.
+/// The input takes a detour through `MessagePack`, so that the command's deserializer, which
+/// reaches about 150 types, is compiled for one format only.
 ///
 /// # Errors
-/// The value is not a command.
-pub fn command_from_value(value: &serde_json::Value) -> Result<Command, String> {
-    decode_named(&encode_named(value)?)
+/// The input is not a command, or is nested deeper than `depth_max`.
+pub fn transcode_command<'de, D: Deserializer<'de>>(
+    input: D,
+    depth_max: usize,
+) -> Result<Command, D::Error> {
+    let mut packed = Vec::new();
+    serde_transcode::transcode(input, &mut rmp_serde::Serializer::new(&mut packed))
+        .map_err(D::Error::custom)?;
+    unpack_command(&packed, depth_max).map_err(D::Error::custom)
 }
 
 fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {

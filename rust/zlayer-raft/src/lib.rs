@@ -26,7 +26,7 @@ mod single_voter;
 mod spoken_levels;
 mod state_view;
 
-pub use codec::{command_from_value, pack_command, unpack_command};
+pub use codec::{pack_command, transcode_command, unpack_command};
 pub use control_log::{ControlLog, ProposeFuture};
 pub use environment::Environment;
 pub use error::{OpenError, ProposeError};

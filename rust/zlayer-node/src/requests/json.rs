@@ -3,25 +3,29 @@
 //! Servers parse the same types from each other. Calling `serde_json` from another crate would
 //! compile their large derived code a second time.
 
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
-use serde_json::Value;
+use serde::Deserializer;
 use zlayer_core::command::Command;
-use zlayer_raft::command_from_value;
+use zlayer_raft::transcode_command;
 
 use super::AdminRequest;
+
+/// Maximum nesting depth of a command, which is that of `serde_json`.
+const DEPTH_MAX: usize = 128;
 
 /// Read a command from JSON.
 ///
 /// # Errors
 /// The bytes are not a command.
 pub fn command_from_json(json: &[u8]) -> serde_json::Result<Command> {
-    command_from_value(&serde_json::from_slice(json)?).map_err(serde_json::Error::custom)
+    let mut reader = serde_json::Deserializer::from_slice(json);
+    let command = deserialize_command(&mut reader)?;
+    reader.end()?;
+    Ok(command)
 }
 
-/// Deserialize a command that is a field of another JSON document.
+/// Deserialize a command, which may be a field of another JSON document.
 pub(crate) fn deserialize_command<'de, D: Deserializer<'de>>(json: D) -> Result<Command, D::Error> {
-    command_from_value(&Value::deserialize(json)?).map_err(D::Error::custom)
+    transcode_command(json, DEPTH_MAX)
 }
 
 /// Read an admin request from JSON.
