@@ -54,6 +54,7 @@ VALUES = {
     "{which}": [" --run 1"],
     "{f' --run run' if run else ''}": [" --run 1"],
     "{task}": ["0"],
+    "{name}{port}": ["{name}"],
     "{source}": ["train.0:model"],
     "{kind}.{key}": ["service.health", "job.timeout"],
     "{kind}": ["service", "job"],

@@ -160,8 +160,8 @@ def retry(
         response = api.jobs_retry(name, run_field(run))
         display.change(output_format, response, f"{name}: run {response['run']} continues")
         output.note(
-            f"{name}: a retry runs the same code; for corrected code, use `zlayerd job apply FILE"
-            f" --only failed`, or repeat `zlayerd run` with --name {name} --only failed before `--`"
+            f"{name}: a retry runs the same code. For corrected code, repeat your `job apply` or"
+            f" `run --name {name}` with --only failed, placed before any `--`"
         )
         if wait:
             waiting.wait_for_success(api, name, response["run"], limit, response["notes"])
