@@ -147,7 +147,7 @@ fn labels_are_forced_allowed_or_refused() {
 }
 
 #[test]
-fn malformed_labels_are_refused() {
+fn s17_malformed_labels_are_refused() {
     let too_long = "x".repeat(64);
     let bad_keys = ["", "-a", "a-", ".a", "a.", "_A", "/a", "a/", "../a", "A.io/a"];
     let bad = [
