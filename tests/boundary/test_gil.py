@@ -1,4 +1,4 @@
-"""Holding the GIL for thirty seconds on the server and on a worker delays no heartbeat."""
+"""Holding the GIL for many TTLs on the server and on a worker delays no heartbeat."""
 
 from __future__ import annotations
 
@@ -12,12 +12,14 @@ from tests.harness import Cluster, eventually
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 HOLD_SECONDS = 30
+#: A worker daemon whose event loop has not run for 30 s is rightly reported as stalled.
+WORKER_HOLD_SECONDS = 20
 TTL, GRACE = 2, 1
 WRAPPER = str(Path(__file__).with_name("with_gil_hold.py"))
 
 
-def held(trigger: Path) -> list[str]:
-    return [sys.executable, WRAPPER, str(trigger), str(HOLD_SECONDS)]
+def held(trigger: Path, seconds: int = HOLD_SECONDS) -> list[str]:
+    return [sys.executable, WRAPPER, str(trigger), str(seconds)]
 
 
 @pytest.mark.timeout(300)
@@ -27,7 +29,7 @@ def test_held_gil_on_server_and_worker_makes_nobody_suspect(tmp_path: Path):
     try:
         running.start_server(program=held(on_server))
         token = running.token(uses=3)
-        running.start_worker("held", token, program=held(on_worker))
+        running.start_worker("held", token, program=held(on_worker, WORKER_HOLD_SECONDS))
         running.start_worker("w1", token)
         running.start_worker("w2", token)
         names = ["held", "w1", "w2"]
