@@ -197,7 +197,8 @@ def site():
 
 def furnish(person: Person) -> None:
     quick = {"exec": ["sleep", "3600"], "update": {"healthy_for": "0s"}}
-    services = [{"name": "web"}, {"name": "spare"}, {"name": "db", "volumes": {"data": {}}}]
+    web = {"name": "web", "ports": {"http": "auto"}}
+    services = [web, {"name": "spare"}, {"name": "db", "volumes": {"data": {}}}]
     changes = [person.api.services.apply(quick | one) for one in services]
     person.api.secrets.put("key", "first")
     idle = {"name": "idle", "exec": ["true"], "replicas": 0}
