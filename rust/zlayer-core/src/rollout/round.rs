@@ -126,7 +126,7 @@ impl<'a> Round<'a> {
         let mut parts = std::mem::take(&mut self.parts);
         // Order the slots for the update. Slots that do not serve go first, because they have
         // nothing to lose. Slots whose replica failed because of its node go last, so that they
-        // block no others. Among the rest, slots whose old replica has been healthy for
+        // block no others. In a rollback, slots whose old replica has been healthy for
         // `healthy_for` come later, because the other slots may only seem to serve.
         let unlucky = &self.rollout.memory.unlucky;
         parts.sort_by_key(|parts| {
@@ -137,7 +137,7 @@ impl<'a> Round<'a> {
         // stops have to wait.
         let mut doubtful_slots = 0;
         for parts in &parts {
-            let is_doubtful = self.rollout.goes_back && self.only_seems_to_serve(parts);
+            let is_doubtful = self.only_seems_to_serve(parts);
             if !is_doubtful {
                 self.stops.slots_down += std::mem::take(&mut doubtful_slots);
             }
@@ -431,9 +431,10 @@ impl<'a> Round<'a> {
             if self.now.since(since) >= self.policy.healthy_for_ms)
     }
 
-    /// Whether a slot that awaits the target serves, but with no steady replica.
+    /// Whether a slot that a rollback has yet to reach serves, but with no steady replica.
     fn only_seems_to_serve(&self, parts: &Parts<'_>) -> bool {
-        parts.target.is_none()
+        self.rollout.goes_back
+            && parts.target.is_none()
             && parts.serving() == Serving::Yes
             && !parts.others.iter().any(|other| self.is_steady(other))
     }
