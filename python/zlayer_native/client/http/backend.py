@@ -38,7 +38,7 @@ _T = TypeVar("_T")
 
 
 class HttpBackend:
-    """A `Backend` over HTTP. `note` is told when the servers stop responding, and recover."""
+    """A `Backend` over HTTP. `note` is called when the servers stop responding or recover."""
 
     least_secs = 1.0
 

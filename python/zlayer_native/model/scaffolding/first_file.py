@@ -29,7 +29,7 @@ class FirstFile(NamedTuple):
     Attributes:
         name: name of its service or job.
         text: its content.
-        subject: what it starts; None if that could not be told, and `exec` is to be filled in.
+        subject: the program to start; None if it is unknown, and `exec` is to be filled in.
         warnings: what will probably keep it from running.
     """
 

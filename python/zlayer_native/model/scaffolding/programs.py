@@ -21,7 +21,7 @@ _SHELL_SYNTAX = re.compile(r"[$`;&|<>*?~#]|^\w+=")
 
 
 def service_launch(project: Project) -> Launch | None:
-    """Return the command that runs the project as a service; None if it can't be told."""
+    """Return the command that runs the project as a service; None if that is unknown."""
     processes = project.processes
     processes.pop("release", None)
     launch = _procfile_web(project, processes["web"]) if "web" in processes else None
@@ -38,7 +38,7 @@ def service_launch(project: Project) -> Launch | None:
 
 
 def job_launch(project: Project) -> Launch | None:
-    """Return the command that runs the project as a job; None if it can't be told."""
+    """Return the command that runs the project as a job; None if that is unknown."""
     return _script_launch(project, may_listen=False)
 
 
@@ -53,7 +53,7 @@ def _procfile_launch(kind: str, line: str) -> Launch:
 
 
 def _procfile_web(project: Project, line: str) -> Launch | None:
-    """Return the launch of a Procfile's `web` process; None if its port can't be told."""
+    """Return the launch of a Procfile's `web` process; None if its port is unknown."""
     launch = _procfile_launch("web", line)
     if not _PORT_VARIABLE.search(line) and (fixed := _FIXED_PORT.search(line)):
         return replace(launch, port=int(fixed[1]))

@@ -31,7 +31,7 @@ class Attempt:
 
     Attributes:
         output: the last lines that it wrote.
-        end: how it ended, such as `exit code 1`; empty if it still runs, or was told to stop.
+        end: the exit status, such as `exit code 1`; empty if it still runs, or was stopped.
         last_note: the guard's last line, which has the error of a failed preparation.
         at_ms: time of that line.
     """
