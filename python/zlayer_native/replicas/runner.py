@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from zlayer_native.replicas.network.networks import Networks
     from zlayer_native.replicas.storage.volume_disk import VolumeDisk
     from zlayer_native.replicas.supplying.preparer import Preparer
+from zlayer_native.replicas.port_claims import PortClaims
 from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
 from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
@@ -123,6 +124,8 @@ class ServiceRunner:
         self._operations = Operations(self._faults, self.wake)
         self._stopping: set[int] = set()
         self._delays = StopDelays(self.wake)
+        self._ports = PortClaims()
+        self._has_adopted_ports = False
         self._reported: NodeReport | None = None
         self._is_draining = False
 
@@ -204,6 +207,7 @@ class ServiceRunner:
         if self._preparer is not None:
             await self._preparer.close()
         await self._driver.stop_all()
+        self._ports.keep_only(())
         if self._networks is not None:
             await self._networks.close(removes=True)
         await self._wait_until_stored()
@@ -267,6 +271,7 @@ class ServiceRunner:
     async def close(self) -> None:
         """Detach from the replicas and leave them running."""
         await self._operations.close()
+        self._ports.keep_only(())
         await self._streams.close()
         if self._preparer is not None:
             await self._preparer.close()
@@ -315,6 +320,7 @@ class ServiceRunner:
         await self._faults.wait(NODE, "handing out tasks", hand_out)
         knows_disk = await self._read_disk(plan)
         is_preparing = self._faults.call(NODE, "preparing", self._follow_preparations, plan)
+        self._faults.call(NODE, "claiming ports", self._update_port_claims)
         # If the guard has died since the plan, this report would list its replicas as ended,
         # although the next step restarts them.
         if knows_disk and losses == self._guard_losses:
@@ -341,6 +347,16 @@ class ServiceRunner:
             self._operations.begin(NODE, "reading volumes", partial(self._disk.refresh, starting))
             await self._operations.settle()
         return self._disk.is_known
+
+    def _update_port_claims(self) -> None:
+        """Claim the ports of adopted replicas, and release those of replicas that have ended."""
+        if not self._has_adopted_ports:
+            self._has_adopted_ports = True
+            if self._driver.fences() and (plan := self._session.plan([])):
+                for replica in plan["start"]:
+                    self._ports.claim(replica, is_running=True)
+        if self._ports:
+            self._ports.keep_only({*self._driver.live_names(), *self._starts_under_way()})
 
     def _starts_under_way(self) -> dict[int, str]:
         fences = self._starting.keys() & self._operations.fences
@@ -417,6 +433,7 @@ class ServiceRunner:
             self._check_predecessors(replica, assigned)
             if self._networks is not None:
                 self._networks.check_ports(replica)
+            self._ports.claim(replica)
             # Keep the last attempt's failure during this one, because the leader measures how long
             # it lasts.
             if "cause" not in self._unstarted.get(fence, ()):
