@@ -54,6 +54,12 @@ def test_missing_packages_are_named(warnings_with):
     }
 
 
+def test_firewall_that_lets_no_connection_through_is_named(warnings_with):
+    counters = 'counter packets 3 bytes 180 comment "outbound tried"'
+    warning = warnings_with({"nft": f"echo '{counters}'"})["networks"]
+    assert "firewall has denied all outbound TCP connections" in warning
+
+
 def test_single_node_needs_no_wireguard(warnings_with):
     assert warnings_with({"wg": None}, role="server") == {}
     assert "tunnel" in warnings_with({"wg": None}, role="server", has_peers=True)

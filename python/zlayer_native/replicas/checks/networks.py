@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from zlayer_native.replicas.checks.subject import Check, Subject, passed, warned
-from zlayer_native.replicas.network import support
+from zlayer_native.replicas.network import firewalls, support
 from zlayer_native.replicas.network.places import PREFIX, Places
 from zlayer_native.replicas.settings import NetworkSettings
 
@@ -46,7 +46,18 @@ def _check_local_networks(subject: Subject) -> Check:
     if _has_firewalld() and _firewalld("--zone=trusted", f"--query-interface={PREFIX}+") is None:
         fix = _FIREWALLD.format(f"--zone=trusted --add-interface={PREFIX}+")
         return warned(name, "firewalld keeps replicas with `network` from the outside", fix)
+    link = Places(subject.guard_folder).name
+    if blocked := " and ".join(_blocked_directions(link)):
+        reason = f"the host's firewall has denied all {blocked} TCP connections of private networks"
+        return warned(name, f"{reason}: let it forward packets from and to the link {link}")
     return passed(name, f"replicas can have private addresses in {addresses}")
+
+
+def _blocked_directions(link: str) -> list[str]:
+    try:
+        return firewalls.blocked_directions(link)
+    except OSError:  # The node has no replica in a network.
+        return []
 
 
 def _check_tunnel(subject: Subject) -> Check:

@@ -1,18 +1,27 @@
 """Lets our link's packets through the host's other firewalls, such as Docker's and ufw's.
 
-A packet must pass every table, so accepting it in our own is not enough. Our rules go at the end of
-each chain whose policy is to drop: what an administrator has denied explicitly stays denied.
+A packet must pass every table, so accepting it in our own is not enough. Our rules go just before a
+chain's default denial, which is its policy or a rule for all packets. What an administrator has
+denied explicitly stays denied.
 """
 
 from __future__ import annotations
 
+import functools
 import itertools
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple
 
+from zlayer_native.replicas.network.firewall_chains import (
+    Rule,
+    Table,
+    default_denial,
+    read_iptables,
+    read_nftables,
+)
 from zlayer_native.replicas.network.kernel import load_rules
 from zlayer_native.replicas.network.places import PREFIX
 from zlayer_native.replicas.network.support import find_program, run
@@ -24,70 +33,105 @@ _ACCEPTED = {
     "input": [('iifname "{}" ip daddr 127.0.0.0/8', "-d 127.0.0.0/8 -i {}")],
 }
 _LEGACY = "iptables-legacy"
-
-Chain = Mapping[str, Any]
-
-
-def list_chains() -> list[Chain]:
-    """Return the chains of all tables."""
-    listed = json.loads(run("nft", "--json", "list", "chains"))["nftables"]
-    return [item["chain"] for item in listed if "chain" in item]
+#: firewalld locks its table against other programs. `doctor` names the setting that it needs.
+_SKIPPED_TABLES = (PREFIX, "firewalld")
 
 
-def let_through(link: str, chains: Sequence[Chain]) -> None:
-    """Add our rules where they are missing, or are no longer last."""
-    for hook, place in _filters([chain for chain in chains if chain.get("policy") == "drop"]):
-        rules = _rules(place)
-        last = itertools.takewhile(lambda rule: f'"{PREFIX}' in rule[0], reversed(rules))
-        if len(_deletions(link, place, last)) != len(_ACCEPTED[hook]):
-            # Keep the rules this simple, or iptables can no longer read the chain.
-            matches = (match.format(link) for match, _ in _ACCEPTED[hook])
-            added = [f"add rule {place} {match} counter accept\n" for match in matches]
-            load_rules("".join([*_deletions(link, place, rules), *added]))
-    listed = _legacy_rules()
-    for chain, rule in _own_legacy_rules(link):
-        if f"-P {chain} DROP" in listed and f"-A {rule}" not in listed:
-            run(_LEGACY, "-w", "-A", *rule.split())
+class Chain(NamedTuple):
+    """A chain that filters forwarded or incoming packets.
+
+    `table_name` is the family and name of its table in nftables, and empty for iptables-legacy.
+    """
+
+    table_name: str
+    name: str
+    hook: str
+    policy_drops: bool
+    table: Table
 
 
-def withdraw(link: str, chains: Sequence[Chain]) -> None:
-    """Remove our rules."""
-    for _, place in _filters([chain for chain in chains if chain["table"] != link]):
-        if deletions := _deletions(link, place, _rules(place)):
-            load_rules("".join(deletions))
-    listed = _legacy_rules()
-    for _, rule in _own_legacy_rules(link):
-        if f"-A {rule}" in listed:
-            run(_LEGACY, "-w", "-D", *rule.split())
+def nftables_chains() -> Iterator[Chain]:
+    """Yield the chains of nftables, which include those of iptables-nft."""
+
+    @functools.cache
+    def read(table: str) -> Table:
+        return read_nftables(run("nft", "--handle", "--stateless", "--terse", "list table", table))
+
+    for item in json.loads(run("nft", "--json", "list", "chains"))["nftables"]:
+        chain = item.get("chain", {})
+        if (
+            chain.get("hook") in _ACCEPTED
+            and chain["type"] == "filter"
+            and chain["family"] in ("ip", "inet")
+            and not chain["table"].startswith(_SKIPPED_TABLES)
+        ):
+            table = f"{chain['family']} {chain['table']}"
+            yield Chain(table, chain["name"], chain["hook"], chain["policy"] == "drop", read(table))
 
 
-def _filters(chains: Sequence[Chain]) -> Iterator[tuple[str, str]]:
-    for chain in chains:
-        if chain["family"] in ("ip", "inet") and chain.get("hook") in _ACCEPTED:
-            yield chain["hook"], f"{chain['family']} {chain['table']} {chain['name']}"
-
-
-def _rules(place: str) -> list[tuple[str, str]]:
-    """Return the text and the handle of each rule of a chain."""
-    return re.findall(r"\t\t(.*) # handle (\d+)", run("nft", "--handle", f"list chain {place}"))
-
-
-def _deletions(link: str, place: str, rules: Iterable[tuple[str, str]]) -> list[str]:
-    our_rule = re.compile(
-        rf'[io]ifname "{link}" (ip daddr 127\S+ )?counter packets \d+ bytes \d+ accept'
-    )
-    return [
-        f"delete rule {place} handle {handle}\n" for text, handle in rules if our_rule.match(text)
-    ]
-
-
-def _legacy_rules() -> list[str]:
+def legacy_chains() -> Iterator[Chain]:
+    """Yield the chains of iptables-legacy, if the host uses it."""
     tables = Path("/proc/thread-self/net/ip_tables_names")
-    is_used = find_program(_LEGACY) and tables.exists() and "filter" in tables.read_text().split()
-    return run(_LEGACY, "-w", "-S").splitlines() if is_used else []
+    if find_program(_LEGACY) and tables.exists() and "filter" in tables.read_text().split():
+        listing = run(_LEGACY, "-w", "-S")
+        table = read_iptables(listing)
+        for hook in _ACCEPTED:
+            yield Chain("", hook.upper(), hook, f"-P {hook.upper()} DROP\n" in listing, table)
 
 
-def _own_legacy_rules(link: str) -> Iterator[tuple[str, str]]:
-    for hook, matches in _ACCEPTED.items():
-        for _, match in matches:
-            yield hook.upper(), f"{hook.upper()} {match.format(link)} -j ACCEPT"
+def let_through(link: str, chains: Iterable[Chain]) -> None:
+    """Add our rules where they are missing, or no longer just before the default denial."""
+    for chain in chains:
+        end = default_denial(chain.table, chain.name, policy_drops=chain.policy_drops)
+        if end is not None:
+            earlier = reversed(chain.table.get(chain.name, ())[:end])
+            in_place = itertools.takewhile(lambda rule: rule.action == "ours", earlier)
+            if len(_own_rules(link, in_place)) != len(_ACCEPTED[chain.hook]):
+                _move_rules(link, chain, end)
+
+
+def withdraw(link: str) -> None:
+    """Remove our rules."""
+    for chain in (*nftables_chains(), *legacy_chains()):
+        _move_rules(link, chain, None)
+
+
+def blocked_directions(link: str) -> list[str]:
+    """Return `inbound` or `outbound` if TCP connections were tried that way, and none got through.
+
+    This covers the time since our rules last changed, whatever the kind of firewall.
+    """
+    listing = run("nft", "list", "table", "ip", link)
+    seen = re.findall(r'counter packets [1-9]\d* bytes \d+ comment "([^"]+)"', listing)
+    directions = ("inbound", "outbound")
+    return [way for way in directions if f"{way} tried" in seen and f"{way} passed" not in seen]
+
+
+def _move_rules(link: str, chain: Chain, index: int | None) -> None:
+    """Delete our rules from a chain, and add them before the rule at `index` unless it is None."""
+    rules = chain.table.get(chain.name, ())
+    old = _own_rules(link, rules)
+    if chain.table_name:
+        place = f"{chain.table_name} {chain.name}"
+        lines = [f"delete rule {place} handle {rule.number}\n" for rule in old]
+        if index is not None:
+            verb = f"add rule {place}"
+            if index < len(rules):
+                verb = f"insert rule {place} position {rules[index].number}"
+            # Keep the rules this simple, or iptables can no longer read the chain.
+            for match, _ in _ACCEPTED[chain.hook]:
+                lines.append(f"{verb} {match.format(link)} counter accept\n")
+        if lines:
+            load_rules("".join(lines))
+        return
+    for rule in old:
+        run(_LEGACY, "-w", "-D", chain.name, *rule.text.split())
+    if index is not None:
+        position = str(index + 1 - len(_own_rules(link, rules[:index])))
+        for _, match in _ACCEPTED[chain.hook]:
+            words = f"{match.format(link)} -j ACCEPT".split()
+            run(_LEGACY, "-w", "-I", chain.name, position, *words)
+
+
+def _own_rules(link: str, rules: Iterable[Rule]) -> list[Rule]:
+    return [rule for rule in rules if rule.action == "ours" and link in rule.text]

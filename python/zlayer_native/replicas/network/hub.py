@@ -12,9 +12,11 @@ from typing import TypedDict
 from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
 from zlayer_native.replicas.isolation.faults import text_of
 from zlayer_native.replicas.network import kernel, name_files
+from zlayer_native.replicas.network.lingering import Lingering, wait_until_sent
 from zlayer_native.replicas.network.places import REPLICA_LINK, Places
 from zlayer_native.replicas.network.reservations import Reservations
-from zlayer_native.replicas.network.rules import LoopbackPort, hub_rules, range_of, stale_flows
+from zlayer_native.replicas.network.rules import LoopbackPort, hub_rules, range_of
+from zlayer_native.replicas.network.stale_flows import StaleFlows
 from zlayer_native.replicas.network.support import overlapping_route
 from zlayer_native.replicas.network.tunnel import Tunnel
 from zlayer_native.replicas.network.uplink import Uplink
@@ -69,14 +71,20 @@ class Hub:
         self._uplink = Uplink(places, settings.mtu)
         self._tunnel = Tunnel(places, settings, private_key)
         self._reservations = Reservations(settings.port)
+        self._lingering = Lingering(places)
+        self._stale_flows = StaleFlows(places)
         self._applied: Wanted | None = None
         self._rules = ""
+        self._lingering_in_rules: set[str] = set()
         #: The replicas whose links this process has set up.
         self._attached: set[int] = set()
 
     def adopt(self) -> Wanted | None:
         """Return what an earlier process last applied."""
         self._applied = read_state(self._file, Wanted) if self._places.are_in_use() else None
+        if self._applied:
+            self._lingering.adopt()
+            self._tunnel.adopt(self._lingering.add_to(self._applied["map"]["peers"]))
         return self._applied
 
     def apply(
@@ -100,12 +108,15 @@ class Hub:
         """
         network_map = wanted["map"]
         outcome = Outcome(faults=dict(network_map["faults"]))
+        if network_map["node"] is None and outcome.faults:
+            return outcome  # Running replicas keep the network that they have.
+        wanted = self._note_departures(wanted)
+        network_map = wanted["map"]
         if (node := network_map["node"]) is None:
-            # If there is a fault, running replicas keep the network that they have.
-            if not outcome.faults:
-                self.remove(alive)
+            self._remove(alive)
             return outcome
         self._load(wanted, node)
+        self._stale_flows.end(network_map, is_check=is_check)
         # Update the peers first, since a reassigned address must lose its old peer even if a later
         # step fails.
         outcome.faults |= self._reach_peers(network_map, node, is_check=is_check)
@@ -119,17 +130,35 @@ class Hub:
         return outcome
 
     def remove(self, alive: Mapping[int, int | None]) -> None:
-        """Remove everything but the namespaces of replicas that have not ended."""
+        """Remove everything but the namespaces of replicas that have not ended.
+
+        First wait briefly for the data that ended replicas have written.
+        """
+        self._applied = self._applied or self.adopt()
+        wait_until_sent(map(self._places.namespace, self._places.fences() - {*alive}))
+        self._remove(alive)
+
+    def close(self) -> None:
+        """Release this process's resources, and leave the hub running."""
+        self._tunnel.close()
+        self._reservations.hold([])
+
+    def _remove(self, alive: Mapping[int, int | None]) -> None:
         if self._places.are_in_use():
             self._take_down()
             self._remove_namespaces({*alive})
             if not self._places.fences():
                 delete_tree(self._places.folder)
 
-    def close(self) -> None:
-        """Release this process's resources, and leave the hub running."""
-        self._tunnel.close()
-        self._reservations.hold([])
+    def _note_departures(self, wanted: Wanted) -> Wanted:
+        """Note what leaves the map. Return `wanted`, with a hub for as long as anything lingers."""
+        if self._applied is None:
+            return wanted
+        before, after = self._applied["map"], wanted["map"]
+        self._stale_flows.note(before, after, gone=self._lingering.follow(before, after))
+        if after["node"] is None and self._lingering.addresses:
+            return {**wanted, "map": {**after, "node": before["node"]}}
+        return wanted
 
     def _load(self, wanted: Wanted, node: NodeAddresses) -> None:
         """Create the hub's namespace if needed, and load its rules."""
@@ -148,16 +177,16 @@ class Hub:
             places.etc.chmod(0o755)
             (places.etc / "hosts").touch()  # A mount point for each replica's own file.
             kernel.make_namespace(places.hub)
-        if wanted == self._applied and self._rules:
+        lingering = self._lingering.addresses
+        if wanted == self._applied and self._rules and lingering == self._lingering_in_rules:
             return
         with kernel.inside(places.hub):
-            if (rules := hub_rules(wanted["map"], node)) != self._rules:
+            if (rules := hub_rules(wanted["map"], node, lingering)) != self._rules:
                 kernel.load_rules(rules)
                 if not self._rules:
                     _become_router()
                 self._rules = rules
-            if self._applied:
-                kernel.forget_flows(stale_flows(self._applied["map"], wanted["map"]))
+        self._lingering_in_rules = lingering
         new = self._file.with_suffix(".new")
         new.write_text(json.dumps(wanted))
         new.replace(self._file)
@@ -168,7 +197,7 @@ class Hub:
     ) -> dict[int, str]:
         peers = network_map["peers"]
         try:
-            self._tunnel.set_peers(peers, range_of(node))
+            self._tunnel.set_peers(self._lingering.add_to(peers), range_of(node))
             if is_check:
                 self._tunnel.ping(peers)
         except OSError as error:
@@ -193,9 +222,10 @@ class Hub:
             except Exception as error:
                 outcome.faults[fence] = text_of(error)
         self._attached = {*outcome.attached}
+        linked = {*replicas, *self._lingering.fences}
         with kernel.inside(self._places.hub):
-            kernel.ip(*(f"link delete {name}" for name in links - {*map(_link, replicas)}))
-        self._remove_namespaces({*replicas, *alive})
+            kernel.ip(*(f"link delete {name}" for name in links - {*map(_link, linked)}))
+        self._remove_namespaces({*linked, *alive})
 
     def _attach(self, fence: int, address: str, gateway: str, *, has_link: bool) -> None:
         link = _link(fence)
@@ -221,6 +251,8 @@ class Hub:
 
     def _take_down(self) -> None:
         self.close()
+        self._lingering.clear()
+        node = self._applied["map"]["node"] if self._applied else None
         self._applied = None
         self._rules = ""
         self._attached = set()
@@ -232,7 +264,7 @@ class Hub:
                     *(f"link delete {name}" for name in kernel.links() if name.startswith(ours))
                 )
         self._tunnel.clear_remains()
-        self._uplink.remove()
+        self._uplink.remove(node)
         kernel.remove_namespace(self._places.hub)
         self._file.unlink(missing_ok=True)
 

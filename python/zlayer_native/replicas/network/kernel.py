@@ -3,24 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import socket
-import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from zlayer_native._bridge import syscalls
+from zlayer_native.replicas.network import netlink
 from zlayer_native.replicas.network.support import run
 
 _OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
-#: `socket.AF_NETLINK` is missing from a Python that was built without Linux headers.
-_AF_NETLINK = 16
-#: From linux/netlink.h and linux/netfilter/nfnetlink_conntrack.h.
-_NETLINK_NETFILTER = 12
-_CT_DELETE = 0x102
-_REQUEST_WITH_ACK = 5
-_CTA_MARK = 8
-_CTA_MARK_MASK = 21
+#: From linux/netfilter/nf_tables.h.
+_NFT_GET_GENERATION, _GENERATION_ID = 0xA10, 1
 
 
 @contextlib.contextmanager
@@ -65,6 +58,12 @@ def load_rules(text: str) -> None:
     run("nft", "-f", "-", text=text)
 
 
+def rules_generation() -> int:
+    """Return a number that changes whenever any program changes nftables."""
+    (response,) = netlink.call(_NFT_GET_GENERATION)
+    return int.from_bytes(netlink.attributes(response)[_GENERATION_ID])
+
+
 def links() -> set[str]:
     """Return the names of all links."""
     return {name for _, name in socket.if_nameindex()}
@@ -73,15 +72,3 @@ def links() -> set[str]:
 def sysctl(name: str) -> Path:
     """Return the file of a setting, such as `ipv4/ip_forward`."""
     return Path("/proc/sys/net", name)
-
-
-def forget_flows(marks: Iterable[tuple[int, int]]) -> None:
-    """Delete the tracked flows with each mark and mask, as `conntrack -D --mark` would."""
-    for mark, mask in marks:
-        body = struct.pack("B3x", socket.AF_INET)
-        for kind, value in ((_CTA_MARK, mark), (_CTA_MARK_MASK, mask)):
-            body += struct.pack("HH", 8, kind) + value.to_bytes(4)
-        with socket.socket(_AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
-            kernel.send(struct.pack("IHH8x", 16 + len(body), _CT_DELETE, _REQUEST_WITH_ACK) + body)
-            if code := -struct.unpack_from("16xi", kernel.recv(4096))[0]:
-                raise OSError(code, f"deleting tracked connections: {os.strerror(code)}")

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.spec import PublishedPort
 
 _Key = tuple[str, int, bool]
+#: From linux/in.h.
+_IP_MINTTL = 21
 
 
 class Reservations:
@@ -67,6 +69,9 @@ def _bind(address: str, port: int, is_udp: bool) -> socket.socket:
         held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not is_udp)
         held.bind((address, port))
         if not is_udp:
+            # While our rules are missing, this socket must not accept a client that would then wait
+            # for ever. It ignores packets with an ordinary TTL, so the client tries again.
+            held.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, 255)
             held.listen(0)
     except OSError:
         held.close()

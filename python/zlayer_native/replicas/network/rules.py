@@ -14,22 +14,25 @@ import ipaddress
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from zlayer_native.replicas.network.places import PREFIX, REPLICA_LINK, UPLINK
+from zlayer_native.replicas.network.places import REPLICA_LINK, UPLINK
 
 if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
     from zlayer_native.model.generated.spec import PublishedPort
+    from zlayer_native.replicas.network.forwarding import HostLinks
 
 #: Masks for the conntrack mark of a flow in the hub: the last 16 bits of the replica's address, and
 #: one bit that is set for UDP.
 _NUMBER, _UDP = 0xFFFF, 0x10000
-#: On the host, the mark of a UDP flow that began before its port was published.
-EARLY_FLOW = 0x7A6C0001
+#: In the hub, the mark of a TCP connection whose next packet is answered with a reset.
+RESET_MARK = 0x20000
 
 _FROM_REPLICA = f'iifname "{REPLICA_LINK}*"'
 _FROM_HOST = f'iifname "{UPLINK}"'
 _TO_HOST = f'oifname "{UPLINK}"'
 _LOOPBACK = "127.0.0.0/8"
+#: Applied to a SYN, this makes the other end send segments that fit the host's links.
+_CLAMP_MSS = "tcp option maxseg size set rt mtu"
 
 
 class LoopbackPort(NamedTuple):
@@ -44,8 +47,11 @@ def range_of(node: NodeAddresses) -> str:
     return str(ipaddress.IPv4Network((node["hub"], 16), strict=False))
 
 
-def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
-    """Return the script that replaces all rules of the hub."""
+def hub_rules(network_map: NetworkMap, node: NodeAddresses, lingering: Collection[str]) -> str:
+    """Return the script that replaces all rules of the hub.
+
+    `lingering` are addresses that have left the map, and may finish their TCP connections.
+    """
     private, host = range_of(node), node["host"]
     local = [replica["address"] for replica in network_map["replicas"]]
     known = _set([node["hub"], *sorted(_members(network_map))])
@@ -64,11 +70,17 @@ def hub_rules(network_map: NetworkMap, node: NodeAddresses) -> str:
     ]
     forward = [
         "ct state invalid drop",
+        f"ct mark {RESET_MARK} meta l4proto tcp reject with tcp reset",
         "ct state new jump note",
         # Without a tunnel, the default route would send a packet for another node's private address
         # to the host, unencrypted.
         f"{_TO_HOST} ip daddr {private} ip daddr != {host} goto refuse",
         *_accept_rules(network_map, host),
+        *_with_set("ip saddr {} meta l4proto tcp ct state established accept", sorted(lingering)),
+        # An ended replica needs acknowledgements, but reads no more data.
+        *_with_set(
+            "ip daddr {} tcp flags & psh == 0 ct state established accept", sorted(lingering)
+        ),
         "goto refuse",
     ]
     numbers = [f"{address} : {_number(address)}" for address in sorted(_members(network_map))]
@@ -121,15 +133,18 @@ def _translations(network_map: NetworkMap, node: NodeAddresses) -> Iterator[str]
             )
 
 
-def stale_flows(before: NetworkMap, after: NetworkMap) -> Iterator[tuple[int, int]]:
-    """Yield the conntrack mark and mask of each tracked flow that a new network map must end.
+def flows_of(addresses: Iterable[str]) -> Iterator[tuple[int, int]]:
+    """Yield the conntrack mark and mask of the flows to each address, and from it outwards."""
+    return ((_number(address), _NUMBER) for address in addresses)
+
+
+def stale_udp_flows(before: NetworkMap, after: NetworkMap) -> Iterator[tuple[int, int]]:
+    """Yield the conntrack mark and mask of the UDP flows to replicas that are no longer targets.
 
     A TCP connection may finish at a replica that gets no new ones, but a UDP flow would stay there
     forever.
     """
-    gone = (_members(before) - _members(after)) | ({*after["lost"]} - {*before["lost"]})
-    yield from ((_number(address), _NUMBER) for address in gone)
-    for address in {address for _, address in _targets(before) - _targets(after)} - gone:
+    for address in {address for _, address in _targets(before) - _targets(after)}:
         yield _number(address) | _UDP, _NUMBER | _UDP
 
 
@@ -138,13 +153,9 @@ def host_rules(
     node: NodeAddresses,
     published: Sequence[PublishedPort],
     loopback: Iterable[LoopbackPort],
-    guarded: Collection[str],
+    links: HostLinks,
 ) -> str:
-    """Return the script that replaces our table on the host, which is named after `link`.
-
-    `guarded` are the links on which only we have turned forwarding on. The host must not become a
-    router for them, but their bridged traffic is not ours to filter.
-    """
+    """Return the script that replaces our table on the host, which is named after `link`."""
     host, hub = node["host"], node["hub"]
 
     def to_hub(port: PublishedPort) -> str:
@@ -157,33 +168,48 @@ def host_rules(
         for address, port in loopback
     ]
     arrive += [f"ip daddr != {_LOOPBACK} {to_hub(port)}" for port in published]
-    forward = [
-        f'oifname "{link}" ct direction reply accept',
-        f'oifname "{link}" ct status dnat accept',
-        f'oifname "{link}" drop',
-        # With br_netfilter, traffic between a bridge's own ports passes here too.
-        *_with_set(
-            'meta iifkind "bridge" iifname . oifname {} accept',
-            [f'"{name}" . "{name}"' for name in guarded],
-        ),
-        *_with_set(f'iifname {{}} oifname != "{PREFIX}*" drop', [f'"{name}"' for name in guarded]),
+    inbound, outbound = f'oifname "{link}" ct status dnat', f'iifname "{link}"'
+    opening = [
+        f"{outbound} {_CLAMP_MSS}",
+        f'oifname "{link}" {_CLAMP_MSS}',
+        # `firewalls.blocked_directions` compares these counters with those after all filters.
+        f'{inbound} ct state new counter comment "inbound tried"',
+        f'{outbound} ct state new counter comment "outbound tried"',
     ]
-    early = [f"{_match(port)} ct mark set {EARLY_FLOW}" for port in published if port.get("udp")]
+    forward = [
+        "tcp flags & syn == syn jump opening",
+        f'oifname "{link}" ct direction reply accept',
+        f"{inbound} accept",
+        f'oifname "{link}" drop',
+        *_no_routing(links),
+    ]
     leave = [
+        f'{inbound} meta l4proto tcp fib saddr type != local counter comment "inbound passed"',
+        f'ip saddr {hub} meta l4proto tcp counter comment "outbound passed"',
         f'oifname "{link}" ip saddr {{ {_LOOPBACK}, {hub} }} snat to {host}',
         f"ip saddr {hub} masquerade",
     ]
     chains = {
         "arrive": ("nat hook prerouting priority -101", arrive),
         "begin": ("nat hook output priority -101", [*map(to_hub, published)]),
-        "own": (
-            "filter hook input priority -1",
-            [f"ct direction original {rule}" for rule in early],
-        ),
+        "opening": ("", opening),
         "pass": ("filter hook forward priority -1", forward),
         "leave": ("nat hook postrouting priority 99", leave),
     }
     return _table(link, chains)
+
+
+def _no_routing(links: HostLinks) -> Iterator[str]:
+    """Yield the rules that keep our use of forwarding from making the host a router.
+
+    They drop only what the kernel would drop without us. They name no link that appears later,
+    because the program that adds it may turn on routing while our daemon is down.
+    """
+    if links.borrowed:
+        # With br_netfilter, traffic between a bridge's own ports passes here too.
+        same_link = _set(f"{index} . {index}" for index in links.borrowed)
+        yield f'meta iifkind "bridge" iif . oif {same_link} accept'
+        yield f"iif {_set(map(str, links.borrowed))} oif {_set(map(str, links.present))} drop"
 
 
 def _table(name: str, chains: Mapping[str, tuple[str, Sequence[str]]]) -> str:

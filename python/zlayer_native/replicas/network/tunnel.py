@@ -10,7 +10,7 @@ import contextlib
 import socket
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,6 +30,14 @@ _ECHO, _ECHO_REPLY = b"\x08\x00\xf7\xff", 0
 _IP_HEADER_BYTES = 20
 #: Buffer space for the replies of a few thousand peers, which are read together.
 _SO_RCVBUFFORCE, _BUFFER_BYTES = 33, 8 << 20
+#: IP_MTU and IPV6_MTU, from linux/in.h and linux/in6.h.
+_PATH_MTU_OPTION = {
+    socket.AF_INET: (socket.IPPROTO_IP, 14),
+    socket.AF_INET6: (socket.IPPROTO_IPV6, 24),
+}
+#: WireGuard adds these headers to a packet, after padding it to a multiple of `_PADDING_BYTES`.
+_OVERHEAD_BYTES = {socket.AF_INET: 60, socket.AF_INET6: 80}
+_PADDING_BYTES, _MTU_MIN = 16, 576
 #: Seconds that wireguard-go gets to start, and to end.
 _START_SECS, _END_SECS = 30, 2
 
@@ -41,9 +49,20 @@ class Tunnel:
         self._places, self._link = places, places.tunnel
         self._settings, self._private_key = settings, private_key
         self._configuration = ""
+        #: The endpoint that each peer was last given, by its key.
+        self._endpoints: dict[str, str] = {}
+        self._mtu = 0
         self._pinger: socket.socket | None = None
         #: Pings since the last reply, by the address of the peer's hub.
         self._misses: dict[str, int] = {}
+
+    def adopt(self, peers: Sequence[TunnelPeer]) -> None:
+        """Note which of an earlier process's peers the link already has."""
+        with contextlib.suppress(OSError), kernel.inside(self._places.hub):
+            keys = {*run("wg", "show", self._link, "peers").split()} if peers else ()
+            self._endpoints = {
+                peer["key"]: peer["endpoint"] for peer in peers if peer["key"] in keys
+            }
 
     def set_peers(self, peers: Sequence[TunnelPeer], addresses: str) -> None:
         """Configure exactly these peers; `addresses` is the range that is routed to them."""
@@ -53,16 +72,20 @@ class Tunnel:
             if not peers:
                 return
             self._make()
-        configuration = "\n".join(self._lines(peers))
-        if configuration != self._configuration:
-            with kernel.inside(self._places.hub):
-                run("wg", "syncconf", self._link, "/dev/stdin", text=configuration)
-                if not self._configuration:
-                    kernel.ip(
-                        f"link set {self._link} mtu {self._settings.mtu} up",
-                        f"route replace {addresses} dev {self._link}",
-                    )
-            self._configuration = configuration
+        configuration = "\n".join(self._lines(peers, {}))
+        mtu = min((_mtu_for(peer, self._settings.mtu) for peer in peers), default=self._mtu)
+        with kernel.inside(self._places.hub):
+            if configuration != self._configuration:
+                changes = "\n".join(self._lines(peers, self._endpoints))
+                run("wg", "syncconf", self._link, "/dev/stdin", text=changes)
+                self._configuration = configuration
+                self._endpoints = {peer["key"]: peer["endpoint"] for peer in peers}
+            if mtu != self._mtu:
+                kernel.ip(
+                    f"link set {self._link} mtu {mtu} up",
+                    f"route replace {addresses} dev {self._link}",
+                )
+                self._mtu = mtu
 
     def ping(self, peers: Sequence[TunnelPeer]) -> None:
         """Read the replies to the last pings, and send new ones of the maximum size."""
@@ -77,7 +100,7 @@ class Tunnel:
                 packet, (source, _) = self._pinger.recvfrom(64, socket.MSG_DONTWAIT)
                 if source in self._misses and packet[_IP_HEADER_BYTES] == _ECHO_REPLY:
                     self._misses[source] = 0
-        request = _ECHO.ljust(self._settings.mtu - _IP_HEADER_BYTES, b"\0")
+        request = _ECHO.ljust(self._mtu - _IP_HEADER_BYTES, b"\0")
         for hub in hubs:
             with contextlib.suppress(OSError):  # It counts as a miss.
                 self._pinger.sendto(request, socket.MSG_DONTWAIT, (hub, 0))
@@ -96,7 +119,7 @@ class Tunnel:
         """Forget the link's state, and leave the link in place."""
         if self._pinger is not None:
             self._pinger.close()
-        self._configuration = ""
+        self._configuration, self._endpoints, self._mtu = "", {}, 0
         self._pinger = None
         self._misses = {}
 
@@ -159,9 +182,28 @@ class Tunnel:
             pinger.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
         return pinger
 
-    def _lines(self, peers: Sequence[TunnelPeer]) -> Iterator[str]:
+    def _lines(self, peers: Sequence[TunnelPeer], given: Mapping[str, str]) -> Iterator[str]:
+        """Yield the configuration, without the endpoints that WireGuard was already `given`.
+
+        WireGuard learns where a peer behind NAT really is, and must not be told otherwise again.
+        """
         yield f"[Interface]\nPrivateKey = {self._private_key}\nListenPort = {self._settings.port}"
         for peer in peers:
             allowed = ", ".join([peer["node"]["host"], peer["node"]["hub"], *peer["replicas"]])
-            yield f"[Peer]\nPublicKey = {peer['key']}\nEndpoint = {peer['endpoint']}"
+            yield f"[Peer]\nPublicKey = {peer['key']}"
+            if given.get(peer["key"]) != peer["endpoint"]:
+                yield f"Endpoint = {peer['endpoint']}"
             yield f"AllowedIPs = {allowed}\nPersistentKeepalive = 25"
+
+
+def _mtu_for(peer: TunnelPeer, limit: int) -> int:
+    """Return the largest packet, up to `limit`, that the host sends to a peer without fragments."""
+    host, _, port = peer["endpoint"].rpartition(":")
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as route:
+            route.connect((host.strip("[]"), int(port)))  # This sends nothing.
+            room = route.getsockopt(*_PATH_MTU_OPTION[family]) - _OVERHEAD_BYTES[family]
+    except OSError:
+        return limit
+    return limit if room >= limit else max(room - room % _PADDING_BYTES, _MTU_MIN)

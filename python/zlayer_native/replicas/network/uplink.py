@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import ipaddress
-import json
-import re
+import socket
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from zlayer_native.replicas.network import firewalls, kernel
-from zlayer_native.replicas.network.places import PREFIX, UPLINK, Places
-from zlayer_native.replicas.network.rules import EARLY_FLOW, LoopbackPort, host_rules, range_of
+from zlayer_native.replicas.network import conntrack, firewalls, kernel
+from zlayer_native.replicas.network.forwarding import Forwarding
+from zlayer_native.replicas.network.places import UPLINK, Places
+from zlayer_native.replicas.network.rules import LoopbackPort, host_rules, range_of
 from zlayer_native.replicas.network.support import routes, run
-from zlayer_native.system.files.state_files import read_state
+from zlayer_native.system.network.own_addresses import is_own
 
 if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import NodeAddresses
@@ -25,9 +24,11 @@ class Uplink:
 
     def __init__(self, places: Places, mtu: int) -> None:
         self._places, self._link, self._mtu = places, places.name, mtu
-        #: Lists the host's links on which we have turned forwarding on.
-        self._record = places.folder / "forwarding.json"
+        self._forwarding = Forwarding(places)
         self._rules = ""
+        #: The generation of the host's nftables when they were last inspected.
+        self._generation: int | None = None
+        self._has_stale_flows = False
         self._metric: int | None = None
 
     def connect(self, node: NodeAddresses, *, is_ingress: bool) -> None:
@@ -66,34 +67,34 @@ class Uplink:
         is_check: bool,
     ) -> None:
         """Update the host's rules. With `is_check`, also restore rules that others have removed."""
-        names = {name for name in kernel.links() if re.fullmatch(r"[\w.@-]+", name, re.ASCII)}
-        closed = {name for name in names - {"lo"} if not _forwards(name)}
-        opened = self._links_we_forward_on()
-        guarded = sorted(name for name in names & opened | closed if not name.startswith(PREFIX))
-        if {*guarded} != opened:
-            self._record.write_text(json.dumps(guarded))
-        rules = host_rules(self._link, node, published, loopback, guarded)
-        chains = firewalls.list_chains() if is_check or not self._rules else None
-        if rules != self._rules or (is_check and not self._has_rules()):
+        is_check = is_check or not self._rules
+        generation = kernel.rules_generation()
+        may_have_changed = is_check and generation != self._generation
+        links = self._forwarding.survey()
+        rules = host_rules(self._link, node, published, loopback, links)
+        if rules != self._rules or (may_have_changed and not self._has_rules()):
             kernel.load_rules(rules)
-            self._rules = rules
-        for name in closed:
-            _set_forwarding(name, "1")
-        if chains is not None:
-            firewalls.let_through(self._link, chains)
-        if is_check and any(port.get("udp") for port in published):
-            kernel.forget_flows([(EARLY_FLOW, 0xFFFFFFFF)])
+            self._rules, self._has_stale_flows = rules, True
+        self._forwarding.turn_on(links)
+        if may_have_changed:
+            firewalls.let_through(self._link, firewalls.nftables_chains())
+            self._generation = generation
+        if is_check:
+            firewalls.let_through(self._link, firewalls.legacy_chains())
+        if self._has_stale_flows:
+            _forget_stale_flows(node, published)
+            self._has_stale_flows = False
 
-    def remove(self) -> None:
-        """Undo all changes to the host."""
-        self._rules, self._metric = "", None
+    def remove(self, node: NodeAddresses | None) -> None:
+        """Undo all changes to the host. `node` has the addresses that were in use, if known."""
+        self._rules, self._metric, self._generation = "", None, None
         if self._link in kernel.links():
             kernel.ip(f"link delete {self._link}")
-        for name in self._links_we_forward_on():
-            _set_forwarding(name, "0")
-        self._record.unlink(missing_ok=True)
-        firewalls.withdraw(self._link, firewalls.list_chains())
+        self._forwarding.restore()
+        firewalls.withdraw(self._link)
         kernel.load_rules(f"add table ip {self._link}\ndelete table ip {self._link}\n")
+        if node:
+            _forget_stale_flows(node, ())
 
     def _has_rules(self) -> bool:
         try:
@@ -101,23 +102,29 @@ class Uplink:
         except OSError:
             return False
 
-    def _links_we_forward_on(self) -> set[str]:
-        """Return the links on which we have turned forwarding on.
 
-        Once another program turns on `ip_forward`, as Docker does at its start, none counts as
-        ours.
-        """
-        is_router = kernel.sysctl("ipv4/ip_forward").read_text().strip() == "1"
-        return set() if is_router else {*(read_state(self._record, list[str]) or ())}
+def _forget_stale_flows(node: NodeAddresses, published: Sequence[PublishedPort]) -> None:
+    """Forget the host's flows that the current rules would translate differently.
+
+    They began while our rules were missing, or before a port was published or withdrawn. An
+    established TCP connection is left to finish.
+    """
+    hub = node["hub"]
+    for flow in conntrack.flows([hub], {port["port"] for port in published}):
+        if flow.is_connected:
+            continue
+        is_published = any(_is_sent_to(port, flow) for port in published)
+        if flow.is_translated:
+            is_stale = flow.server.address == hub and not is_published
+        else:
+            is_stale = flow.client.address == hub or (is_published and is_own(flow.server.address))
+        if is_stale:
+            conntrack.forget(flow)
 
 
-def _forwards(link: str) -> bool:
-    try:
-        return kernel.sysctl(f"ipv4/conf/{link}/forwarding").read_text().strip() != "0"
-    except FileNotFoundError:  # The link has just disappeared, or has no IPv4.
-        return True
-
-
-def _set_forwarding(link: str, value: str) -> None:
-    with contextlib.suppress(FileNotFoundError):
-        kernel.sysctl(f"ipv4/conf/{link}/forwarding").write_text(value)
+def _is_sent_to(port: PublishedPort, flow: conntrack.Flow) -> bool:
+    return (
+        flow.protocol == (socket.IPPROTO_UDP if port.get("udp") else socket.IPPROTO_TCP)
+        and flow.client.peer_port == port["port"]
+        and port.get("address") in (None, flow.client.peer_address)
+    )

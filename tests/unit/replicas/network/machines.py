@@ -14,11 +14,25 @@ from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.network.support import run
 from zlayer_native.replicas.settings import NetworkSettings
 
+SERVICE = "10.199.2.1"
 _IP_TRANSPARENT = 19
 
 
 def address_of(fence):
     return f"10.199.1.{fence}"
+
+
+def service(*fences):
+    return [{"address": SERVICE, "targets": [*map(address_of, fences)]}]
+
+
+def published(port, fence=1, **more):
+    return {
+        "declared": {"port": port, "target": 80, **more},
+        "targets": [{"address": address_of(fence), "port": 80}],
+        "fences": [fence],
+        "is_inherited": False,
+    }
 
 
 class Machine:
@@ -121,6 +135,19 @@ def visit(source, destination, target, port=80, secs=PATIENCE):
         accepted, (seen, _) = listener.accept()
         accepted.close()
         return seen
+
+
+@contextlib.contextmanager
+def connected(source, destination, target):
+    """Yields the client and the server of a connection that arrives at port 80 of `target`."""
+    with bound(source) as client:
+        with bound(target, 80) as listener:
+            listener.listen()
+            client.connect(destination)
+            server = listener.accept()[0]
+        with server:
+            server.settimeout(PATIENCE)
+            yield client, server
 
 
 def has_mail(receiver):

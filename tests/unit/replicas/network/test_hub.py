@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import os
 import subprocess
 import time
 from socket import SOCK_DGRAM
@@ -11,33 +10,19 @@ from socket import SOCK_DGRAM
 import pytest
 
 from tests.patience import PATIENCE
-from tests.unit.replicas.network.machines import address_of, bound, has_mail, two_machines, visit
+from tests.unit.replicas.network.machines import (
+    SERVICE,
+    address_of,
+    bound,
+    has_mail,
+    published,
+    service,
+    visit,
+)
 from zlayer_native.replicas.network import kernel, name_files
 from zlayer_native.replicas.network.tunnel import MISSES_MAX
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-
-SERVICE = "10.199.2.1"
 SHOP = {"shop": [1, 2]}
-
-
-@pytest.fixture
-def machines(tmp_path):
-    with two_machines(tmp_path) as both:
-        yield both
-
-
-def service(*fences):
-    return [{"address": SERVICE, "targets": [*map(address_of, fences)]}]
-
-
-def published(port, fence=1, **more):
-    return {
-        "declared": {"port": port, "target": 80, **more},
-        "targets": [{"address": address_of(fence), "port": 80}],
-        "fences": [fence],
-        "is_inherited": False,
-    }
 
 
 def test_only_members_of_a_common_network_connect(machines):
@@ -134,7 +119,6 @@ def test_a_udp_sender_follows_the_service_and_tcp_may_finish_unless_it_is_lost(m
         with listener.accept()[0] as accepted:
             assert accepted.recv(9) == b"still"
             node.apply(everyone, {"shop": everyone}, services=service(3), lost=[address_of(2)])
-            client.send(b"lost")
             with pytest.raises(ConnectionResetError):
                 client.recv(9)
 
@@ -145,6 +129,13 @@ def test_a_udp_sender_follows_the_service_and_tcp_may_finish_unless_it_is_lost(m
         "iptables-nft -P FORWARD DROP",
         "iptables-legacy -P FORWARD DROP",
         "nft 'table inet own { chain f { type filter hook forward priority 0; policy drop; }; }'",
+        "iptables-nft -A FORWARD -j REJECT --reject-with icmp-host-prohibited",
+        "iptables-legacy -N no; iptables-legacy -A no -j DROP; iptables-legacy -A FORWARD -j no",
+        (
+            "nft 'table inet own { chain no { meta l4proto tcp reject with tcp reset;"
+            ' counter log prefix "no: " drop comment "the rest"; };'
+            " chain f { type filter hook forward priority 0; jump no; }; }'"
+        ),
     ],
 )
 def test_another_firewall_is_passed_and_left_as_it_was(machines, firewall):
@@ -165,20 +156,13 @@ def test_another_firewall_is_passed_and_left_as_it_was(machines, firewall):
     assert not any([node.places.folder.exists(), node.places.hub.exists(), node.places.fences()])
 
 
-def test_a_later_denial_wins_and_the_host_becomes_no_router(machines):
+def test_a_later_denial_wins(machines):
     node, outsider = machines
     node.run("iptables-nft -P FORWARD DROP")
     node.apply([1], {"shop": [1]}, published=[published(8080)])
     node.run("iptables-nft -A FORWARD -p tcp -j REJECT --reject-with tcp-reset")
     node.again()
     assert visit(outsider.host, (node.address, 8080), node.replica(1)) == "refused"
-    guard = 'iifname "eth0" oifname != "zlayer-*" drop'
-    assert guard in node.run("nft list ruleset")
-    node.run("echo 1 >/proc/sys/net/ipv4/ip_forward")  # As Docker does.
-    node.again()
-    assert guard not in node.run("nft list ruleset")
-    node.clear()
-    assert node.run("cat /proc/sys/net/ipv4/conf/eth0/forwarding") == "1\n"
 
 
 def test_a_bridge_of_the_host_still_passes_the_traffic_of_its_guests(machines):
