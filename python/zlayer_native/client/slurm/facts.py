@@ -5,8 +5,11 @@ It is stored in the job's `env`, because the launcher's plan is a secret and can
 
 from __future__ import annotations
 
+import contextlib
 import getpass
+import os
 import re
+import sys
 from collections.abc import Mapping
 
 #: Prefix of the variables that hold the metadata.
@@ -23,6 +26,18 @@ def login_name() -> str:
         return getpass.getuser()
     except (KeyError, OSError, ImportError):  # An account without a name, as in a container.
         return ""
+
+
+def account_facts() -> dict[str, str]:
+    """Return the facts `uid`, `gid` and `group` of the caller, as far as its system has them."""
+    facts: dict[str, str] = {}
+    if sys.platform != "win32":
+        import grp
+
+        facts |= {"uid": str(os.getuid()), "gid": str(os.getgid())}
+        with contextlib.suppress(KeyError):
+            facts["group"] = grp.getgrgid(os.getgid()).gr_name
+    return facts
 
 
 def written_facts(facts: Mapping[str, str]) -> dict[str, str]:

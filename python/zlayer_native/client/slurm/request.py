@@ -16,7 +16,7 @@ from typing import Any
 
 from zlayer_native.client.slurm import launching, values
 from zlayer_native.client.slurm.arguments import Given, only_one, quoted
-from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX, login_name
+from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX, account_facts, login_name
 from zlayer_native.client.slurm.layout import GPU_OPTIONS, MEMORY_OPTIONS, Demand, Layout
 from zlayer_native.client.slurm.script import Script
 from zlayer_native.client.slurm.variables import export_modes, exported
@@ -62,6 +62,15 @@ _AS_WRITTEN = {
     "gpus-per-node": "SLURM_GPUS_PER_NODE",
     "gpus-per-task": "SLURM_GPUS_PER_TASK",
 }
+#: The options, and Slurm's variables without `SLURM_`, whose values `squeue` and `sacct` show.
+_SHOWN_OPTIONS = (
+    "partition", "account", "qos", "comment", "wckey", "constraint", "nodelist", "exclude",
+    "dependency", "input",
+)  # fmt: skip
+_SHOWN_VARIABLES = (
+    "NTASKS", "NTASKS_PER_NODE", "CPUS_PER_TASK", "CPUS_PER_GPU", "MEM_PER_GPU", "GPUS",
+    "GPUS_PER_TASK",
+)  # fmt: skip
 _NULL = "/dev/null"
 #: Delay of a `--signal` for steps that is already due at the start; Slurm sends it at its next
 #: check.
@@ -81,6 +90,7 @@ class Caller:
     #: Whether the command was called as `sbatch`, and not as `zlayerd sbatch`. It then follows
     #: Slurm in the details in which release 0.3.0 differed.
     as_slurm: bool = False
+    account: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def current(cls, *, as_slurm: bool) -> Caller:
@@ -92,7 +102,8 @@ class Caller:
             raise ConfigError("the current folder has been removed") from None
         user = login_name()
         limits = launching.caller_limits()
-        return cls(folder, socket.gethostname(), umask, os.environ, user, limits, as_slurm)
+        host = socket.gethostname()
+        return cls(folder, host, umask, os.environ, user, limits, as_slurm, account_facts())
 
 
 class Request:
@@ -174,8 +185,11 @@ class Request:
         if "open-mode" in given:
             self.plan["slurm"]["SLURM_OPEN_MODE"] = "a" if self.plan["appends"] else "t"
         self.facts = {
-            **{name: self._text(name) for name in ("partition", "account", "qos", "comment")},
+            **{name: self._text(name) for name in _SHOWN_OPTIONS},
             **{name: self.plan[name] for name in ("output", "error")},
+            **caller.account,
+            "host": caller.host,
+            "exclusive": "yes" if "exclusive" in given else "",
             "user": caller.user,
             "requeue": "no" if "no-requeue" in given else "",
             "array": self.array.text() if self.array else "",
@@ -192,7 +206,8 @@ class Request:
         """Set the number of nodes and the resources on each. The number must not decrease."""
         self.keys |= layout.keys()
         self.plan["slurm"] |= layout.variables
-        self.facts["ntasks"] = layout.variables.get("SLURM_NTASKS", "")
+        for name in _SHOWN_VARIABLES:
+            self.facts[name.lower()] = self.plan["slurm"].get(f"SLURM_{name}", "")
         if layout.nodes > 1 and "key" not in self.plan:
             self.plan["key"] = launching.new_job_key()
 

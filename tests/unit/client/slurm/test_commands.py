@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.unit.client.slurm.job_requests import request
 from zlayer_native.client.generated.operations import Operations
 from zlayer_native.client.slurm.commands import notation
 from zlayer_native.client.slurm.commands.context import Context
@@ -62,6 +63,8 @@ class Site:
         offered = {"cpu_millicores": 4000, "memory_bytes": 8 << 30, "devices": [], "arch": "x86_64"}
         view = {"name": name, "state": "Ready", "draining": False, "cordoned": False, "drain": None}
         view |= {"replicas": cores, "reserved": {"cpu_millicores": cores * 1000}, "ip": None}
+        used = {"cpu_millicores": cores * 900, "memory_bytes": cores << 30}
+        view |= {"resources": used, "profile": {}, "since_ms": NOW_MS}
         self.nodes.append(
             {**view, "inventory": offered, "labels": {"partition": partition}, **more}
         )
@@ -122,7 +125,7 @@ def site() -> Site:
     site.add_node("n9", "main")
     site.add_node("n1", "gpu.main", cores=4)
     site.add_node("n2", "gpu", cores=1, cordoned=True)
-    site.add_node("n3", "gpu", state="Unreachable")
+    site.add_node("n3", "gpu", state="Unreachable", resources=None)
     return site
 
 
@@ -153,11 +156,46 @@ def site() -> Site:
         ("sinfo -ho %F,%C", "2/2/1/5,5/8/7/20"),
         ("sinfo -Nho %N -t idle,drain", "n2 n9 n10"),
         ("sinfo -Rrho %N:%E", "n2:cordoned"),
+        ("sinfo -ho %P,%G,%l,%p,%c,%m -p main", "main,(null),infinite,1,4,8192"),
+        ("sinfo -ho %R,%O,%e", "gpu,0.90-N/A,4096-N/A main,0.00-3.60,4096-8192"),
+        ("sinfo -Nho %N,%e -p gpu -S -e", "n2,7168 n1,4096 n3,N/A"),
+        ("sinfo -hO StateComplete: -n n[2-3]", "down+not_responding mixed+drain"),
+        ("squeue -hO exit_code:/,PendingTime: -t f,pd -j 10_3,11", "0/70 768/5"),
+        ("sacct -nXP -o reserved,plannedcpuraw,maxvmsize -j 12", "00:00:05|10|"),
+        ("sacct -P -o u,max,reqcpu,res -j 99", "User|MaxRSS|ReqCPUS|Restarts"),
         ("scontrol show hostlist a08,a09,a10,a12,b,c1", "a[08-10,12],b,c1"),
     ],
 )
 def test_commands_print_the_expected_output(site: Site, line: str, expected: str) -> None:
     assert site(line) == expected.split()
+
+
+@pytest.mark.parametrize(
+    ("line", "count"),
+    [("squeue -t all -o %all", 52), ("sinfo -O All", 42), ("sacct -lP", 54), ("sacct -Po all", 115)],
+)  # fmt: skip
+def test_every_job_and_node_has_all_fields(site: Site, line: str, count: int) -> None:
+    header, *rows = site(line)
+    assert {len(row.split("|")) for row in rows} == {len(header.split("|"))} == {count}
+
+
+def test_the_full_name_of_a_field_selects_that_field(site: Site) -> None:
+    names = site("sacct -e")
+    assert site(f"sacct -Pj 99 -o {','.join(names)}") == ["|".join(names)]
+
+
+def test_the_fields_show_what_was_submitted(site: Site) -> None:
+    options = "-C fast -x n[1-2] -c3 --gpus-per-task=2 --exclusive -i in-%j -d afterok:9:12"
+    site.add(20, span("pending"), **request(options).facts)["run"]["awaited"] = {"9": 1}
+    assert site("squeue -hj 20 -o '%f %x %h %E'") == ["fast n[1-2] NO afterok:9(unfulfilled)"]
+    named = "cpus-per-task:;,tres-per-task:;,AllocNodes:;,EligibleTime:;,STDIN:"
+    assert site(f"squeue -hj 20 -O '{named}'") == ["3;gres:gpu:2;login;N/A;/home/ada/in-20"]
+
+
+def test_recorded_usage_is_shown_for_the_step(site: Site) -> None:
+    site.jobs["12"]["run"]["usage"] = {"cpu_ms": 61_000, "peak_bytes": 2048}
+    lines = site("sacct -nPj 12 -o AveCPU,MaxRSSNode,TRESUsageInTot")
+    assert lines == ["||", "00:01:01|n1|cpu=00:01:01,mem=2K"]
 
 
 def test_an_option_wins_over_its_variable(site: Site) -> None:
@@ -168,14 +206,13 @@ def test_an_option_wins_over_its_variable(site: Site) -> None:
     ("line", "named"),
     [
         ("squeue --start", "--start is not supported"),
-        ("squeue -o '%i %W'", "'%W' is not supported"),
-        ("squeue -o %all", "'%all' is not supported"),
-        ("squeue -O Licenses", "'Licenses' is not supported"),
+        ("sinfo -o '%P %W'", "'%W' is not supported"),
+        ("squeue -O SiblingsActive", "'SiblingsActive' is not supported"),
         ("squeue -o %99999i", "at most 10,000"),
         ("squeue -t asleep", "'asleep' is not a job state"),
         ("squeue -M other", "'other'"),
         ("squeue -j 99", "Invalid job id specified"),
-        ("sacct -o JobID,AveCPU", "'AveCPU' is not supported"),
+        ("sacct -o JobID,AveGPU", "'AveGPU' is not supported"),
         ("sacct -S 2027-13-01", "--starttime"),
         ("sacct 9", "unexpected argument '9'"),
         ("sinfo -n 'n[1'", "list of nodes"),

@@ -68,6 +68,7 @@ def _request(options: srun_options.Options) -> Request:
     given = arguments.merged(arguments.read_words(of_job).given)
     request = Request(given, wrapped("true"), options.command[:1], Caller.current(as_slurm=True))
     request.keys["requeue_on"] = []
+    request.facts["batch"] = "no"
     if "pty" not in options.given:
         request.plan["command"] = [
             "srun",

@@ -39,6 +39,14 @@ class Field(Generic[_Row]):
     is_cut: bool = True
 
 
+def constant(value: object, forms: str) -> list[Field[Any]]:
+    """Return fields that always show `value`, from forms such as `%W,Licenses=LICENSES`."""
+    return [
+        Field(letter, name, title, lambda _: value)
+        for letter, name, title in re.findall(r"(?:%(\w),)?([\w-]+)=(\S*)", forms)
+    ]
+
+
 def escaped(value: object, separator: str = "") -> str:
     """Format a value, escaping line breaks and the field separator."""
     text = plain(value)
@@ -96,7 +104,9 @@ class Table(Generic[_Row]):
         self._has_header = "noheader" not in line
         self._prefix = ""
         self._columns: list[_Column[_Row]] = []
-        if "Format" in line:
+        if line.text("Format").lower() == "all":
+            self._read_letters("%all")
+        elif "Format" in line:
             self._read_names(line.items("Format"), fields)
         else:
             self._read_letters(line.text("format") or default)
@@ -117,7 +127,7 @@ class Table(Generic[_Row]):
 
     def _read_letters(self, text: str) -> None:
         if text == "%all":
-            raise unsupported_field(text, "--format")
+            text = "|".join(f"%{letter}" for letter in sorted(self._by_letter, key=str.swapcase))
         self._prefix = text.partition("%")[0]
         for dot, digits, letter, suffix in re.findall(r"%(\.?)(#|[0-9]*)(.?)([^%]*)", text):
             width = None if digits == "#" else read_width(digits)

@@ -59,6 +59,25 @@ class Node:
         return self.load
 
     @property
+    def flagged_state(self) -> str:
+        """The state with its flags, such as `mixed+drain`."""
+        flags = ("+drain" if self.is_closed else "") + ("+not_responding" if self.mark else "")
+        return ("down" if self.is_down else self.load) + flags
+
+    @property
+    def busy_cpus(self) -> float | None:
+        """The cores in use at the node's last report, if there is one."""
+        used = self.view["resources"]
+        return used["cpu_millicores"] / 1000 if used else None
+
+    @property
+    def free_memory(self) -> int | None:
+        """The machine's unused memory at its last report, if there is one."""
+        total = self.view["profile"].get("memory_bytes") or self.inventory["memory_bytes"]
+        used = self.view["resources"]
+        return max(0, total - used["memory_bytes"]) >> 20 if used else None
+
+    @property
     def reason(self) -> str:
         """Why the node accepts no jobs."""
         if drain := self.view["drain"]:

@@ -40,7 +40,7 @@ def of_job(row: Row) -> Record:
             "Account": facts.get("account", "(null)"),
             "QOS": facts.get("qos", "(null)"),
         },
-        {"JobState": row.state, "Reason": row.reason},
+        {"JobState": row.state, "Reason": row.reason, "Dependency": row.dependencies or "(null)"},
         {"Restarts": row.restarts, "ExitCode": row.exit},
         {"RunTime": duration(row.elapsed_secs), "TimeLimit": duration(job.limit_secs)},
         {"SubmitTime": moment(job.run["created_ms"])},
@@ -61,7 +61,6 @@ def of_job(row: Row) -> Record:
 
 def of_node(node: Node) -> Record:
     """Describe a node."""
-    flags = ("+DRAIN" if node.is_closed else "") + ("+NOT_RESPONDING" if node.mark else "")
     return [
         {"NodeName": node.name, "Arch": node.inventory["arch"]},
         {"CPUAlloc": node.reserved_cpus, "CPUTot": node.cpus},
@@ -69,7 +68,7 @@ def of_node(node: Node) -> Record:
         {"Gres": node.gres},
         {"NodeAddr": node.view["ip"] or node.name, "NodeHostName": node.name},
         {"RealMemory": node.memory, "AllocMem": node.reserved_memory},
-        {"State": ("DOWN" if node.is_down else node.load.upper()) + flags},
+        {"State": node.flagged_state.upper()},
         {"Partitions": ",".join(node.partitions)},
         {"CfgTRES": _resources(node.cpus, node.memory, node.gpus)},
         {"AllocTRES": _resources(node.reserved_cpus, node.reserved_memory, node.reserved_gpus)},

@@ -210,6 +210,33 @@ class Row:
         return max(0, end // 1000 - (self.started_ms or end) // 1000)
 
     @property
+    def pending_secs(self) -> int:
+        """Seconds from the submission until the start, or until the job was cancelled."""
+        until_ms = self.started_ms or self.ended_ms or self.job.now_ms
+        return max(0, until_ms // 1000 - self.job.run["created_ms"] // 1000)
+
+    @property
+    def eligible_ms(self) -> int | None:
+        """Since when the job could start. The time at which a dependency was met is unknown."""
+        has_dependency = "dependency" in self.job.facts or self.reason == "Dependency"
+        return None if has_dependency else self.job.run["created_ms"]
+
+    @property
+    def dependencies(self) -> str:
+        """The dependencies that the job still waits for, as `afterok:41(unfulfilled)`."""
+        if self.reason != "Dependency":
+            return ""
+        awaited = self.job.run.get("awaited", {}).keys()
+        unmet = []
+        for condition in self.job.facts.get("dependency", "").split(","):
+            kind, *ids = condition.split(":")
+            unmet += [kind] if kind == "singleton" else []
+            for job_id in ids:
+                if awaited & {job_id.partition("_")[0], job_id[:-INDEX_DIGITS]}:
+                    unmet.append(f"{kind}:{job_id}")
+        return ",".join(f"{condition}(unfulfilled)" for condition in unmet or awaited)
+
+    @property
     def left_secs(self) -> int | None:
         """What is left of its time limit; None if it has none."""
         return self.job.limit_secs and max(0, self.job.limit_secs - self.elapsed_secs)
@@ -242,9 +269,10 @@ class Row:
         return "AssociationResourceLimit" if "quota" in (run["message"] or "") else "Resources"
 
     def file(self, stream: str) -> str:
-        """Return the path of the `output` or `error` file; unknown `%` fields stay as they are."""
+        """Return the path of `input`, `output` or `error`; unknown `%` fields stay as they are."""
         job = self.job
-        if not (pattern := job.facts.get(stream) or job.facts.get("output")):
+        default = "/dev/null" if stream == "input" else job.facts.get("output")
+        if not (pattern := job.facts.get(stream) or default):
             return ""
         variables = {
             "SLURM_JOB_ID": "%j" if self.is_range else self.raw_id,

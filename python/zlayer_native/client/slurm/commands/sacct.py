@@ -2,136 +2,32 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
 
 from zlayer_native.client.slurm.arguments import quoted
-from zlayer_native.client.slurm.commands.columns import escaped, read_width, unsupported_field
+from zlayer_native.client.slurm.commands.columns import escaped
 from zlayer_native.client.slurm.commands.context import Context
-from zlayer_native.client.slurm.commands.notation import (
-    duration,
-    moment,
-    read_moment,
-    size,
-)
+from zlayer_native.client.slurm.commands.notation import read_moment
 from zlayer_native.client.slurm.commands.rows import Row
+from zlayer_native.client.slurm.commands.sacct_fields import COLUMNS, read_columns
 from zlayer_native.client.slurm.commands.selection import Selection, read_ids
 from zlayer_native.client.slurm.commands.states import read_states
-from zlayer_native.client.slurm.commands.syntax import CLUSTER, CommandLine, Syntax
+from zlayer_native.client.slurm.commands.syntax import CommandLine, Syntax
 from zlayer_native.errors import ConfigError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Usage
 
 _DEFAULT = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode"
 _BRIEF = "JobID,State,ExitCode"
-
-
-class _Size(NamedTuple):
-    """A number of bytes, and the unit to show it in unless `--units` is given."""
-
-    amount: int
-    unit: str
-
-
-class _Column(NamedTuple):
-    """A field. A negative width aligns it to the left."""
-
-    name: str
-    width: int
-    value: Callable[[Row], object]
-    is_of_steps: bool = True
-
-    def text(self, row: Row, unit: str) -> str:
-        value = self.value(row) if self.is_of_steps or not row.is_step else ""
-        return size(value.amount, unit or value.unit) if isinstance(value, _Size) else str(value)
-
-    def padded(self, text: str) -> str:
-        if len(text) > (width := abs(self.width)):
-            return f"{text[: width - 1]}+"
-        return text.ljust(width) if self.width < 0 else text.rjust(width)
-
-
-def _raw_id(row: Row) -> str:
-    """Return `JobIDRaw`. As under Slurm, an array's last task has the array's own number.
-
-    Snakemake waits for the row with that number.
-    """
-    is_last = row.tasks and row.tasks[-1] == len(row.job.indices) - 1
-    return (row.job.number if is_last else row.raw_id) + (".batch" if row.is_step else "")
-
-
-def _state(row: Row) -> str:
-    is_killed = row.state == "TIMEOUT" or (row.state == "FAILED" and row.exit.startswith("0:"))
-    return "CANCELLED" if row.is_step and is_killed else row.state
-
-
-def _usage(row: Row) -> Usage | None:
-    """Return the run's usage; None for an array, because usage is not recorded by task."""
-    return None if row.job.indices[1:2] else row.job.run.get("usage")
-
-
-def _peak_memory(row: Row) -> object:
-    return _Size(usage["peak_bytes"], "K") if row.is_step and (usage := _usage(row)) else ""
-
-
-def _cpu_time(row: Row) -> str:
-    if not (usage := _usage(row)):
-        return ""
-    seconds, milliseconds = divmod(usage["cpu_ms"], 1000)
-    return duration(seconds) if seconds >= 3600 else f"{duration(seconds)[3:]}.{milliseconds:03}"
-
-
-def _limit_minutes(row: Row) -> object:
-    return -(-row.job.limit_secs // 60) if row.job.limit_secs else "UNLIMITED"
-
-
-def _of_job(name: str, width: int, value: Callable[[Row], object]) -> _Column:
-    return _Column(name, width, value, is_of_steps=False)
-
-
-#: In alphabetical order, because an abbreviation selects the first match.
-_COLUMNS = (
-    _Column("Account", 10, lambda row: row.job.facts.get("account", "")),
-    _Column("AllocCPUS", 10, lambda row: row.job.cpus),
-    _Column("AllocNodes", 10, lambda row: row.job.node_count if row.started_ms else 0),
-    _Column("AllocTRES", 10, lambda row: row.job.resources if row.started_ms else ""),
-    _Column("Cluster", 10, lambda _: CLUSTER),
-    _of_job("Comment", 14, lambda row: row.job.facts.get("comment", "")),
-    _Column("CPUTime", 10, lambda row: duration(row.elapsed_secs * row.job.cpus)),
-    _Column("CPUTimeRAW", 10, lambda row: row.elapsed_secs * row.job.cpus),
-    _Column("Elapsed", 10, lambda row: duration(row.elapsed_secs)),
-    _Column("ElapsedRaw", 10, lambda row: row.elapsed_secs),
-    _Column("End", 19, lambda row: moment(row.ended_ms)),
-    _Column("ExitCode", 8, lambda row: row.exit),
-    _Column("JobID", -12, lambda row: row.id + (".batch" if row.is_step else "")),
-    _Column("JobIDRaw", -12, _raw_id),
-    _Column("JobName", 10, lambda row: "batch" if row.is_step else row.job.name),
-    _Column("MaxRSS", 10, _peak_memory),
-    _Column("NCPUS", 10, lambda row: row.job.cpus),
-    _Column("NNodes", 8, lambda row: row.job.node_count),
-    _Column("NodeList", 15, lambda row: row.hostlist or "None assigned"),
-    _Column("NTasks", 8, lambda row: 1 if row.is_step else ""),
-    _of_job("Partition", 10, lambda row: row.job.partition),
-    _of_job("Priority", 10, lambda row: row.job.view["priority"]),
-    _of_job("QOS", 10, lambda row: row.job.facts.get("qos", "")),
-    _of_job("Reason", 22, lambda row: row.reason if row.state == "PENDING" else "None"),
-    _Column("ReqCPUS", 8, lambda row: row.job.cpus),
-    _of_job("ReqMem", 10, lambda row: _Size(row.job.node_memory * row.job.node_count, "")),
-    _Column("ReqNodes", 8, lambda row: row.job.node_count),
-    _of_job("ReqTRES", 10, lambda row: row.job.resources),
-    _of_job("Restarts", 8, lambda row: row.restarts),
-    _Column("Start", 19, lambda row: moment(row.started_ms)),
-    _Column("State", 10, _state),
-    _Column("Submit", 19, lambda row: moment(row.job.run["created_ms"])),
-    _of_job("Timelimit", 10, lambda row: duration(row.job.limit_secs)),
-    _of_job("TimelimitRaw", 10, _limit_minutes),
-    _Column("TotalCPU", 10, _cpu_time),
-    _of_job("User", 9, lambda row: row.job.user),
-    _of_job("WorkDir", 20, lambda row: row.job.workdir),
-)
+_LONG = """
+    JobID JobIDRaw JobName Partition MaxVMSize MaxVMSizeNode MaxVMSizeTask AveVMSize MaxRSS
+    MaxRSSNode MaxRSSTask AveRSS MaxPages MaxPagesNode MaxPagesTask AvePages MinCPU MinCPUNode
+    MinCPUTask AveCPU NTasks AllocCPUS Elapsed State ExitCode AveCPUFreq ReqCPUFreqMin ReqCPUFreqMax
+    ReqCPUFreqGov ReqMem ConsumedEnergy MaxDiskRead MaxDiskReadNode MaxDiskReadTask AveDiskRead
+    MaxDiskWrite MaxDiskWriteNode MaxDiskWriteTask AveDiskWrite ReqTRES AllocTRES TRESUsageInAve
+    TRESUsageInMax TRESUsageInMaxNode TRESUsageInMaxTask TRESUsageInMin TRESUsageInMinNode
+    TRESUsageInMinTask TRESUsageInTot TRESUsageOutMax TRESUsageOutMaxNode TRESUsageOutMaxTask
+    TRESUsageOutAve TRESUsageOutTot
+"""
 
 SYNTAX = Syntax(
     "sacct",
@@ -153,24 +49,25 @@ SYNTAX = Syntax(
         "--array": "one line for each waiting task of an array",
         "-n --noheader": "leave out the header",
         "-b --brief": "only the id, the state and the exit code",
-        "-o --format --fields=FIELDS $SACCT_FORMAT": "columns such as JobID,JobName%30",
+        "-l --long": "the fields for resource usage",
+        "-o --format --fields=FIELDS $SACCT_FORMAT": "columns such as JobID,JobName%30, or ALL",
         "-e --helpformat": "list the fields",
         "-p --parsable": "end each field with |",
         "-P --parsable2": "separate the fields with |",
         "--delimiter=TEXT": "use this in place of |",
         "--units=UNIT": "show MaxRSS and ReqMem in K, M, G, T or P",
     },
-    [f"Fields: {', '.join(column.name for column in _COLUMNS)}."],
+    [f"Fields: {', '.join(column.name for column in COLUMNS)}."],
 )
 
 
 def run(line: CommandLine, context: Context) -> Iterator[str]:
     """Yield the table."""
     if "helpformat" in line:
-        yield from (column.name for column in _COLUMNS)
+        yield from (column.name for column in COLUMNS)
         return
-    names = _BRIEF if "brief" in line else ",".join(line.items("format")) or _DEFAULT
-    columns = [_read_column(name) for name in names.replace(",", " ").split()]
+    preset = _BRIEF if "brief" in line else _LONG if "long" in line else ""
+    columns = read_columns(preset or ",".join(line.items("format")) or _DEFAULT)
     if (unit := line.text("units").upper()) not in ("", *"KMGTP"):
         raise ConfigError(f"--units: expected K, M, G, T or P, got {quoted(unit)}")
     rows = _rows(line, context)
@@ -189,15 +86,6 @@ def run(line: CommandLine, context: Context) -> Iterator[str]:
             yield joined("-" * abs(column.width) for column in columns)
     for row in rows:
         yield joined(column.text(row, unit) for column in columns)
-
-
-def _read_column(text: str) -> _Column:
-    if match := re.fullmatch(r"(\w+)(?:%(-?)([0-9]+))?", text):
-        for column in _COLUMNS:
-            if column.name.lower().startswith(match[1].lower()):
-                width = read_width(match[3] or "") * (-1 if match[2] else 1)
-                return column._replace(width=width or column.width)
-    raise unsupported_field(text, "--format")
 
 
 def _rows(line: CommandLine, context: Context) -> list[Row]:

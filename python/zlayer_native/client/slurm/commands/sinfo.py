@@ -6,20 +6,20 @@ import time
 from collections.abc import Callable, Iterator
 
 from zlayer_native.client.slurm.arguments import quoted
-from zlayer_native.client.slurm.commands.columns import Field, Table, fields_help
+from zlayer_native.client.slurm.commands.columns import Field, Table, constant, fields_help
 from zlayer_native.client.slurm.commands.context import Context
 from zlayer_native.client.slurm.commands.nodes import SHORT_STATES, Node, Partition, read_partitions
 from zlayer_native.client.slurm.commands.notation import host_order, hostlist, moment, read_hosts
-from zlayer_native.client.slurm.commands.syntax import CommandLine, Syntax
+from zlayer_native.client.slurm.commands.syntax import CLUSTER, CommandLine, Syntax
 from zlayer_native.errors import ConfigError
 
 #: The format for each set of options; the first that applies is used.
 _FORMATS = {
     ("summarize",): "%#P %.5a %.10l %.16F %N",
-    ("Node", "long"): "%#N %.6D %.9P %.11T %.4c %.6m %.8f %20E",
+    ("Node", "long"): "%#N %.6D %.9P %.11T %4c %.8z %.6m %.8d %.6w %.8f %20E",
     ("Node",): "%#N %.6D %.#P %6t",
     ("list-reasons",): "%20E %9u %19H %N",
-    ("long",): "%#P %.5a %.10l %.6D %.11T %N",
+    ("long",): "%#P %.5a %.10l %.10s %.4r %.8h %.10g %.6D %.11T %N",
     (): "%#P %.5a %.10l %.6D %.6t %N",
 }
 
@@ -59,6 +59,22 @@ def _of_node(
     return Field(letter, name, title, lambda group: value(group.nodes[0]))
 
 
+def _measured(
+    letter: str, name: str, title: str, amount: Callable[[Node], float | None], form: str
+) -> Field[Partition]:
+    """Return a field that shows the range of a measurement over a line's nodes, as `0.10-3.95`."""
+
+    def amounts(group: Partition) -> list[float]:
+        return sorted(value for value in map(amount, group.nodes) if value is not None)
+
+    def text(group: Partition) -> str:
+        texts = [format(value, form) for value in amounts(group)]
+        texts += ["N/A"] * (len(group.nodes) - len(texts))
+        return "-".join(dict.fromkeys([texts[0], texts[-1]]))
+
+    return Field(letter, name, title, text, amounts)
+
+
 #: Fields that aggregate the nodes of a line. Nodes share a line if all other fields are equal.
 _SUMS: tuple[Field[Partition], ...] = (
     Field("N", "NodeList", "NODELIST", _names, lambda group: host_order(group.nodes[0].name)),
@@ -66,15 +82,14 @@ _SUMS: tuple[Field[Partition], ...] = (
     Field("A", "NodeAI", "NODES(A/I)", lambda group: _node_counts(group).rsplit("/", 2)[0]),
     Field("F", "NodeAIOT", "NODES(A/I/O/T)", _node_counts),
     Field("C", "CPUsState", "CPUS(A/I/O/T)", _cpu_counts),
+    _measured("O", "CPUsLoad", "CPU_LOAD", lambda node: node.busy_cpus, ".2f"),
+    _measured("e", "FreeMem", "FREE_MEM", lambda node: node.free_memory, "d"),
 )
 _FIELDS: tuple[Field[Partition], ...] = (
     Field(
         "P", "Partition", "PARTITION", lambda group: group.name + ("*" if group.is_default else "")
     ),
     Field("R", "PartitionName", "PARTITION", lambda group: group.name),
-    # A partition is only a label, so it is never down and has no time limit.
-    Field("a", "Available", "AVAIL", lambda _: "up"),
-    Field("l", "Time", "TIMELIMIT", lambda _: "infinite"),
     *_SUMS,
     _of_node("n", "NodeHost", "HOSTNAMES", lambda node: node.name),
     _of_node("o", "NodeAddr", "NODE_ADDR", lambda node: node.view["ip"] or node.name),
@@ -89,6 +104,28 @@ _FIELDS: tuple[Field[Partition], ...] = (
     _of_node("E", "Reason", "REASON", lambda node: node.reason),
     _of_node("u", "User", "USER", _drained_by),
     _of_node("H", "TimeStamp", "TIMESTAMP", _closed_since),
+    _of_node("U", "UserLong", "USER", _drained_by),
+    _of_node("b", "features_act", "ACTIVE_FEATURES", lambda node: node.features),
+    _of_node("", "StateComplete", "STATECOMPLETE", lambda node: node.flagged_state),
+    _of_node("v", "Version", "VERSION", lambda node: node.view["profile"].get("version") or "N/A"),
+    # As for a node that Slurm knows only by its number of CPUs, each CPU counts as a socket.
+    _of_node("X", "Sockets", "SOCKETS", lambda node: node.cpus),
+    _of_node("z", "SocketCoreThread", "S:C:T", lambda node: f"{node.cpus}:1:1"),
+    *constant(1, "%Y,Cores=CORES %Z,Threads=THREADS %w,Weight=WEIGHT"),
+    *constant(0, "%d,Disk=TMP_DISK"),
+    *constant("(null)", "Comment=COMMENT Extra=EXTRA"),
+    *constant(CLUSTER, "%V,Cluster=CLUSTER"),
+    # A partition is only a label, so it is never down, and has no limits or priority of its own.
+    *constant("up", "%a,Available=AVAIL"),
+    *constant("infinite", "%l,Time=TIMELIMIT"),
+    *constant("n/a", "%L,DefaultTime=DEFAULTTIME"),
+    *constant("1-infinite", "%s,Size=JOB_SIZE"),
+    *constant("UNLIMITED", "%B,MaxCPUsPerNode=MAX_CPUS_PER_NODE"),
+    *constant(1, "%p,PriorityTier=PRIO_TIER %I,PriorityJobFactor=PRIO_JOB_FACTOR"),
+    *constant("all", "%g,Groups=GROUPS %S,AllocNodes=ALLOCNODES"),
+    *constant("no", "%r,Root=ROOT"),
+    *constant("NO", "%h,OverSubscribe=OVERSUBSCRIBE"),
+    *constant("REQUEUE", "%M,PreemptMode=PREEMPT_MODE"),
 )
 
 SYNTAX = Syntax(
