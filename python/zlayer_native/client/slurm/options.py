@@ -61,7 +61,8 @@ _HONOURED = {
     "propagate?": "which of your `ulimit` values the script gets; by default all",
     "time,t=TIMELIMIT": "the time limit, rounded up to minutes",
     "signal=SIGNAL": (
-        "`SIGNAL@SECONDS` signals the steps before the time limit; with `B:`, the script instead"
+        "`SIGNAL@SECONDS` signals the steps before the time limit, and at a preemption; with `B:`,"
+        " the script instead"
     ),
     "ntasks,n= ntasks-per-node= tasks-per-node= ntasks-per-gpu=": (
         "the tasks that `srun` starts; the script itself runs once"

@@ -292,9 +292,9 @@ class Request:
             return {"signal": None}
         number, seconds, is_for_script = values.early_signal(given)
         if not minutes:
-            self.notes.append(given.about(" is ignored: the job has no --time"))
-            return {"signal": None}
-        if (delay := minutes * 60 - seconds) <= 0:
+            self.notes.append(given.about(" is sent only at a preemption: the job has no --time"))
+            delay = None
+        elif (delay := minutes * 60 - seconds) <= 0:
             delay = 1 if is_for_script else _OVERDUE_SIGNAL_SECS
         return {"signal": (number, delay), "signal_steps": not is_for_script}
 

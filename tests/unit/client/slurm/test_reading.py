@@ -198,7 +198,7 @@ def test_ignored_options_get_a_note() -> None:
     assert made.notes == [
         "job.sh:2: --mail-type, --mail-user are ignored: no mail is sent",
         "--account is ignored: the token's project decides the limits",
-        "job.sh:4: --signal is ignored: the job has no --time",
+        "job.sh:4: --signal is sent only at a preemption: the job has no --time",
         "job.sh:3: --partition is ignored: no node has the label partition",
     ]
 

@@ -29,8 +29,7 @@ class FirstNode:
         self._hosts = [node.host()]
         self._steps = Steps(self._hosts, node.slurm, self._order)
         node.report = self._steps.report
-        #: The script's process while it runs, and then its exit code.
-        self._script: list[int] = []
+        #: The script's exit code.
         self._code = -int(signal.SIGTERM)
         #: Why the job is being stopped while its script still runs; None if it is not.
         self._reason: str | None = None
@@ -47,7 +46,7 @@ class FirstNode:
             if self._streams:
                 self._write_error_line(f"sbatch: error: {refusal}")
             raise
-        node.loop.run_until(lambda: not self._script)
+        node.loop.run_until(lambda: not node.script)
         if not node.is_stopping:  # The worker stops any other processes that the script has left.
             self._stop_nodes(only_steps=True)
             self._kill_later()
@@ -95,11 +94,10 @@ class FirstNode:
         script = [*interpreter, f"{node.folder}/slurm_script", *plan["arguments"]]
         command, env = plan.get("command", script), {**env, **node.slurm}
         program = processes.Program(command, env, ".", plan["umask"], self._limits, self._streams)
-        self._script = [node.children.start(program, self._on_script_exit, self._on_start_failure)]
-        if plan["signal"]:
-            number, delay = plan["signal"]
-            whom = "steps" if plan.get("signal_steps") else "batch"
-            node.loop.after(max(1, delay - processes.own_age()), lambda: self._signal(number, whom))
+        node.script = [node.children.start(program, self._on_script_exit, self._on_start_failure)]
+        if plan["signal"] and (delay := plan["signal"][1]):
+            seconds = max(1, delay - processes.own_age())
+            node.loop.after(seconds, lambda: self._order_all({"kind": "warn"}))
 
     def _open_files(self, *, appends: bool) -> None:
         """Open the script's input, output and error files, and name the output in the log."""
@@ -121,7 +119,7 @@ class FirstNode:
         return 127
 
     def _on_script_exit(self, code: int) -> None:
-        self._script = []
+        self._node.script = []
         self._code = code
 
     def _write_error_line(self, line: str) -> None:
@@ -133,6 +131,10 @@ class FirstNode:
             self._links[rank].send(order)
         else:
             self._node.obey(order)
+
+    def _order_all(self, order: Message) -> None:
+        for rank in (0, *self._links):
+            self._order(rank, order)
 
     def _from_node(self, link: Channel, message: Message) -> None:
         if "step" in message:
@@ -178,13 +180,14 @@ class FirstNode:
         if whom != "batch":
             self._steps.signal(number)
         if whom == "batch":
-            processes.send_signal(self._script, number)
+            processes.send_signal(self._node.script, number)
         elif whom == "full":
             processes.send_signal(self._outside_steps(), number)
 
     def _outside_steps(self) -> list[int]:
         """Return the script and its programs, but no `srun`: its tasks would be signalled twice."""
-        return [pid for pid in processes.descendants(self._script) if not processes.is_srun(pid)]
+        pids = processes.descendants(self._node.script)
+        return [pid for pid in pids if not processes.is_srun(pid)]
 
     def _stop(self, reason: str, *, requeues: bool = False) -> None:
         """Stop the job while its script runs, and print Slurm's line, which tools search for."""
@@ -198,8 +201,7 @@ class FirstNode:
 
     def _stop_nodes(self, *, only_steps: bool) -> None:
         self._steps.announce_end()
-        for rank in (0, *self._links):
-            self._order(rank, {"kind": "stop", "only_steps": only_steps})
+        self._order_all({"kind": "stop", "reason": self._reason, "only_steps": only_steps})
 
     def _kill_later(self) -> None:
         """Schedule SIGKILL, early enough that the job ends before its time limit.
@@ -212,5 +214,4 @@ class FirstNode:
 
     def _kill(self) -> None:
         self._has_killed = True
-        for rank in (0, *self._links):
-            self._order(rank, {"kind": "kill"})
+        self._order_all({"kind": "kill"})

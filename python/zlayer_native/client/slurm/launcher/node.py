@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Callable
 from functools import partial
 
@@ -25,6 +26,8 @@ _REASONS = {
     "requeued": "JOB REQUEUE",
     "gang_broken": NODE_FAILURE,
 }
+#: The stops in which the cluster takes a node away from a healthy job, which may save its work.
+_EVICTIONS = ("PREEMPTION", "DRAIN", "FORCED DRAIN", "WORKER SHUTDOWN")
 
 
 class Node:
@@ -34,6 +37,7 @@ class Node:
         task: the variables that the worker has set.
         variables: those of them that the job's programs get.
         slurm: Slurm's variables.
+        script: the script's process, while it runs on this node.
         report: sends a step's message towards its `srun`.
     """
 
@@ -48,8 +52,10 @@ class Node:
         self.children = processes.Children(self.loop)
         self.report: Callable[[Message], object] = lambda _: None
         self.is_stopping = False
+        self.script: list[int] = []
         self._steps: dict[int, Tasks] = {}
         self._signalled: list[int] = []
+        self._warned: set[int] = set()
 
     def host(self) -> Host:
         """Describe this node."""
@@ -77,7 +83,9 @@ class Node:
         """Carry out an order of the first node."""
         kind = order["kind"]
         if kind == "stop":
-            self.stop(only_steps=order["only_steps"])
+            self.stop(order["reason"], only_steps=order["only_steps"])
+        elif kind == "warn":
+            self._send_user_signal()
         elif kind == "kill":
             processes.kill_all()
         elif kind == "start":
@@ -93,7 +101,7 @@ class Node:
         elif kind == "abandon":
             tasks.abandon()
 
-    def stop(self, *, only_steps: bool = False) -> None:
+    def stop(self, reason: str | None = None, *, only_steps: bool = False) -> None:
         """Send SIGTERM to the job's processes, only once: many programs abort on a second one."""
         if self.is_stopping:
             return
@@ -102,6 +110,9 @@ class Node:
             tasks.is_stopping = True
         leaders = {pid for tasks in self._steps.values() for pid in tasks.leaders}
         self._signalled = processes.descendants(leaders if only_steps else None)
+        # The processes are listed first, so that those which a handler starts get no SIGTERM.
+        if reason in _EVICTIONS:
+            self._send_user_signal()
         processes.terminate(self._signalled)
 
     def abandon_steps(self) -> None:
@@ -114,6 +125,19 @@ class Node:
         while self._signalled and not processes.is_running(self._signalled[-1]):
             self._signalled.pop()
         return not self._signalled
+
+    def _send_user_signal(self) -> None:
+        """Send the job's `--signal`, once to each process: it may still be saving its work."""
+        if not self.plan["signal"]:
+            return
+        number = self.plan["signal"][0]
+        if number == signal.SIGTERM and self.is_stopping:
+            return
+        pids = self.script
+        if self.plan.get("signal_steps"):
+            pids = [pid for tasks in self._steps.values() for pid in tasks.recipients(number)]
+        processes.send_signal([pid for pid in pids if pid not in self._warned], number)
+        self._warned.update(pids)
 
     def _start(self, order: Message) -> None:
         report = partial(self._report, order["step"])

@@ -38,8 +38,9 @@ class OtherNode:
         self._code = -number
         # Report the stop before stopping the tasks. Otherwise the script would see its tasks exit,
         # and treat that as their failure.
-        self._link.send({"kind": "stopping", "reason": self._node.stop_reason()})
-        self._node.stop()
+        reason = self._node.stop_reason()
+        self._link.send({"kind": "stopping", "reason": reason})
+        self._node.stop(reason)
 
     def _pass_on(self, _: Channel, request: Message) -> None:
         if request["kind"] == "step":

@@ -29,8 +29,8 @@ class Plan(TypedDict, total=False):
     umask: int
     #: The indices of an array, as arguments of `range`.
     array: list[tuple[int, int, int]] | None
-    #: The number of `--signal`, and the seconds from the start until it is sent.
-    signal: tuple[int, int] | None
+    #: The number of `--signal`, and the seconds from the start until it is due, if it ever is.
+    signal: tuple[int, int | None] | None
     #: Patterns of file names.
     input: str
     output: str

@@ -70,14 +70,18 @@ class Tasks:
                     os.close(descriptor)
         self.acknowledge(0)
 
+    def recipients(self, number: int) -> list[int]:
+        """Return whom a signal reaches: the tasks, and for SIGTERM and SIGKILL their processes."""
+        if number in (signal.SIGTERM, signal.SIGKILL):
+            return processes.descendants(self.leaders)
+        return [*self._running.values()]
+
     def signal(self, number: int) -> None:
-        """Signal the tasks. Only SIGTERM and SIGKILL also reach the processes that they started."""
+        """Signal the tasks."""
         if number == signal.SIGKILL:
             processes.kill_all(self.leaders)
-        elif number == signal.SIGTERM:
-            processes.send_signal(processes.descendants(self.leaders), number)
         else:
-            processes.send_signal(self._running.values(), number)
+            processes.send_signal(self.recipients(number), number)
 
     def feed(self, data: bytes) -> None:
         """Send input to the tasks that read it. Empty data means EOF."""

@@ -43,6 +43,27 @@ def test_steps_get_signals_and_end_with_the_script(job: Job):
     eventually(lambda: not job.processes(), within=PATIENCE, what="no process is left")
 
 
+@pytest.mark.parametrize(
+    ("cause", "rank", "to_steps", "warned"),
+    [
+        ("preempted", 0, True, ["0", "1"]),
+        ("preempted", 1, False, ["script"]),
+        ("forced_drain", 1, True, ["0", "1"]),
+        ("cancelled", 0, True, []),
+    ],
+)
+def test_an_evicted_job_gets_its_signal_as_well_as_sigterm(job: Job, cause, rank, to_steps, warned):
+    script = "trap 'echo USR1 >>warned-script' USR1; trap : TERM; srun train"
+    job.start(script, nodes=2, signal=(signal.SIGUSR1, None), signal_steps=to_steps)
+    job.wait_for("started-0", "started-1")
+    (job.files(rank) / ".stop-cause").write_text(cause)
+    job.nodes[rank].terminate()
+    job.codes()
+    found = {file.name: file.read_text() for file in job.folder.glob("warned-*")}
+    assert found == {f"warned-{name}": "USR1\n" for name in warned}
+    assert job.text("saved-0") == job.text("saved-1") == "TERM\n"
+
+
 def test_a_task_on_another_node_can_requeue_the_job(job: Job):
     job.start("srun -r1 scontrol requeue 41; sleep 900", nodes=2)
     assert job.codes() == [REQUEUE_CODE, 0]
