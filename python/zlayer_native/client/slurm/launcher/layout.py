@@ -32,10 +32,11 @@ class Demand(NamedTuple):
     job_tasks: int = 0
     job_tasks_per_node: int = 0
     job_cpus_per_task: int = 0
-    #: Without any of these three, the step sees all of the job's GPUs, and holds none.
+    #: Without any of these four, the step sees all of the job's GPUs, and holds none.
     gpus: int | None = None
     gpus_per_node: int | None = None
     gpus_per_task: int | None = None
+    tasks_per_gpu: int = 0
     required: Sequence[str] = ()
     excluded: Sequence[str] = ()
     first_node: int = 0
@@ -43,6 +44,8 @@ class Demand(NamedTuple):
     overcommits: bool = False
     #: The step shares resources: it neither waits for other steps nor blocks them.
     overlaps: bool = False
+    #: The number of the step whose task has called this `srun`.
+    parent: int | None = None
 
 
 class Share(NamedTuple):
@@ -74,6 +77,9 @@ def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
         demand = demand._replace(gpus_per_node=-(-demand.gpus // demand.nodes))
     elif demand.gpus == 0:
         demand = demand._replace(gpus_per_node=0)
+    elif demand.tasks_per_gpu and demand.gpus_per_node is None and not demand.gpus_per_task:
+        needed = -(-tasks // (demand.nodes * demand.tasks_per_gpu))
+        demand = demand._replace(gpus_per_node=min(needed, hosts[0].gpus))
     # `srun -n 4` may split the cores of a job that has one task with four.
     for cpus in [demand.cpus_per_task] if demand.cpus_per_task else [demand.job_cpus_per_task, 1]:
         if cpus and place(candidate := demand._replace(cpus_per_task=cpus), hosts, ()):

@@ -144,9 +144,6 @@ class Options:
         """Return what the step needs."""
         given = self.given
         gpus_per_node = self.number("gres" if "gres" in given else "gpus-per-node")
-        # Nested steps and external launchers must overlap, or they would deadlock with the outer
-        # step.
-        is_helper = "SLURM_STEP_ID" in self._env or "external-launcher" in given
         return Demand(
             tasks=self.number("ntasks") or 0,
             nodes=self.number("nodes") or 0,
@@ -158,12 +155,14 @@ class Options:
             gpus=self.number("gpus"),
             gpus_per_node=gpus_per_node,
             gpus_per_task=self.number("gpus-per-task"),
+            tasks_per_gpu=0 if "gpu-bind" in given else self.number("ntasks-per-gpu") or 0,
             required=self._nodes("nodelist"),
             excluded=self._nodes("exclude"),
             first_node=self.number("relative") or 0,
             is_cyclic=given.get("distribution", "").startswith("cyclic"),
             overcommits="overcommit" in given,
-            overlaps=is_helper or "overlap" in given,
+            overlaps="overlap" in given or "external-launcher" in given,
+            parent=self._of_job("SLURM_STEP_ID") if "SLURM_STEP_ID" in self._env else None,
         )
 
     def _read(self, word: str) -> None:

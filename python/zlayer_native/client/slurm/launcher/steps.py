@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from zlayer_native.client.slurm.launcher.channel import Channel, Message
@@ -65,9 +65,24 @@ class Steps:
         for step in self.running.values():
             step.srun.send({"kind": "lost", "node": node, "has_failed": has_failed})
 
+    def _taken(self, demand: Demand) -> Iterator[Share]:
+        """Yield the cores and GPUs that a new step must leave to the running ones.
+
+        A nested step would wait for ever for the steps that it runs in, so it may use their GPUs,
+        and competes for cores only with the other steps of its parent.
+        """
+        ancestors = set()
+        parent = demand.parent
+        while parent in self.running and parent not in ancestors:
+            ancestors.add(parent)
+            parent = self.running[parent].demand.parent
+        for number, step in self.running.items():
+            if not step.demand.overlaps and number not in ancestors:
+                is_sibling = step.demand.parent == demand.parent
+                yield from (part if is_sibling else part._replace(cpus=0) for part in step.shares)
+
     def _place(self, srun: Channel, demand: Demand) -> bool:
-        holding = (step.shares for step in self.running.values() if not step.demand.overlaps)
-        if shares := place(demand, self._hosts, itertools.chain(*holding)):
+        if shares := place(demand, self._hosts, self._taken(demand)):
             number = next(self._numbers)
             self.running[number] = _Step(srun, demand, shares)
             job = {"hosts": self._hosts, "slurm": self._slurm}

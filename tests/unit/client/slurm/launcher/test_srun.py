@@ -50,6 +50,26 @@ def test_steps_divide_the_jobs_gpus(job: Job):
 
 
 @pytest.mark.parametrize(
+    ("outer", "inner"),
+    [
+        ("srun --overlap", "--gpus-per-task=1"),
+        ("srun -c2 -G2 srun -G2", "-c1 --gres=gpu:1"),
+        ("", "--ntasks-per-gpu=1"),
+    ],
+)
+def test_steps_side_by_side_have_gpus_of_their_own(job: Job, outer: str, inner: str):
+    task = {"CUDA_VISIBLE_DEVICES": "GPU-b,GPU-d", "ZLAYER_DEVICES_GPU_INDICES": "1,3"}
+    step = f"srun {inner} bash -c 'echo $CUDA_VISIBLE_DEVICES; : >$0; await a b'"
+    (job.folder / "driver").write_text(f"{step} a & {step} b; wait")
+    assert sorted(job.run(f"{outer} bash driver", task=task)) == ["1", "3"]
+
+
+def test_nested_steps_do_not_wait_for_each_others_parents(job: Job):
+    step = "srun bash -c ': >$0; await a b; srun -c2 echo $0'"
+    assert sorted(job.run(f"{step} a & {step} b; wait")) == ["a", "b"]
+
+
+@pytest.mark.parametrize(
     "step",
     [
         "srun sh -c 'sleep 900 & echo $! >pid'",
