@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 
 from zlayer_native.client.slurm.arguments import Given, quoted
-from zlayer_native.client.slurm.launcher.environment import FOLDER
+from zlayer_native.client.slurm.launcher.environment import FOLDER, USERS_BASH_ENV
 
 #: Prefixes of variables that give access to a cluster, or describe the caller's own replica.
 _OURS = ("ZLAYER_", "ZLAYERD_", "REPLICA_")
@@ -68,6 +68,8 @@ def _without_folder(variables: Mapping[str, str], launcher_folder: str) -> dict[
     for name, value in variables.items():
         if kept := [path for path in value.split(":") if not f"{path}/".startswith(temporary)]:
             result[name] = ":".join(kept)
+    if USERS_BASH_ENV in result:
+        result.setdefault("BASH_ENV", result[USERS_BASH_ENV])
     return result
 
 

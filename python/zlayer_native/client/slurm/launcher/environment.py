@@ -9,6 +9,8 @@ from zlayer_native.client.slurm.launcher.plan import Plan, Refusal
 
 #: The variable that holds the path of the launcher's directory on this node.
 FOLDER = "ZLAYER_SBATCH_DIR"
+#: The variable that holds the user's own `BASH_ENV`, which the launcher's file reads in turn.
+USERS_BASH_ENV = "ZLAYER_SBATCH_BASH_ENV"
 VISIBLE_GPUS, GPU_NUMBERS = "CUDA_VISIBLE_DEVICES", "ZLAYER_DEVICES_GPU_INDICES"
 #: The worker's variables that Slurm does not set, and that a script may use for itself.
 _NOT_OF_SLURM = (
@@ -85,7 +87,9 @@ def script_variables(plan: Plan, node: dict[str, str]) -> dict[str, str]:
     path = result.get("PATH", os.defpath)
     commands = f"{node[FOLDER]}/bin"
     result["PATH"] = f"{commands}:{path}" if plan.get("as_slurm") else f"{path}:{commands}"
-    return {**result, "PWD": os.getcwd()}
+    if "BASH_ENV" in result:
+        result[USERS_BASH_ENV] = result["BASH_ENV"]
+    return {**result, "BASH_ENV": f"{node[FOLDER]}/bash_env", "PWD": os.getcwd()}
 
 
 def step_variables(exported: dict[str, str], node: dict[str, str]) -> dict[str, str]:
@@ -94,8 +98,9 @@ def step_variables(exported: dict[str, str], node: dict[str, str]) -> dict[str, 
     # Keep the script's own choice. If the job has GPUs, `Tasks.start` overrides it.
     if VISIBLE_GPUS in exported:
         result[VISIBLE_GPUS] = exported[VISIBLE_GPUS]
-    if "PATH" in exported and FOLDER in exported:
-        result["PATH"] = exported["PATH"].replace(exported[FOLDER], node[FOLDER])
+    for name in ("PATH", "BASH_ENV"):
+        if name in exported and FOLDER in exported:
+            result[name] = exported[name].replace(exported[FOLDER], node[FOLDER])
     return result
 
 

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 
 from zlayer_native.client.slurm.launcher.plan import Plan, Refusal
+from zlayer_native.client.slurm.launcher.shells import bash_env_text, script_text
 
 #: The folder's name in the task's `TMPDIR`, which the worker deletes at the task's end.
 NAME = ".sbatch"
@@ -36,7 +37,8 @@ def own_folder(plan: Plan, temporary: str, archive: str) -> Iterator[str]:
     with contextlib.ExitStack() as stack:
         try:
             os.mkdir(folder, 0o700)
-            _write(f"{folder}/slurm_script", plan["script"])
+            _write(f"{folder}/slurm_script", script_text(plan))
+            _write(f"{folder}/bash_env", bash_env_text(plan))
             place = next(filter(_allows_programs, (folder, *_OTHER_PLACES)), folder)
             if place == folder:
                 os.mkdir(f"{folder}/bin")

@@ -34,8 +34,9 @@ class Job:
         self.nodes: list[subprocess.Popen[bytes]] = []
 
     def plan(self, script: str, nodes: int = 1, slurm: Any = (), **fields: Any) -> None:
+        text = script if script.startswith("#!") else _PROLOGUE + script
         self._plan = {
-            **{"script": _PROLOGUE + script, "arguments": [], "variables": {}, "umask": 0o022},
+            **{"script": text, "arguments": [], "variables": {}, "umask": 0o022},
             **{"input": os.devnull, "output": "out", "error": "err", "appends": False},
             **{"array": None, "signal": None, "as_slurm": True},
             "slurm": {f"SLURM_{name}": str(one) for name, one in (_SLURM | dict(slurm)).items()},

@@ -132,6 +132,27 @@ def test_a_login_gives_variables_and_functions(job: Job, shell: str):
     assert job.run(script, keeps_path=True, **how) == ["12", "/usr/bin:/bin"]
 
 
+@pytest.mark.parametrize(
+    "script",
+    [
+        "#!/bin/bash -eul\n\n# A comment.\n  if true; then exec srun echo $LINENO; fi",
+        "#!/usr/bin/env -S sh -l\nenv srun echo 4",
+        "#!/bin/sh\nbash -lc 'env srun echo 4'",
+        "#!/bin/bash -eu\n. ~/.profile; srun echo 4",
+    ],
+)
+def test_srun_is_found_after_a_profile_has_reset_the_path(job: Job, script: str):
+    (job.folder / ".profile").write_text("PATH=/usr/bin:/bin")
+    assert job.run(script) == ["4"]
+
+
+def test_bash_still_reads_the_users_file_and_names_unknown_commands(job: Job):
+    (job.folder / "modules").write_text("module() { echo $1; }")
+    script = "#!/bin/bash\nmodule load; trian; echo $?"
+    assert job.run(script, variables={"BASH_ENV": "./modules"}) == ["load", "127"]
+    assert job.text("err").endswith("slurm_script: line 2: trian: command not found\n")
+
+
 def test_limits_are_the_callers_up_to_the_nodes_hard_ones(job: Job):
     assert job.run("ulimit -n; ulimit -Sn 99; srun sh -c 'ulimit -n'", limits={"NOFILE": 123}) == [
         "123",
