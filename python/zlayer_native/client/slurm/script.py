@@ -19,7 +19,19 @@ _PIECE = re.compile(r"""\\(\S)|"((?:\\.|[^"\\])*)"|'([^']*)'|(.)""", re.DOTALL)
 _MISSING_COMMAND = re.compile(
     r"(?<![\w$./-])(salloc|sattach|sbcast|sgather|sprio|sreport|sstat|strigger)(?![\w./=-])"
 )
-_CHOOSES_GPUS = re.compile(r"""\bCUDA_VISIBLE_DEVICES=["']?[0-9]|\bunset CUDA_VISIBLE_DEVICES\b""")
+_CHOOSES_GPUS = re.compile(
+    r"""
+    (?: CUDA_VISIBLE_DEVICES (?: \+?= | ["'][]}]\ *=(?!=)\ *+ )         # A shell, Python or Perl
+      | (?:setenv|putenv|for) [ ("']+ CUDA_VISIBLE_DEVICES \b ["']?+ [ ,]++
+    )                                                                   # sets the variable,
+    (?! (?:-1|"(?:-1)?"|'(?:-1)?')? (?:[\s;)]|$) )                      # but not to no GPU,
+    (?! (?:\$\(echo\ )? [^\s;]{0,20} (?:CUDA_VISIBLE_DEVICES|SLURM_(?:JOB|STEP)_GPUS) ) # or its own.
+    | (?: \bunset(?:env)?\b [\w =-]{0,200} | \ -u\ ? | \bexport\ -n\ + | environ\.pop\(.
+        | \bdel\ os\.environ\[.
+      ) CUDA_VISIBLE_DEVICES \b
+    """,
+    re.VERBOSE,
+)
 
 
 @dataclass
@@ -87,7 +99,7 @@ def read_script(content: bytes, name: str) -> Script:
 def _remarks(commands: str) -> Iterator[str]:
     for name in _MISSING_COMMAND.findall(commands):
         yield f"Slurm's {name} does not work in this job"
-    if _CHOOSES_GPUS.search(commands):
+    if "CUDA_VISIBLE_DEVICES" in commands and _CHOOSES_GPUS.search(commands):
         yield (
             "changing CUDA_VISIBLE_DEVICES can select another job's GPUs; leave it as it is, or"
             " use --exclusive"

@@ -264,6 +264,19 @@ def test_lines_that_will_not_work_are_named() -> None:
     assert wrapped("sstat").notes == ["--wrap: Slurm's sstat does not work in this job"]
 
 
+def test_any_choice_of_gpus_gets_a_warning() -> None:
+    def warns(line: str) -> bool:
+        return bool(wrapped(line.replace("@", "CUDA_VISIBLE_DEVICES")).notes)
+
+    choices = ["@=$i a", 'export @="${GPU}"', "@=$((n % 4))", "@=`seq -s, 0 3`", "@+=,2", "@={} a"]
+    choices += ["@=$SLURM_LOCALID", "APPTAINERENV_@=0", "setenv @ 1", "for @ in 0 1", "env -u @ a"]
+    choices += ["unset -v A @", "os.environ['@'] = str(rank)", 'os.environ.pop("@")']
+    harmless = ['echo "@=$@"', "echo @ = $@", "@= a", '@="" a', "@=-1 a", "@=${SLURM_JOB_GPUS}"]
+    harmless += ["@=${@%%,*} a", "os.environ['@'] = ''", "os.environ['@'] == '0'", "export @"]
+    harmless += ['[ "$@" = 0 ]', "@=$(echo $@ | cut -d, -f1)", "unset A; echo $@"]
+    assert [line for line in choices + harmless if warns(line)] == choices
+
+
 def test_the_clusters_tokens_and_an_outer_jobs_variables_are_not_passed_on() -> None:
     token = "zlat_" + "a" * 43
     own = {"ZLAYER_TOKEN": token, "ZLAYER_TOKEN_FILE": "/t", "HEADER": f"Bearer {token}", "A": "1"}
