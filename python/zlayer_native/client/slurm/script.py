@@ -25,7 +25,7 @@ _CHOOSES_GPUS = re.compile(
       | (?:setenv|putenv|for) [ ("']+ CUDA_VISIBLE_DEVICES \b ["']?+ [ ,]++
     )                                                                   # sets the variable,
     (?! (?:-1|"(?:-1)?"|'(?:-1)?')? (?:[\s;)]|$) )                      # but not to no GPU,
-    (?! (?:\$\(echo\ )? [^\s;]{0,20} (?:CUDA_VISIBLE_DEVICES|SLURM_(?:JOB|STEP)_GPUS) ) # or its own.
+    (?! (?:\$\(echo\ )? [^\s;]{0,20} (?:CUDA_VISIBLE_DEVICES|SLURM_(?:JOB|STEP)_GPUS)) # or its own.
     | (?: \bunset(?:env)?\b [\w =-]{0,200} | \ -u\ ? | \bexport\ -n\ + | environ\.pop\(.
         | \bdel\ os\.environ\[.
       ) CUDA_VISIBLE_DEVICES \b

@@ -172,8 +172,8 @@ def test_commands_print_the_expected_output(site: Site, line: str, expected: str
 
 @pytest.mark.parametrize(
     ("line", "count"),
-    [("squeue -t all -o %all", 52), ("sinfo -O All", 42), ("sacct -lP", 54), ("sacct -Po all", 115)],
-)  # fmt: skip
+    [("squeue -t all -o %all", 52), ("sinfo -O All", 42), ("sacct -lP", 54)],
+)
 def test_every_job_and_node_has_all_fields(site: Site, line: str, count: int) -> None:
     header, *rows = site(line)
     assert {len(row.split("|")) for row in rows} == {len(header.split("|"))} == {count}
@@ -182,6 +182,7 @@ def test_every_job_and_node_has_all_fields(site: Site, line: str, count: int) ->
 def test_the_full_name_of_a_field_selects_that_field(site: Site) -> None:
     names = site("sacct -e")
     assert site(f"sacct -Pj 99 -o {','.join(names)}") == ["|".join(names)]
+    assert {len(row.split("|")) for row in site("sacct -Po all")} == {len(names)}
 
 
 def test_the_fields_show_what_was_submitted(site: Site) -> None:

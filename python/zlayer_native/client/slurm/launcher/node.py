@@ -28,6 +28,8 @@ _REASONS = {
 }
 #: The stops in which the cluster takes a node away from a healthy job, which may save its work.
 _EVICTIONS = ("PREEMPTION", "DRAIN", "FORCED DRAIN", "WORKER SHUTDOWN")
+#: Seconds from an evicted job's `--signal` to SIGTERM, which would cut the signal's handler short.
+_SAVING_SECS = 10.0
 
 
 class Node:
@@ -110,10 +112,14 @@ class Node:
             tasks.is_stopping = True
         leaders = {pid for tasks in self._steps.values() for pid in tasks.leaders}
         self._signalled = processes.descendants(leaders if only_steps else None)
-        # The processes are listed first, so that those which a handler starts get no SIGTERM.
-        if reason in _EVICTIONS:
+        saving: set[int] = set()
+        user_signal = self.plan["signal"]
+        if reason in _EVICTIONS and user_signal and user_signal[0] != signal.SIGTERM:
+            # A script may pass its signal on to any process. What a handler starts gets no SIGTERM.
+            saving = {*processes.descendants(leaders if self.plan.get("signal_steps") else None)}
             self._send_user_signal()
-        processes.terminate(self._signalled)
+            self.loop.after(_SAVING_SECS, partial(_terminate_remaining, saving))
+        processes.terminate([pid for pid in self._signalled if pid not in saving])
 
     def abandon_steps(self) -> None:
         """Drop the output of all steps from now on."""
@@ -131,8 +137,6 @@ class Node:
         if not self.plan["signal"]:
             return
         number = self.plan["signal"][0]
-        if number == signal.SIGTERM and self.is_stopping:
-            return
         pids = self.script
         if self.plan.get("signal_steps"):
             pids = [pid for tasks in self._steps.values() for pid in tasks.recipients(number)]
@@ -156,3 +160,7 @@ class Node:
         if message["kind"] == "done":
             del self._steps[step]
         self.report({**message, "step": step, "node": self.rank})
+
+
+def _terminate_remaining(pids: set[int]) -> None:
+    processes.terminate([pid for pid in processes.descendants() if pid in pids])

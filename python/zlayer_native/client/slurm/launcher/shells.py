@@ -10,7 +10,7 @@ import re
 from zlayer_native.client.slurm.launcher.environment import FOLDER, USERS_BASH_ENV
 from zlayer_native.client.slurm.launcher.plan import Plan
 
-_SHEBANG = r"#![ \t]*(?:\S*/env[ \t]+(?:-S[ \t]*)?)?(?:\S*/)?((?:ba|da|k|z)?sh)(?!\S)(.*)"
+_SHEBANG = r"#![ \t]*(?:\S*/env[ \t]+(?:-S[ \t]*)?)?(?:\S*/)?(sh|bash|dash|ksh|zsh)(?!\S)(.*)"
 #: bash reads this after its profile. The redirection hides the lines from `bash -x`.
 _BASH_ENV = """\
 {{

@@ -44,24 +44,26 @@ def test_steps_get_signals_and_end_with_the_script(job: Job):
 
 
 @pytest.mark.parametrize(
-    ("cause", "rank", "to_steps", "warned"),
-    [
-        ("preempted", 0, True, ["0", "1"]),
-        ("preempted", 1, False, ["script"]),
-        ("forced_drain", 1, True, ["0", "1"]),
-        ("cancelled", 0, True, []),
-    ],
+    ("cause", "rank", "saved"), [("preempted", 0, 2), ("forced_drain", 1, 2), ("cancelled", 0, 0)]
 )
-def test_an_evicted_job_gets_its_signal_as_well_as_sigterm(job: Job, cause, rank, to_steps, warned):
-    script = "trap 'echo USR1 >>warned-script' USR1; trap : TERM; srun train"
-    job.start(script, nodes=2, signal=(signal.SIGUSR1, None), signal_steps=to_steps)
+def test_the_tasks_of_an_evicted_job_save_at_its_signal(job: Job, cause, rank, saved):
+    task = "trap 'sleep 0.2; echo saved; exit' USR1; : >started-$SLURM_PROCID; await never"
+    script = f"srun bash -c {shlex.quote(task)}; echo finished"
+    job.start(script, nodes=2, signal=(signal.SIGUSR1, None), signal_steps=True)
     job.wait_for("started-0", "started-1")
     (job.files(rank) / ".stop-cause").write_text(cause)
     job.nodes[rank].terminate()
-    job.codes()
-    found = {file.name: file.read_text() for file in job.folder.glob("warned-*")}
-    assert found == {f"warned-{name}": "USR1\n" for name in warned}
-    assert job.text("saved-0") == job.text("saved-1") == "TERM\n"
+    assert job.codes()[0] != 0
+    assert job.text("out") == "saved\n" * saved
+
+
+def test_a_preempted_script_gets_its_signal_and_then_sigterm(job: Job):
+    job.start("exec ./train", signal=(signal.SIGUSR1, None))
+    job.wait_for("started-0")
+    (job.files(0) / ".stop-cause").write_text("preempted")
+    job.nodes[0].terminate()
+    assert job.codes() == [1]
+    assert (job.text("warned-0"), job.text("saved-0")) == ("USR1\n", "TERM\n")
 
 
 def test_a_task_on_another_node_can_requeue_the_job(job: Job):

@@ -148,9 +148,9 @@ def test_srun_is_found_after_a_profile_has_reset_the_path(job: Job, script: str)
 
 def test_bash_still_reads_the_users_file_and_names_unknown_commands(job: Job):
     (job.folder / "modules").write_text("module() { echo $1; }")
-    script = "#!/bin/bash\nmodule load; trian; echo $?"
+    script = "#!/bin/bash\nmodule load; missing; echo $?"
     assert job.run(script, variables={"BASH_ENV": "./modules"}) == ["load", "127"]
-    assert job.text("err").endswith("slurm_script: line 2: trian: command not found\n")
+    assert job.text("err").endswith("slurm_script: line 2: missing: command not found\n")
 
 
 def test_limits_are_the_callers_up_to_the_nodes_hard_ones(job: Job):
