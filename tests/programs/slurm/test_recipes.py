@@ -13,6 +13,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.fake_gpus import fake_two_gpus
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
 from tests.ports import free_port
@@ -51,11 +52,27 @@ def cluster() -> Iterator[TemporaryCluster]:
 
 
 @pytest.fixture
-def shell(cluster: TemporaryCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
+def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Enters a working folder, and returns the folder of the tools."""
     if not (programs := ROOT / "target/recipes/bin").exists():
         pytest.fail("The tools are not installed; `make test-slurm-setup` does it", pytrace=False)
     monkeypatch.chdir(shutil.copytree(ROOT / "examples/snakemake", tmp_path / "work"))
+    return programs
+
+
+@pytest.fixture
+def shell(cluster: TemporaryCluster, tmp_path: Path, programs: Path) -> Shell:
     return Shell(cluster, tmp_path, programs)
+
+
+@pytest.fixture
+def gpu_shell(tmp_path: Path, programs: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
+    """A shell for a cluster with one node, which has two GPUs and no partition."""
+    settings = {"cluster.heartbeat_grace": 600}
+    with TemporaryCluster(settings=settings, timeout=LONG_PATIENCE) as cluster:
+        fake_two_gpus(tmp_path, monkeypatch)
+        cluster.add_worker()
+        yield Shell(cluster, tmp_path, programs)
 
 
 @pytest.fixture
@@ -79,6 +96,18 @@ def test_submitit_runs_the_array_of_the_manual(shell: Shell) -> None:
 @pytest.mark.parametrize("case", ["array", "failure", "cancellation", "timeout"])
 def test_each_submitit_scenario_passes(shell: Shell, case: str) -> None:
     assert shell(f"python {TOOLS}/with_submitit.py {case} {CORES}")[-1] == f"{case} passed"
+
+
+def test_submitit_resumes_from_its_checkpoint_after_a_preemption(gpu_shell: Shell) -> None:
+    gpu_shell('zlayerd project create lab --allow-path "$PWD" --preemptible')
+    printed = gpu_shell(f"ZLAYERD_PROJECT=lab python {TOOLS}/with_submitit.py preemption")
+    assert printed[-1] == "preemption passed"
+
+
+def test_toil_runs_a_job_with_a_gpu(gpu_shell: Shell) -> None:
+    options = "./store --batchSystem slurm --retryCount 0 --workDir . --coordinationDir ."
+    assert gpu_shell(f"TOIL_HISTORY=false python {TOOLS}/with_toil.py {options}") == ["0"]
+    gpu_shell.wait_for("sacct -nXP -o State,AllocTRES | sed 's/|.*,/ /'", ["COMPLETED gres/gpu=1"])
 
 
 def test_dask_jobqueue_computes_on_both_workers_and_cancels_its_jobs(shell: Shell) -> None:

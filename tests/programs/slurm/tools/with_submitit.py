@@ -1,6 +1,7 @@
 """Runs a case with submitit's own choice of back end. Arguments: its name, a node's cores."""
 
 import os
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -64,6 +65,7 @@ class Training(submitit.helpers.Checkpointable):
     def __call__(self) -> tuple[int, str]:
         self.starts += 1
         if self.starts == 1:
+            Path("training").touch()
             time.sleep(600)
         return self.starts, os.environ["SLURM_RESTART_COUNT"]
 
@@ -74,6 +76,19 @@ def timeout() -> None:
     assert job.result() == (2, "1")
     assert f"Requeued job {job.job_id}" in job.stdout()
     wait_for(job, "COMPLETED")
+
+
+def preemption() -> None:
+    executor.update_parameters(timeout_min=60)  # In the last ten minutes, it assumes a timeout.
+    executor.update_parameters(gpus_per_node=2, slurm_additional_parameters={"nice": 100})
+    job = executor.submit(Training())
+    while not Path("training").exists():
+        assert not job.done(), job.stderr()
+        time.sleep(0.2)
+    subprocess.run(["sbatch", "--wait", "--gpus=2", "--wrap=true"], check=True)
+    assert job.result() == (2, "1")
+    assert "DUE TO PREEMPTION" in job.stderr()
+    assert "this job is preempted" in job.stderr()
 
 
 globals()[sys.argv[1]]()
