@@ -90,7 +90,7 @@ _GROUPS = {
 }
 VERBS = tuple(verb for verbs in _GROUPS.values() for verb in verbs)
 #: What `zlayerd slurm` installs and runs. They read their own options, as Slurm does.
-SLURM_COMMANDS = ("sbatch", "srun", "squeue", "sacct", "scancel", "scontrol", "sinfo")
+SLURM_COMMANDS = ("sbatch", "srun", "salloc", "squeue", "sacct", "scancel", "scontrol", "sinfo")
 
 _EXAMPLES = f"""\
 Examples:

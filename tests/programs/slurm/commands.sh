@@ -99,6 +99,11 @@ show 'scancel --name later'
 show 'scancel -t PENDING -u root'
 show 'squeue -h -o "%i %t"'
 show 'scancel $array'
+show 'scancel $array'
+show 'scancel -Q $later'
+show 'scancel -s TERM $later'
 await "${array}_2" CANCELLED
 show 'sacct -nXPb -j ${array}_2,$later | sed "s/ by 0//" | sort'
+show 'salloc -n2 sh -c "printenv SLURM_JOB_NAME; srun -l printenv SLURM_NTASKS | sort; exit 4" </dev/null'
+show 'echo "srun echo step" | salloc'
 echo "$good $bad $killed $array $later"

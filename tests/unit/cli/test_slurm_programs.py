@@ -52,7 +52,7 @@ def test_a_path_that_the_kernel_would_cut_is_refused(
         write_programs(tmp_path)
 
 
-@pytest.mark.parametrize("name", SLURM_COMMANDS[2:])
+@pytest.mark.parametrize("name", SLURM_COMMANDS[3:])
 def test_help_and_refusals_need_no_cluster(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run_command(name, ["--help"]) == 0
     assert capsys.readouterr().out.startswith(f"Usage: {name} ")

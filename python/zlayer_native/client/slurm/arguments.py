@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from zlayer_native.client.slurm.options import BY_LETTER, BY_NAME, Option
+from zlayer_native.client.slurm.launcher.command_line import quoted, take_option
+from zlayer_native.client.slurm.launcher.options import OF_COMMAND, Option
+from zlayer_native.client.slurm.launcher.plan import Refusal
 from zlayer_native.errors import ConfigError
+
+__all__ = ["CommandLine", "Given", "merged", "of_variables", "only_one", "quoted", "read_words"]
 
 #: Groups of alternatives: setting one in a later source removes the others.
 _ALTERNATIVES = (
@@ -21,8 +24,6 @@ _ALTERNATIVES = (
 )
 #: Options that undo each other, even within one source.
 _OPPOSITES = {"requeue": "no-requeue", "no-requeue": "requeue"}
-#: Maximum length of user input that an error message quotes.
-_QUOTED_MAX = 60
 
 
 class Given(NamedTuple):
@@ -55,22 +56,20 @@ class CommandLine(NamedTuple):
     rest: list[str]
 
 
-def quoted(word: str) -> str:
-    """Quote user input for an error message, truncating it if necessary."""
-    return repr(word if len(word) <= _QUOTED_MAX else f"{word[:_QUOTED_MAX]}…")
-
-
 def _prefix_place(place: str, text: str) -> str:
     return f"{place}: {text}" if place else text
 
 
-def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ()) -> CommandLine:
+def read_words(
+    words: Sequence[str], place: str = "", own: Collection[str] = (), command: str = "sbatch"
+) -> CommandLine:
     """Parse options up to the first argument. A long option may be abbreviated if unambiguous.
 
     Args:
         words: of a command line or a directive.
         place: where they are from.
         own: further long options, each of which takes a value.
+        command: whose options they are.
 
     Raises:
         ConfigError: an option is unknown, or its value is missing.
@@ -78,57 +77,28 @@ def read_words(words: Sequence[str], place: str = "", own: Collection[str] = ())
     command_line = CommandLine([], [], [*words])
     rest = command_line.rest
     while rest and rest[0].startswith("-") and rest[0] != "-":
-        if (word := rest.pop(0)) == "--":
+        if rest[0] == "--":
+            del rest[0]
             break
-        flag, mark, value = word.partition("=")
-        if word in ("-h", "--help") and own:
-            command_line.own.append(word)
+        if rest[0] in ("-h", "--help") and own:
+            command_line.own.append(rest.pop(0))
             break
+        flag, mark, _ = rest[0].partition("=")
         if flag in own:
+            word = rest.pop(0)
             command_line.own.extend([word] if mark or not rest else [word, rest.pop(0)])
             continue
-        if word.startswith("--"):
-            option = _long_option(flag, place)
-            attached = value if mark else None
-        else:
-            option = _short_option(word, place)
-            attached = word[2:] or None
-            if attached and option.value == "none":  # Such as -WQ.
-                rest.insert(0, f"-{attached}")
-                attached = None
-        given = Given(option, attached or "", place)
-        if attached is not None and option.value == "none":
-            raise given.error("takes no value")
-        if attached is None and option.value == "required":
-            if not rest:
-                raise given.error("its value is missing")
-            given = given._replace(value=rest.pop(0))
-        command_line.given.append(given)
+        try:
+            command_line.given.append(Given(*take_option(command, rest), place))
+        except Refusal as refusal:
+            raise ConfigError(_prefix_place(place, str(refusal))) from None
     return command_line
 
 
-def _long_option(flag: str, place: str) -> Option:
-    name = flag.removeprefix("--")
-    if name in BY_NAME:
-        return BY_NAME[name]
-    begun = [item for item in BY_NAME if item.startswith(name)]
-    if len(begun) == 1:
-        return BY_NAME[begun[0]]
-    near = begun[:3] or difflib.get_close_matches(name, BY_NAME, 1)
-    advice = f"; did you mean --{' or --'.join(near)}?" if near else ""
-    raise ConfigError(_prefix_place(place, f"{quoted(flag)} is not an option of sbatch{advice}"))
-
-
-def _short_option(word: str, place: str) -> Option:
-    if word[1] not in BY_LETTER:
-        raise ConfigError(_prefix_place(place, f"{quoted(word)} is not an option of sbatch"))
-    return BY_LETTER[word[1]]
-
-
-def of_variables(environment: Mapping[str, str]) -> list[Given]:
+def of_variables(environment: Mapping[str, str], command: str = "sbatch") -> list[Given]:
     """Return the options that variables such as `SBATCH_PARTITION` set."""
     options = []
-    for option in BY_NAME.values():
+    for option in OF_COMMAND[command].values():
         if not option.variable or (value := environment.get(option.variable)) is None:
             continue
         if option.value != "required" and re.fullmatch("|yes|0*[1-9][0-9]*", value.lower()):

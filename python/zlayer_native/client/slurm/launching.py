@@ -18,6 +18,7 @@ from zlayer_native.errors import ConfigError
 __all__ = [
     "REQUEUE_CODE",
     "caller_limits",
+    "entering_commands",
     "launcher_archive",
     "new_job_key",
     "run_in_job",
@@ -66,6 +67,12 @@ def run_in_job(name: str, words: Sequence[str]) -> int | None:
     if is_step and os.access(path := f"{own}/bin/srun", os.X_OK):
         os.execve(path, [path, *words], environment.read_variables())  # noqa: S606
     return commands.run_locally(name, [*words], own)
+
+
+def entering_commands() -> tuple[list[str], list[str]]:
+    """Return the commands with which `salloc` waits for a gang's first task, and then enters it."""
+    wait = f'until [ -e "$TMPDIR"/{folder.NAME}/{folder.CALLER}/ready ]; do sleep 0.1; done'
+    return ["/bin/sh", "-c", wait], ["/bin/sh", "-c", _IN_TASK, "salloc", commands.ENTER]
 
 
 def signal_command(signal: str | int, whom: Literal["steps", "batch", "full"]) -> list[str]:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given, quoted
+from zlayer_native.client.slurm.launcher.options import BY_NAME
 from zlayer_native.client.slurm.layout import Demand, Layout, Size
-from zlayer_native.client.slurm.options import BY_NAME
 from zlayer_native.client.slurm.request import Request
 
 if TYPE_CHECKING:

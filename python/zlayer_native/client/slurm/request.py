@@ -19,6 +19,7 @@ from zlayer_native.client.slurm.arguments import Given, only_one, quoted
 from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX, account_facts, login_name
 from zlayer_native.client.slurm.layout import GPU_OPTIONS, MEMORY_OPTIONS, Demand, Layout
 from zlayer_native.client.slurm.script import Script
+from zlayer_native.client.slurm.step_checks import check_steps
 from zlayer_native.client.slurm.variables import export_modes, exported
 from zlayer_native.client.slurm.workdir import absolute
 from zlayer_native.errors import ConfigError
@@ -158,7 +159,7 @@ class Request:
             **self._tasks(),
         }
         variables, notes = exported(given.get("export"), caller.environment)
-        self.notes += notes
+        self.notes += notes + check_steps(script, given, variables)
         self._variables = variables
         self._inherited = {
             name: value
@@ -210,6 +211,8 @@ class Request:
             self.facts[name.lower()] = self.plan["slurm"].get(f"SLURM_{name}", "")
         if layout.nodes > 1 and "key" not in self.plan:
             self.plan["key"] = launching.new_job_key()
+        if layout.nodes > 1 and self.plan.get("awaits_caller"):  # See `launcher/entering.py`.
+            self.keys.pop("interactive", None)
 
     def set_partition(self, name: str) -> None:
         """Set the partition that the script and `squeue` see."""

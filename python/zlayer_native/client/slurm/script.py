@@ -17,7 +17,7 @@ _DIRECTIVE = "#SBATCH"
 _PIECE = re.compile(r"""\\(\S)|"((?:\\.|[^"\\])*)"|'([^']*)'|(.)""", re.DOTALL)
 #: Slurm's commands that a job lacks. They count anywhere in a line, as after `if` or `NAME=1`.
 _MISSING_COMMAND = re.compile(
-    r"(?<![\w$./-])(salloc|sattach|sbcast|sgather|sprio|sreport|sstat|strigger)(?![\w./=-])"
+    r"(?<![\w$./-])(sattach|sbcast|sgather|sprio|sreport|sstat|strigger)(?![\w./=-])"
 )
 _CHOOSES_GPUS = re.compile(
     r"""
@@ -43,12 +43,18 @@ class Script:
         given: the options of its directives.
         notes: what its author should know.
         path: of its file; empty if it has none.
+        name: for messages; empty for `--wrap`.
     """
 
     text: str
     given: list[Given] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     path: str = ""
+    name: str = ""
+
+    def place(self, line: int) -> str:
+        """Return how a message names a line."""
+        return f"{self.name}:{line}" if self.name else "--wrap"
 
 
 def wrapped(command: str) -> Script:
@@ -66,7 +72,7 @@ def read_script(content: bytes, name: str) -> Script:
     if b"\0" in content:
         raise ConfigError(f"{name} has a NUL byte, so it is no script; save it as UTF-8 text")
     plain = re.sub(b"\r\r?\n", b"\n", content.removeprefix(codecs.BOM_UTF8))
-    script = Script(plain.decode(errors="surrogateescape"))
+    script = Script(plain.decode(errors="surrogateescape"), name=name)
     if plain != content:
         script.notes.append(f"{name}: runs without its Windows line breaks and byte order mark")
     if "\r" in script.text.partition("\n")[0]:  # In any other script, a lone CR may be data.
@@ -77,7 +83,7 @@ def read_script(content: bytes, name: str) -> Script:
     remarks: dict[str, str] = {}  # Each remark, with the first line that causes it.
     is_head = True
     for number, line in enumerate(script.text.split("\n"), 1):
-        place = f"{name}:{number}"
+        place = script.place(number)
         bare = line.strip()
         if is_head and line.startswith(_DIRECTIVE):
             script.given += _directive(line.removeprefix(_DIRECTIVE), place)

@@ -6,6 +6,7 @@ import importlib
 import shlex
 import time
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -271,6 +272,12 @@ def test_scancel_spares_a_colleague_with_the_same_login_name(site: Site) -> None
     site("scancel -u ada -n train")
     assert site.changes == [("9/cancel", {})]
     assert "other-laptop" in site.warnings[0]
+
+
+def test_cancelling_a_job_that_has_just_been_removed_is_no_error(site: Site) -> None:
+    site.post = Mock(side_effect=ApiError("no such job", status=404, code="job_not_found"))
+    assert site("scancel 9 11") == []
+    assert site.post.call_count == 2
 
 
 def test_scancel_goes_on_after_a_refusal_and_then_fails(site: Site) -> None:

@@ -15,7 +15,7 @@ import pytest
 
 from tests.unit.client.slurm.job_requests import request
 from zlayer_native.client.slurm import arguments, values
-from zlayer_native.client.slurm.options import BY_LETTER, BY_NAME, GROUPS
+from zlayer_native.client.slurm.launcher.options import BY_NAME, GROUPS, OF_COMMAND
 from zlayer_native.client.slurm.placement import placement
 from zlayer_native.client.slurm.script import read_script, wrapped
 from zlayer_native.errors import ConfigError
@@ -359,4 +359,6 @@ def test_no_directive_gives_another_error_than_ours() -> None:
 def test_no_name_or_letter_has_two_options() -> None:
     options = [one for group in GROUPS for one in group]
     assert len(options) == len(BY_NAME)
-    assert sum(bool(one.letter) for one in options) == len(BY_LETTER)
+    for table in OF_COMMAND.values():
+        letters = [option.letter for option in table.values() if option.letter]
+        assert len(letters) == len({*letters})

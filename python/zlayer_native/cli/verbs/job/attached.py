@@ -7,7 +7,7 @@ import contextlib
 import math
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from zlayer_native.cli import output
@@ -39,7 +39,7 @@ from zlayer_native.model.workload.remedies import remedy_for
 from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import FailureView, JobShown, RunSummary
+    from zlayer_native.client.generated.documents import FailureView, JobShown, LaneView, RunSummary
     from zlayer_native.model.output.run_part import RunOutput
 
 #: Seconds before the reason for waiting is shown, so that a normal start prints nothing.
@@ -100,11 +100,16 @@ class AttachedRun:
         self._is_altered = self._do_outputs_wait = False
         self._last_errors = b""
 
-    def follow(self, signals: Signals) -> int:
-        """Follow the run, and cancel it if this process is asked to end; return the exit code."""
+    def follow(self, signals: Signals, on_start: Callable[[], None] | None = None) -> int:
+        """Follow the run, and cancel it if this process is asked to end; return the exit code.
+
+        `on_start` is called once the run has its nodes, before any of its output.
+        """
         try:
             signals.release()
             self._tell_placement_fix(self._said)
+            if on_start and self._wait_for_start():
+                on_start()
             return self._follow()
         except Signalled as signalled:
             self._deadline = 0
@@ -123,6 +128,16 @@ class AttachedRun:
                     f" waits for it, and `zlayerd job cancel {self._name}` stops it"
                 )
             raise
+
+    def _wait_for_start(self) -> bool:
+        """Wait until the run has started or ended; return whether it has started."""
+        jobs = waiting.states(self._api, self._name, self._number, math.inf)
+        with contextlib.closing(jobs):
+            for run in map(run_of, jobs):
+                if run["started_ms"] or runs.has_ended(run):
+                    break
+                self._tell_wait(run)
+        return bool(run["started_ms"])
 
     def _follow(self) -> int:
         """Print the output until the run has ended; return the exit code for it."""
@@ -323,13 +338,16 @@ class InteractiveRun(AttachedRun):
         super().__init__(api, name, new, count=1, label=False, is_slurm=is_slurm)
         self._how: dict[str, Any] = {"has_input": has_input, "has_terminal": has_terminal}
 
-    def _print_output(self) -> None:
+    def _converse(self, lane: LaneView) -> None:
         from zlayer_native.cli.verbs.inside.terminal import converse
         from zlayer_native.client.inside.targets import Target
 
+        converse(self._api, Target.of(self._name, lane), "attach", [], **self._how)
+
+    def _print_output(self) -> None:
         if self._deadline is not None:  # It was cancelled.
             return
-        jobs = waiting.states(self._api, self._name, self._number, math.inf, max_lanes=9)
+        jobs = waiting.states(self._api, self._name, self._number, math.inf, max_lanes=9, task=0)
         with contextlib.closing(jobs):
             for job in jobs:
                 if runs.has_ended(job["run"]):
@@ -338,7 +356,7 @@ class InteractiveRun(AttachedRun):
                     break
                 self._tell_wait(run_of(job))
         try:
-            converse(self._api, Target.of(self._name, ready[0]), "attach", [], **self._how)
+            self._converse(ready[0])
         except ZLayerError as error:
             # Wait only briefly for the cancellation: the worker also ends the task by itself once
             # its caller has disconnected.

@@ -17,7 +17,8 @@ from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.slurm import arguments
-from zlayer_native.client.slurm.options import GROUPS, version_line
+from zlayer_native.client.slurm.launcher.options import GROUPS
+from zlayer_native.client.slurm.version import version_line
 from zlayer_native.errors import ConfigError
 
 if TYPE_CHECKING:

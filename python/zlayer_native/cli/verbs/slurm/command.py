@@ -27,7 +27,7 @@ def install(
         Path, typer.Argument(metavar="DIR", help="Folder for the commands; created if missing.")
     ],
 ) -> None:
-    """Write sbatch, srun, squeue, sacct, scancel, scontrol and sinfo into a folder.
+    """Write sbatch, srun, salloc, squeue, sacct, scancel, scontrol and sinfo into a folder.
 
     They use this installation of zlayerd, and find the cluster as it does. If another program in
     the folder has one of these names, nothing is written. Each command also runs without being

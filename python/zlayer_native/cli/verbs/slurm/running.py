@@ -14,7 +14,7 @@ from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, TIMEOUT_SE
 from zlayer_native.client.slurm import launching
 from zlayer_native.client.slurm.commands.context import Context
 from zlayer_native.client.slurm.facts import login_name
-from zlayer_native.client.slurm.options import version_line
+from zlayer_native.client.slurm.version import version_line
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.text.text import note, plain
 from zlayer_native.system.processes import exits
@@ -31,6 +31,10 @@ def run_command(name: str, words: list[str]) -> int:
             from zlayer_native.cli.verbs.job.srun import srun
 
             return srun(words, _remote())
+        elif name == "salloc":
+            from zlayer_native.cli.verbs.job.salloc import salloc
+
+            return salloc(words, _remote())
         elif name == "sbatch":
             from zlayer_native.cli.verbs.job import sbatch
 

@@ -16,7 +16,7 @@ from zlayer_native.client.slurm.commands import notation
 from zlayer_native.client.slurm.commands.states import UNFINISHED, state_of
 from zlayer_native.client.slurm.facts import read_facts
 from zlayer_native.client.slurm.launcher.files import file_name
-from zlayer_native.client.slurm.options import BY_NAME
+from zlayer_native.client.slurm.launcher.options import BY_NAME
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.jobs.runs import exit_code
 

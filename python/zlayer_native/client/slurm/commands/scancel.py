@@ -10,8 +10,8 @@ from zlayer_native.client.slurm.commands.rows import Job, Row
 from zlayer_native.client.slurm.commands.selection import INVALID_ID, Selection, read_ids
 from zlayer_native.client.slurm.commands.states import UNFINISHED, read_states
 from zlayer_native.client.slurm.commands.syntax import CommandLine, Syntax
-from zlayer_native.client.slurm.options import BY_NAME
-from zlayer_native.errors import ConfigError, Refused
+from zlayer_native.client.slurm.launcher.options import BY_NAME
+from zlayer_native.errors import ApiError, ConfigError, Refused
 
 _FILTERS = ("user", "me", "name", "state", "partition", "account", "qos", "nodelist")
 _SIGKILL = 9
@@ -56,7 +56,11 @@ def run(line: CommandLine, context: Context) -> list[str]:
     def cancel(job: Job, selected: list[Row]) -> None:
         is_whole = selection.is_whole(job) and "state" not in line and "nodelist" not in line
         for batch in task_batches(() if is_whole else selected):
-            context.api().jobs_cancel(job.number, {**batch, "now": True} if signal else batch)
+            try:
+                context.api().jobs_cancel(job.number, {**batch, "now": True} if signal else batch)
+            except ApiError as error:
+                if error.code != "job_not_found":  # The job was removed after it was listed.
+                    raise
 
     is_cancel = signal in (None, _SIGKILL)
     for row in rows if "verbose" in line else ():

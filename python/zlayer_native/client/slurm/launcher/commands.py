@@ -13,6 +13,8 @@ from zlayer_native.client.slurm.launcher.hostlists import expand
 from zlayer_native.client.slurm.launcher.plan import Refusal
 
 _CLIENT = "zlayer_native.cli.slurm"
+#: The internal options of `salloc` that run the two ends in `entering.py`.
+HOLD, ENTER = "--hold-for-caller", "--enter-as-caller"
 
 
 def main(name: str, words: list[str], folder: str, python: str) -> int:
@@ -41,6 +43,10 @@ def run_locally(name: str, words: list[str], folder: str | None) -> int | None:
             from zlayer_native.client.slurm.launcher.srun import srun
 
             return srun(words, folder)
+        if name == "salloc" and words[:1] in ([HOLD], [ENTER]):
+            from zlayer_native.client.slurm.launcher.entering import enter, hold
+
+            return hold(words[1:], folder) if words[0] == HOLD else enter(folder)
         if name == "scontrol" and words[:-1] == ["requeue"]:
             return _request(folder, {"kind": "requeue", "job": words[1]})
         return _scancel(words, folder) if name == "scancel" else None

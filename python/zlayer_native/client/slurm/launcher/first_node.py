@@ -9,6 +9,7 @@ import time
 
 from zlayer_native.client.slurm.launcher import environment, files, processes, requests
 from zlayer_native.client.slurm.launcher.channel import Channel, Message
+from zlayer_native.client.slurm.launcher.commands import HOLD
 from zlayer_native.client.slurm.launcher.layout import Demand
 from zlayer_native.client.slurm.launcher.node import CHECK_SECS, NODE_FAILURE, TIME_LIMIT, Node
 from zlayer_native.client.slurm.launcher.plan import REQUEUE_CODE, Refusal
@@ -93,6 +94,8 @@ class FirstNode:
         interpreter = plan["script"].partition("\n")[0][2:].strip().split(None, 1)
         script = [*interpreter, f"{node.folder}/slurm_script", *plan["arguments"]]
         command, env = plan.get("command", script), {**env, **node.slurm}
+        if plan.get("awaits_caller") and self._links:
+            command = [f"{node.folder}/bin/salloc", HOLD, *command]
         program = processes.Program(command, env, ".", plan["umask"], self._limits, self._streams)
         node.script = [node.children.start(program, self._on_script_exit, self._on_start_failure)]
         if plan["signal"] and (delay := plan["signal"][1]):
@@ -111,7 +114,7 @@ class FirstNode:
         print(f"{index}the output is in {' and '.join(dict.fromkeys(targets))}", flush=True)
 
     def _on_start_failure(self, error: OSError) -> int:
-        subject = "sbatch: error: the script's interpreter" if self._streams else "srun: error:"
+        subject = "sbatch: error: the script's interpreter" if self._streams else "error:"
         line = f"{subject} {error.filename} can't be started: {error.strerror}"
         self._write_error_line(line)
         if self._streams:
@@ -198,6 +201,8 @@ class FirstNode:
         when = time.strftime("%Y-%m-%dT%H:%M:%S") + (reason and f" DUE TO {reason}")
         self._write_error_line(f"slurmstepd: error: *** {job} CANCELLED AT {when} ***")
         self._stop_nodes(only_steps=False)
+        if self._plan.get("awaits_caller") and os.isatty(0):  # A shell there ignores SIGTERM.
+            self._signal(signal.SIGHUP, "batch")
 
     def _stop_nodes(self, *, only_steps: bool) -> None:
         self._steps.announce_end()

@@ -13,7 +13,9 @@ from zlayer_native.client.slurm.launcher.shells import bash_env_text, script_tex
 
 #: The folder's name in the task's `TMPDIR`, which the worker deletes at the task's end.
 NAME = ".sbatch"
-_COMMANDS = ("sbatch", "srun", "squeue", "sacct", "scancel", "scontrol", "sinfo")
+#: The subfolder with the socket of `entering.py`.
+CALLER = "caller"
+_COMMANDS = ("sbatch", "srun", "salloc", "squeue", "sacct", "scancel", "scontrol", "sinfo")
 #: Where the commands go if `TMPDIR` is mounted with `noexec`.
 _OTHER_PLACES = ("/tmp", "/var/tmp", "/dev/shm")  # noqa: S108
 #: Template of each Slurm command. It is Python and not a shell script, because dash would drop

@@ -58,8 +58,10 @@ class Plan(TypedDict, total=False):
     python: str
     #: For several nodes: a certificate and its key, in PEM.
     key: str
-    #: For `srun` outside a job: this runs in place of the script, on the task's own streams.
+    #: For `srun` and `salloc`: this runs in place of the script, on the task's own streams.
     command: list[str]
+    #: Whether `command` reads its caller's input. On several nodes, see `entering.py`.
+    awaits_caller: bool
 
 
 def read_plan(folder: str) -> Plan:

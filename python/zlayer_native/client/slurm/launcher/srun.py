@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import signal
+from typing import NoReturn
 
 from zlayer_native.client.slurm.launcher.channel import CHUNK_BYTES, Channel, Message
 from zlayer_native.client.slurm.launcher.environment import read_variables
@@ -15,7 +16,7 @@ from zlayer_native.client.slurm.launcher.limits import caller_limits, set_limits
 from zlayer_native.client.slurm.launcher.loop import Loop
 from zlayer_native.client.slurm.launcher.plan import Refusal
 from zlayer_native.client.slurm.launcher.processes import KILL_AFTER_SECS
-from zlayer_native.client.slurm.launcher.srun_options import Options, usage
+from zlayer_native.client.slurm.launcher.srun_options import NO_TERMINAL, Options, usage
 from zlayer_native.client.slurm.launcher.srun_orders import start_orders
 from zlayer_native.client.slurm.launcher.srun_output import Output
 
@@ -37,10 +38,9 @@ def srun(words: list[str], folder: str) -> int:
         print(usage())
         return 0
     if "pty" in options.given:
-        raise Refusal(
-            "--pty: a step has no terminal. Enter the job with `zlayerd exec NAME.0 -- COMMAND`,"
-            " where NAME is its number; add -it for a shell"
-        )
+        _run_on_this_terminal(options, env)
+    # In the background of a shell, reading the terminal must fail, and not stop this process.
+    signal.signal(signal.SIGTTIN, signal.SIG_IGN)
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
         return _Step(options, env, folder).run()
@@ -48,6 +48,20 @@ def srun(words: list[str], folder: str) -> int:
         return 128 + signal.SIGPIPE
     except OSError as error:
         raise Refusal(f"the step's folder or output can't be used: {error.strerror}") from None
+
+
+def _run_on_this_terminal(options: Options, env: dict[str, str]) -> NoReturn:
+    """Run `srun --pty` in the shell of `salloc`, which is already on the job's first node."""
+    if not os.isatty(0):
+        raise Refusal(NO_TERMINAL)
+    for name in options.typed - {"pty", "overlap", "preserve-env", "mpi"}:
+        if name not in ("ntasks", "nodes") or options.number(name) != 1:
+            raise Refusal(f"--pty: runs the command once, on this node; leave out --{name}")
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    try:
+        os.execvpe(options.command[0], options.command, env)  # noqa: S606
+    except OSError as error:
+        raise Refusal(f"{options.command[0]}: {error.strerror}") from None
 
 
 class _Step:

@@ -5,37 +5,17 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
+from zlayer_native.client.slurm.launcher.command_line import help_text, quoted, take_option
 from zlayer_native.client.slurm.launcher.hostlists import expand
 from zlayer_native.client.slurm.launcher.layout import Demand
+from zlayer_native.client.slurm.launcher.options import OF_COMMAND, Option
 from zlayer_native.client.slurm.launcher.plan import Refusal
 
-# `=` marks a required value and `?` an optional one, which must be attached.
-#: Options that only concern the step.
-OF_STEP = (
-    "output,o= error,e= input,i= open-mode= label,l unbuffered,u kill-on-bad-exit,K? wait,W="
-    " overlap exact overcommit,O relative,r= distribution,m= gpu-bind= mpi= preserve-env,E quiet,Q"
-    " external-launcher pty help,h"
+NO_TERMINAL = (
+    "--pty: a step has no terminal. Enter the job with `zlayerd exec NAME.0 -- COMMAND`, where NAME"
+    " is its number; add -it for a shell"
 )
-#: Options that `sbatch` has too. Outside a job, they describe the new one.
-OF_BOTH = (
-    "ntasks,n= nodes,N= ntasks-per-node= cpus-per-task,c= nodelist,w= exclude,x= gres= gpus,G="
-    " gpus-per-node= gpus-per-task= ntasks-per-gpu= time,t= chdir,D= export= exclusive? jobid="
-    " job-name,J="
-)
-#: Options of `sbatch` that have no effect inside a job.
-OF_JOB = (
-    "partition,p= account,A= qos,q= constraint,C= reservation= comment= nice? mem="
-    " mem-per-cpu= mem-per-gpu= cpus-per-gpu= dependency,d= mail-type= mail-user="
-)
-#: Options that are ignored, such as CPU binding: the tasks do the same work without them.
-IGNORED = (
-    "cpu-bind= mem-bind= accel-bind= hint= threads-per-core= ntasks-per-core= ntasks-per-socket="
-    " gres-flags= cpu-freq= oversubscribe,s whole verbose,v"
-)
-_FORMS = re.findall(r"([\w-]+),?(\w?)([=?]?)", f"{OF_STEP} {OF_BOTH} {OF_JOB} {IGNORED}")
-_MARKS = {name: mark for name, _, mark in _FORMS}
-_LETTERS = {letter: name for name, letter, _ in _FORMS if letter}
-_OLD_NAMES = {"cpu_bind": "cpu-bind", "mem_bind": "mem-bind", "tasks-per-node": "ntasks-per-node"}
+HETEROGENEOUS = "':' joins the parts of a heterogeneous step; call srun for each of them"
 _VARIABLES = {
     "SRUN_CPUS_PER_TASK": "cpus-per-task",
     "SRUN_EXPORT_ENV": "export",
@@ -76,21 +56,24 @@ _VALUES = {
 }
 
 
-def _names_in(forms: str) -> list[str]:
-    """Return the long names of a group of options."""
-    return [re.split("[,=?]", form)[0] for form in forms.split()]
-
-
 def usage() -> str:
     """Return the text of `--help`."""
-    import textwrap
-
-    groups = {"Options": f"{OF_BOTH} {OF_STEP}", "Only outside a job": OF_JOB, "Ignored": IGNORED}
-    lists = (f"{title}: --{', --'.join(_names_in(forms))}" for title, forms in groups.items())
-    start = "Usage: srun [OPTIONS] COMMAND [ARGS]\n\nRun tasks in the current job, or in a new one."
-    return "\n\n".join(
-        [start, *(textwrap.fill(item, 80, break_on_hyphens=False) for item in lists)]
+    summary = (
+        "Run tasks in the current job, or in a new one. Options that describe a job, such as --mem"
+        " and --partition, have no effect inside a job."
     )
+    return help_text("srun", "COMMAND [ARGS]", summary)
+
+
+def check_option(option: Option, value: str | None, place: str = "") -> None:
+    """Raise `Refusal` if no step can have this option or value. None is a value not yet known."""
+    place = place or f"--{option.name}"
+    if option.treatment == "refused":
+        raise Refusal(f"{place} can't be honoured: {option.text}")
+    if value is not None and option.name in _VALUES:
+        form, expected = _VALUES[option.name]
+        if not re.fullmatch(form, value, re.IGNORECASE):
+            raise Refusal(f"{place}: expected {expected}, got {quoted(value)}")
 
 
 class Options:
@@ -98,6 +81,7 @@ class Options:
 
     Attributes:
         given: the values by the options' long names.
+        typed: the names of the options that are from the command line.
         command: the program and its arguments.
     """
 
@@ -106,17 +90,19 @@ class Options:
         self.command = [*words]
         self._env = env
         while self.command and self.command[0].startswith("-"):
-            if (word := self.command.pop(0)) == "--":
+            if self.command[0] == "--":
+                del self.command[0]
                 break
-            self._read(word)
+            self._set(*take_option("srun", self.command))
+        self.typed = {*self.given}
         asks_for_gpus = any(name in self.given for name in _GPU_OPTIONS)
         for variable, name in {**_VARIABLES, **({} if asks_for_gpus else _GPU_VARIABLES)}.items():
             if env.get(variable) and name not in self.given:
-                self._set(name, env[variable], variable)
+                self._set(OF_COMMAND["srun"][name], env[variable], variable)
         if not any(self.command[:1]) and "help" not in self.given:
             raise Refusal("no command is given")
         if ":" in self.command:
-            raise Refusal("':' joins the parts of a heterogeneous step; call srun for each of them")
+            raise Refusal(HETEROGENEOUS)
 
     def number(self, name: str) -> int | None:
         """Return the number in an option's value; `--gres=gpu` and a bare `-K` mean 1."""
@@ -124,14 +110,6 @@ class Options:
             return None
         match = re.fullmatch(_VALUES[name][0], self.given[name], re.IGNORECASE)
         return int(match[1]) if match and match[1] else int(self.given[name].lower() != "none")
-
-    def words_of(self, forms: str) -> list[str]:
-        """Return the options of a group that are given, as words of a command line."""
-        return [
-            f"--{name}={value}" if value or _MARKS[name] == "=" else f"--{name}"
-            for name, value in self.given.items()
-            if name in _names_in(forms)
-        ]
 
     def time_limit(self) -> int:
         """Return the step's limit in seconds, rounded up to minutes; 0 if it has none."""
@@ -165,34 +143,9 @@ class Options:
             parent=self._of_job("SLURM_STEP_ID") if "SLURM_STEP_ID" in self._env else None,
         )
 
-    def _read(self, word: str) -> None:
-        if word.startswith("--"):
-            flag, is_attached, value = word.partition("=")
-            name = _OLD_NAMES.get(flag[2:], flag[2:])
-            begun = [known for known in _MARKS if known.startswith(name)]
-            name = begun[0] if len(begun) == 1 else name
-        else:
-            flag = word[:2]
-            is_attached = word[2:]
-            value = word[2:]
-            name = _LETTERS.get(flag[1:], "")
-            if value and not _MARKS.get(name):  # Such as -lu.
-                self.command.insert(0, f"-{value}")
-                is_attached = value = ""
-        if name not in _MARKS:
-            raise Refusal(f"{flag[:60]!r} is not supported; `srun --help` lists the options")
-        if is_attached and not _MARKS[name]:
-            raise Refusal(f"--{name}: takes no value")
-        if not is_attached and _MARKS[name] == "=":
-            if not self.command:
-                raise Refusal(f"--{name}: its value is missing")
-            value = self.command.pop(0)
-        self._set(name, value, f"--{name}")
-
-    def _set(self, name: str, value: str, place: str) -> None:
-        if name in _VALUES and not re.fullmatch(_VALUES[name][0], value, re.IGNORECASE):
-            raise Refusal(f"{place}: expected {_VALUES[name][1]}, got {value[:60]!r}")
-        self.given[name] = value
+    def _set(self, option: Option, value: str, place: str = "") -> None:
+        check_option(option, value, place)
+        self.given[option.name] = value
 
     def _of_job(self, variable: str) -> int:
         if not re.fullmatch(_NUMBER, value := self._env.get(variable) or "0"):

@@ -63,7 +63,7 @@ def test_steps_fill_the_nodes_and_share_no_gpu():
         ("-n1 --gres=gpu:3", "3 GPU"),
         ("--gres=fpga:1", "--gres"),
         ("--mpi=pmix", "mpirun"),
-        ("--uid=0", "'--uid'"),
+        ("--uid=0", "--uid can't be honoured"),
         ("-lZ", "'-Z'"),
         ("--label=1", "takes no value"),
         ("-t soon", "--time"),

@@ -1,11 +1,13 @@
-"""The options of Slurm's `sbatch`, and how each is treated. The manual's table comes from here."""
+"""The options of `sbatch`, `salloc` and `srun`, and how each is treated.
+
+The client checks a script with the table that `srun` later uses in the job. The manual's table
+comes from here too.
+"""
 
 from __future__ import annotations
 
 import re
 from typing import Literal, NamedTuple
-
-from zlayer_native.model.version import VERSION
 
 #: An option is ignored only if the script does the same work without it.
 Treatment = Literal["honoured", "ignored", "refused"]
@@ -138,9 +140,51 @@ GROUPS = [
     *(_group("refused", *one) for one in _REFUSED.items()),
 ]
 BY_NAME = {option.name: option for group in GROUPS for option in group}
-BY_LETTER = {option.letter: option for option in BY_NAME.values() if option.letter}
 
-
-def version_line() -> str:
-    """Return the answer to `--version`. Tools read it to learn which options Slurm has."""
-    return f"slurm 22.05.8 (zlayerd {VERSION})"
+#: `salloc` and `srun` have the options of `sbatch`, except these.
+_ONLY_OF_SBATCH = (
+    "array", "batch", "export-file", "ignore-pbs", "kill-on-invalid-dep", "no-requeue", "parsable",
+    "requeue", "test-only", "version", "wait", "wrap",
+)  # fmt: skip
+_NOT_OF_SALLOC = ("output", "error", "input", "open-mode")
+_NOT_OF_SRUN = ("get-user-env", "wait-all-nodes", "tasks-per-node")
+_FOREGROUND = [
+    *(option for option in BY_NAME.values() if option.name not in _ONLY_OF_SBATCH),
+    *_group("honoured", "help,h", "prints the options"),
+    *_group("refused", "immediate,I?", "a request waits until there is room"),
+    *_group("refused", "x11?", "X11 is not forwarded"),
+]
+_OF_SALLOC = [
+    *(
+        option._replace(variable=option.variable.replace("SBATCH_", "SALLOC_"))
+        for option in _FOREGROUND
+        if option.name not in _NOT_OF_SALLOC
+    ),
+    *_group("ignored", "bell no-bell", "the terminal's bell never rings"),
+    *_group("ignored", "kill-command,K?", "the command always ends with its allocation"),
+    *_group("refused", "no-shell", "an allocation ends with its command"),
+]
+_OF_SRUN = [
+    *(option for option in _FOREGROUND if option.name not in _NOT_OF_SRUN),
+    *_group(
+        "honoured",
+        "label,l unbuffered,u kill-on-bad-exit,K? wait,W= overlap exact overcommit,O relative,r="
+        " mpi= preserve-env,E external-launcher pty jobid=",
+        "see the reference of `srun`",
+    ),
+    *_group("ignored", "cpu-bind= accel-bind= whole", "processes are not bound to cores"),
+    *_group(
+        "ignored",
+        "disable-status,X quit-on-interrupt msg-timeout= slurmd-debug= threads,T=",
+        "it has no use here",
+    ),
+    *_group("refused", "multi-prog het-group=", "call srun once for each program"),
+    *_group("refused", "prolog= epilog= task-prolog= task-epilog=", "run it from a script"),
+    *_group("refused", "bcast? bcast-exclude= send-libs?", "use a folder that the nodes share"),
+]
+#: The options of each command, by name.
+OF_COMMAND = {
+    "sbatch": BY_NAME,
+    "salloc": {option.name: option for option in _OF_SALLOC},
+    "srun": {option.name: option for option in _OF_SRUN},
+}
