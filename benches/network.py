@@ -5,6 +5,8 @@ Redis on the host's network. A start is timed from the request until the program
 beside `podman run` with its default bridge and with `--network host`. Memory is what an idle
 replica takes in the kernel and in our processes, with a network and without.
 
+With `--release`, requests and starts are compared with those of an earlier release instead.
+
 All machines are network namespaces. Prints one JSON object of medians; the exit code is 1 if a bar
 is missed. Needs root and `make test-programs-setup`.
 """
@@ -29,11 +31,14 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
 from benches.peers.waiting import wait  # noqa: E402 - after the path is set
+from tests.builds import RELEASES, release  # noqa: E402
 from tests.cluster.network.boot import Boot  # noqa: E402
 from tests.cluster.network.images import push_redis  # noqa: E402
 from tests.cluster.network.site import Site, running_site  # noqa: E402
 
 RATE_RATIO_MIN, START_RATIO_MAX, NETWORK_MIB_MAX = 0.8, 0.6, 1.0
+#: The bars for the rate of requests and the time of a start, over those of an earlier release.
+RELEASE_RATE_MIN, RELEASE_START_MAX = 0.95, 1.2
 #: The options of `redis-benchmark` for each load, and its share of `--requests`.
 LOADS = {
     "requests": (["-t", "get", "-c", "16"], 1.0),
@@ -54,37 +59,46 @@ def in_turns(rounds: int, measures: Mapping[str, Callable[[], float]]) -> dict[s
     return {name: statistics.median(values) for name, values in found.items()}
 
 
+def timed(marks: Path, begin: Callable[[], object]) -> float:
+    """Return the milliseconds from `begin` until a program has made the file `up` in `marks`."""
+    marks.mkdir(exist_ok=True)
+    marks.chmod(0o777)
+    (mark := marks / "up").unlink(missing_ok=True)
+    began = time.time()
+    begin()
+    wait(mark.exists, "the program has not run")
+    return 1000 * (mark.stat().st_mtime - began)
+
+
+def start_ms(site: Site, node: str, network: str | None) -> float:
+    """Time the start of one replica, and remove it again."""
+    marks = site.root / "marks"
+    keys = {"volumes": {"m": {"host": str(marks), "at": "/m"}}, "select": f"at={node}"}
+    command = ["sh", "-c", ": >/m/up; exec sleep 600"]
+    took = timed(marks, lambda: site.declare("timed", exec=command, network=network, **keys))
+    site.remove("timed")
+    site.wait_tidy("b")
+    return took
+
+
 def starts(site: Site, rounds: int) -> dict[str, float]:
     """Time starts on a node that has a network already, and the first one on a node without."""
     marks, state = site.root / "marks", site.root / "podman"
-    for folder in (marks, state):
-        folder.mkdir()
-    marks.chmod(0o777)
+    state.mkdir()
     mounts = {"/var/lib": state}
     if (unified := Path("/sys/fs/cgroup/unified")).exists():
         mounts["/sys/fs/cgroup"] = unified  # crun refuses both versions of cgroups together.
     podman = "podman --storage-driver=overlay --events-backend=none --cgroup-manager=cgroupfs"
     image = site.box.partition("@")[0]
 
-    def timed(begin: Callable[[], object]) -> float:
-        (mark := marks / "up").unlink(missing_ok=True)
-        began = time.time()
-        begin()
-        wait(mark.exists, "the program has not run")
-        return 1000 * (mark.stat().st_mtime - began)
-
-    def ours(node: str, network: str | None) -> float:
-        keys = {"volumes": {"m": {"host": str(marks), "at": "/m"}}, "select": f"at={node}"}
-        command = ["sh", "-c", ": >/m/up; exec sleep 600"]
-        took = timed(lambda: site.declare("timed", exec=command, network=network, **keys))
-        site.remove("timed")
-        site.wait_tidy("b")
-        return took
+    ours = functools.partial(start_ms, site)
 
     def theirs(options: str) -> float:
         # Its default limits may exceed the machine's.
         options += f" --cgroups=disabled --ulimit=nofile=1024 --ulimit=nproc=1024 -v={marks}:/m"
-        return timed(lambda: boot.sh(f"{podman} run --rm {options} {image} sh -c ': >/m/up'"))
+        return timed(
+            marks, lambda: boot.sh(f"{podman} run --rm {options} {image} sh -c ': >/m/up'")
+        )
 
     measures = {
         "start_ms": lambda: ours("a", "shop"),
@@ -131,8 +145,17 @@ def memory(site: Site, replicas: int) -> dict[str, float]:
     return {"replica_mib": private, "host_replica_mib": host, "network_mib": private - host}
 
 
-def rates(site: Site, rounds: int, requests: int) -> dict[str, float]:
-    """Measure each load from the node a: to itself, out of the network to b, and in it to b."""
+def rate(load: str, requests: int, place: Place, host: str) -> float:
+    """Return the operations per second of one run of a load."""
+    options, share = LOADS[load]
+    command = ["redis-benchmark", "--csv", "-h", host, "-n", str(int(requests * share) + 4)]
+    with place():
+        done = subprocess.run([*command, *options], capture_output=True, check=True, timeout=60)
+    return float(done.stdout.splitlines()[-1].split(b",")[1].strip(b'"'))
+
+
+def redis_paths(site: Site) -> dict[str, tuple[Place, str]]:
+    """Start Redis everywhere; return the client's place and the server's address for each path."""
     with site.outside():
         image = site.pinned(push_redis(site.registry))
     keys = {"image": image, "exec": None, "ports": {"redis": 6379}, "health": {"tcp": True}}
@@ -147,30 +170,54 @@ def rates(site: Site, rounds: int, requests: int) -> dict[str, float]:
         wait(lambda: site.sh("client", ask) == "+OK", f"{name} has not answered")
         return site.sh("client", f"grep -w {name} /etc/hosts").split()[0]
 
-    def rate(load: str, place: Place, host: str) -> float:
-        options, share = LOADS[load]
-        command = ["redis-benchmark", "--csv", "-h", host, "-n", str(int(requests * share) + 4)]
-        with place():
-            done = subprocess.run([*command, *options], capture_output=True, check=True, timeout=60)
-        return float(done.stdout.splitlines()[-1].split(b",")[1].strip(b'"'))
-
-    paths = {
+    return {
         "host_same_node": (on_node, site.address("a")),
         "same_node": (in_replica, resolved("redis-a")),
         "host_across": (on_node, site.address("b")),
         "outwards": (in_replica, site.address("b")),
         "across": (in_replica, resolved("redis-b")),
     }
+
+
+def rates(site: Site, rounds: int, requests: int) -> dict[str, float]:
+    """Measure each load from the node a: to itself, out of the network to b, and in it to b."""
+    paths = redis_paths(site)
     baselines = {"same_node": "host_same_node", "outwards": "host_across", "across": "host_across"}
     result = {}
     for load in LOADS:
         found = in_turns(
-            rounds, {name: functools.partial(rate, load, *paths[name]) for name in paths}
+            rounds, {name: functools.partial(rate, load, requests, *paths[name]) for name in paths}
         )
         result |= {f"{name}_{load}_per_s": value for name, value in found.items()}
         result |= {
             f"{name}_{load}_ratio": found[name] / found[baselines[name]] for name in baselines
         }
+    return result
+
+
+def beside_release(commit: str, rounds: int, requests: int) -> dict[str, float]:
+    """Return this build's start times and request rates over those of a release."""
+
+    def ratio(measures: Mapping[str, Callable[[], float]]) -> float:
+        in_turns(1, measures)  # Fills the caches.
+        medians = in_turns(rounds, measures)
+        return medians["new"] / medians["old"]
+
+    program, result = release(commit).zlayerd, {}
+    with running_site(a=1, b=2) as new, running_site(program=program, a=1, b=2) as old:
+        sites = {"new": new, "old": old}
+        for site in sites.values():
+            site.service("client", **_IDLE)
+        for name, place in (("start", ("a", "shop")), ("first_start", ("b", "other"))):
+            result[f"{name}_ratio"] = ratio(
+                {build: functools.partial(start_ms, sites[build], *place) for build in sites}
+            )
+        paths = {build: redis_paths(site) for build, site in sites.items()}
+        measure = functools.partial(rate, "requests", requests)
+        for name in ("same_node", "outwards", "across"):
+            result[f"{name}_requests_ratio"] = ratio(
+                {build: functools.partial(measure, *paths[build][name]) for build in sites}
+            )
     return result
 
 
@@ -180,8 +227,19 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--requests", type=int, default=25_000, help="of each path in a round")
     parser.add_argument("--replicas", type=int, default=20, help="for the memory")
+    parser.add_argument("--release", choices=RELEASES, help="compare with this release")
     options = parser.parse_args()
     os.environ["PATH"] += f":{ROOT}/target/programs/bin"
+    if options.release:
+        with contextlib.redirect_stdout(sys.stderr):
+            ratios = beside_release(options.release, options.rounds, options.requests)
+        print(json.dumps({name: round(ratio, 3) for name, ratio in ratios.items()}))
+        sys.exit(
+            any(
+                ratio > RELEASE_START_MAX if "start" in name else ratio < RELEASE_RATE_MIN
+                for name, ratio in ratios.items()
+            )
+        )
     with contextlib.redirect_stdout(sys.stderr), running_site(a=1, b=2) as site:
         site.service("client", **_IDLE)
         result = starts(site, options.rounds)

@@ -6,7 +6,7 @@ import contextlib
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +21,13 @@ from tests.harness import ZLAYERD, eventually
 from tests.patience import PATIENCE
 from tests.requirements import require
 from zlayer_native import Replica, blocking
+from zlayer_native.node.temporary.settling import LEVEL_MAX
 
 MARKS = [pytest.mark.cluster, pytest.mark.timeout(600), AS_ROOT]
 #: Keys that spare a test the waits of a start and a stop.
 QUICK = {"update": {"healthy_for": "0s"}, "stop": {"unready_first": "0s", "timeout": "1s"}}
+#: The feature level of the first release that has private networks.
+_NETWORKS_LEVEL = 7
 _CLIENT = """
 import time, zlayer_native as zl
 with zl.blocking.Client() as client:
@@ -52,8 +55,15 @@ class Site:
     """
 
     def __init__(
-        self, cleanup: contextlib.ExitStack, servers: int, workers: Mapping[str, int]
+        self,
+        cleanup: contextlib.ExitStack,
+        servers: int,
+        workers: Mapping[str, int],
+        program: Sequence[str],
     ) -> None:
+        #: The `zlayerd` of the workers that start from now on.
+        self.program = program
+        level = LEVEL_MAX if program == ZLAYERD else _NETWORKS_LEVEL
         self._cleanup = cleanup
         #: The host of each worker.
         self.hosts = workers
@@ -68,12 +78,12 @@ class Site:
         self._start_registry()
         if self.outsider == 2:  # A machine by itself has its server on loopback.
             self.servers[1].workers = "127.0.0.1:3670"
-        self.servers.form()
+        self.servers.form(program, level=level)
         self.api = self.project("default")
         self._token = self.servers.token(uses=len(workers))
         for name in workers:
             self.boot(name)
-        self.servers.wait_settled()
+        self.servers.wait_settled(level)
         for name in workers:
             self.api.label(name, {"at": name})
 
@@ -112,7 +122,7 @@ class Site:
     def _start_worker(self, name: str) -> None:
         nodes = self.servers[1].get("/api/v1/cluster/nodes")["items"]
         former = next((int(node["incarnation"]) for node in nodes if node["name"] == name), 0)
-        program, setting = self.boots[name].program(ZLAYERD), f"services.network.range={RANGE}"
+        program, setting = self.boots[name].program(self.program), f"services.network.range={RANGE}"
         self.servers.start_worker(name, self._token, program=program, more=["--set", setting])
         self.servers.started_workers[name].former = former
 
@@ -207,10 +217,12 @@ class Site:
 
 
 @contextlib.contextmanager
-def running_site(servers: int = 1, **workers: int) -> Iterator[Site]:
+def running_site(
+    servers: int = 1, *, program: Sequence[str] = ZLAYERD, **workers: int
+) -> Iterator[Site]:
     """A settled cluster, with the workers on the given hosts."""
     require(ip="iproute2", nft="nftables", nsenter="util-linux", wg="wireguard-tools")
     names = ("podman", "crun", "busybox", "docker-registry")
     require(by="test-programs-setup", **{name: name for name in names})
     with contextlib.ExitStack() as cleanup:
-        yield Site(cleanup, servers, workers)
+        yield Site(cleanup, servers, workers, program)

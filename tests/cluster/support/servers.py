@@ -157,10 +157,11 @@ class Servers(Folder):
         """
         return wait_leader(self.all if among is None else among, within)
 
-    def wait_settled(self) -> None:
+    def wait_settled(self, level: int = LEVEL_MAX) -> None:
         """Waits until the servers and workers that are neither down nor paused have settled."""
         workers = [worker for worker in self.started_workers.values() if worker.is_active]
-        wait_settled([server for server in self.all if server.is_active], workers, PATIENCE)
+        active = [server for server in self.all if server.is_active]
+        wait_settled(active, workers, PATIENCE, level)
 
     def lead(self, server: OneServer) -> None:
         """Hands the leadership to a server, unless it has it."""
