@@ -25,7 +25,7 @@ from zlayer_native.model.text import suggested, text
 #: Minimum `--timeout` in seconds. Responses over a network take at least this long.
 _TIMEOUT_MIN = 0.1
 #: The verbs about nodes, servers and backups. They concern all projects, whichever one is chosen.
-_OF_CLUSTER = ("zlayer_native.cli.verbs.node.", "zlayer_native.cli.verbs.raft.")
+_OF_CLUSTER = tuple(f"zlayer_native.cli.verbs.{verb}." for verb in ("node", "raft", "upgrade"))
 
 _Addr = Annotated[
     str | None,

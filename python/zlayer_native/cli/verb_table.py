@@ -53,6 +53,7 @@ _GROUPS = {
     "For administrators of a cluster": (
         ("node", "node", "List, inspect, drain and remove nodes."),
         ("raft", "raft", "Manage servers, leadership and backups."),
+        ("upgrade", "upgrade", "Install a new version on all machines, or go back."),
         ("project", "access.project", "Create and manage the projects that share a cluster."),
         ("token", "access.token", "Create, list, inspect and revoke join tokens."),
         (

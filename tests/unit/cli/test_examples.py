@@ -53,7 +53,7 @@ WITHOUT_OUTPUT = {
     "dev", "server", "worker", "lock", "elect", "run", "completion", "man", "raft recover",
     "service diff", "setup server", "setup worker", "systemd print server", "systemd print worker",
     "sbatch", "exec", "cp", "port-forward", "job get", "ingress print", "volume export",
-    "import", "slurm install", "new",
+    "import", "slurm install", "new", "upgrade",
 }  # fmt: skip
 
 

@@ -60,6 +60,7 @@ WITHOUT_METHOD = {
     "ingress print": "it writes a service file for a person to review",
     "lock": "it supervises a local command; a program has `Client.lock`, which has a lease",
     "sbatch": "it passes on the variables, folder and umask of a shell; a program has `jobs.apply`",
+    "upgrade": "it logs in to the machines with the operator's ssh; the API can't install code",
 }
 
 

@@ -1,0 +1,158 @@
+"""The servers and workers of a cluster, as its API reports them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
+from urllib.parse import urlsplit
+
+from zlayer_native.cli.verbs.upgrade.wheel import Build
+from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import list_nodes
+from zlayer_native.errors import ApiError, NotSupported, Unreachable
+from zlayer_native.model.views.verdicts import verdict_of
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Member, Node
+
+#: A server that is further behind the leader than this many log entries is still catching up.
+_LAG_MAX = 1000
+_POLL_SECS = 0.5
+
+
+@dataclass(frozen=True, kw_only=True)
+class Daemon:
+    """A server or a worker.
+
+    Attributes:
+        host: the address of its machine; empty if the cluster knows none.
+        build: what it ran when the cluster last heard from it.
+        trouble: why the cluster can't rely on it now; empty if the cluster can.
+    """
+
+    role: Literal["server", "worker"]
+    id: int
+    name: str
+    host: str
+    build: Build
+    trouble: str = ""
+    is_voter: bool = False
+    is_leader: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.role} {self.name or self.id}" + (f" ({self.host})" if self.host else "")
+
+    def why_not_running(self, build: Build) -> str:
+        """Return why this daemon does not count as running `build`; empty if it does."""
+        return self.trouble or ("" if self.build.matches(build) else f"runs {self.build}")
+
+
+def read_servers(api: Api) -> list[Daemon]:
+    """Return the servers as the leader sees them.
+
+    Raises:
+        Unreachable: there is no leader.
+        NotSupported: the cluster is in mode `static`, where no server votes.
+    """
+    servers = api.servers_index()
+    if not servers["items"]:
+        return [_only_server(api)]
+    if servers["leader"] is None:
+        raise Unreachable("the cluster has no leader", hint="`zlayerd raft peers` shows why")
+    if not any(member["voter"] for member in servers["items"]):
+        raise NotSupported(
+            "in mode static, each node has its own feature level, so this command can't keep a way"
+            " back. On one node at a time, hold the level, install the wheel and restart the daemon"
+        )
+    return [_server(member, servers["leader"]) for member in servers["items"]]
+
+
+def read_workers(api: Api) -> list[Daemon]:
+    """Return all workers, including those that are not connected."""
+    return [_worker(node) for node in list_nodes(api)["items"] if node["role"] == "worker"]
+
+
+def read_again(api: Api, daemon: Daemon) -> Daemon:
+    """Return the current state of a daemon."""
+    if daemon.role == "worker":
+        return _worker(api.nodes_show(daemon.id))
+    for server in read_servers(api):
+        if server.id == daemon.id:
+            return server
+    raise ApiError(f"{daemon} has been removed from the cluster")
+
+
+def wait_for(find_obstacle: Callable[[], str], seconds: float, *, steady_secs: float = 0) -> str:
+    """Poll until there has been no obstacle for `steady_secs`. An unavailable API is one, too.
+
+    Returns:
+        The obstacle that remains after `seconds`; empty on success.
+    """
+    deadline, clear_since = time.monotonic() + seconds, None
+    while True:
+        try:
+            obstacle = find_obstacle()
+        except ApiError as error:
+            if not is_transient(error):
+                raise
+            obstacle = str(error)
+        now = time.monotonic()
+        if obstacle:
+            clear_since = None
+            if now >= deadline:
+                return obstacle
+        else:
+            clear_since = now if clear_since is None else clear_since
+            if now - clear_since >= steady_secs:
+                return ""
+        time.sleep(_POLL_SECS)
+
+
+def _server(member: Member, leader: int) -> Daemon:
+    trouble = ""
+    if verdict_of(member)["health"] in ("down", "unknown"):
+        trouble = "does not answer the leader"
+    elif (member["lag"] or 0) > _LAG_MAX:
+        trouble = f"is {member['lag']} log entries behind"
+    elif member.get("unreached_by"):
+        trouble = f"can't be reached by server {member['unreached_by'][0]}"
+    return Daemon(
+        role="server",
+        id=member["id"],
+        name=member["name"],
+        host=urlsplit(f"//{member['raft_addr']}").hostname or "",
+        build=Build(member.get("version", ""), member.get("commit", "")),
+        trouble=trouble,
+        is_voter=member["voter"],
+        is_leader=member["id"] == leader,
+    )
+
+
+def _only_server(api: Api) -> Daemon:
+    """Describe a server that has no Raft peers, and therefore lists no members."""
+    status = api.overview_status()
+    own_nodes = (node for node in list_nodes(api, limit=1)["items"] if node["role"] == "server")
+    return Daemon(
+        role="server",
+        id=status["node_id"],
+        name=next((node["name"] for node in own_nodes), ""),
+        host=urlsplit(api.url).hostname or "",
+        build=Build(status["version"]),
+        trouble="" if api.is_ready() else "is not ready",
+        is_voter=True,
+        is_leader=True,
+    )
+
+
+def _worker(node: Node) -> Daemon:
+    return Daemon(
+        role="worker",
+        id=node["id"],
+        name=node["name"],
+        host=node["ip"] or "",
+        build=Build(node["profile"].get("version", ""), node["profile"].get("commit", "")),
+        trouble="" if node["connected"] else "is not connected",
+    )

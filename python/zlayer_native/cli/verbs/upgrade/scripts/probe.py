@@ -1,0 +1,74 @@
+"""Asks the code of a wheel whether it can take over a daemon, and prints the answer as JSON.
+
+The imports below come from that wheel, which can be any release from 0.4.0 on. Later releases must
+therefore keep these names, and this file must use no newer ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+from zlayer_native._bridge.levels import feature_levels
+from zlayer_native.errors import ConfigError
+from zlayer_native.node.config import Config
+from zlayer_native.node.identity.store import Identity
+from zlayer_native.node.setup.daemon import installed
+from zlayer_native.node.setup.state import keys_folder, read_state
+from zlayer_native.replicas.checks.subject import Subject
+from zlayer_native.replicas.guard import GuardClient
+from zlayer_native.replicas.guard_program import find_guard
+
+
+def describe(role: str, config: Config) -> dict[str, object]:
+    """Return the identity of the daemon with this configuration, and what the wheel supports."""
+    state = read_state(role, keys_folder(config))
+    if role == "worker":
+        pems = ((state.folder / name).read_text() for name in ("cert.pem", "key.pem", "ca.pem"))
+        node_id = Identity.of(*pems).node_id
+    else:
+        node_id = state.joined.node_id if state.joined else getattr(config.cluster, "node_id", 1)
+    guard_folder = Subject(role=role, data_dir=str(config.data_dir)).guard_folder
+    return {
+        "cluster_id": state.cluster_id,
+        "node_id": node_id,
+        "levels": feature_levels(),
+        "keeps_replicas": asyncio.run(_can_adopt_replicas(guard_folder)),
+    }
+
+
+async def _can_adopt_replicas(guard_folder: Path) -> bool:
+    """Whether the wheel's guard can read the state that the running guard would hand over."""
+    try:
+        guard = await GuardClient.connect(guard_folder)
+    except (FileNotFoundError, ConnectionRefusedError):
+        return True
+    await guard.close()
+    return _state_version(find_guard()) >= _state_version(Path(f"/proc/{guard.hello['pid']}/exe"))
+
+
+def _state_version(guard: Path) -> int:
+    def accepts(version: int) -> bool:
+        command = [str(guard), "accepts", str(version)]
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0  # noqa: S603
+
+    return max(itertools.takewhile(accepts, range(1, 100)), default=0)
+
+
+def main(role: str) -> None:
+    """Print the description of this machine's `server` or `worker`, or exit with an error."""
+    try:
+        if (daemon := installed(role)) is None:
+            sys.exit(f"the unit of the {role} is not in /etc/systemd/system")
+        config = daemon.resolve().config
+    except ConfigError as error:
+        sys.exit(f"{error}\nTo go back, first remove the keys that only the newer version knows.")
+    print(json.dumps(describe(role, config)))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
