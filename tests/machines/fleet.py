@@ -22,14 +22,19 @@ class Fleet:
     Args:
         by_name: whether servers advertise their names instead of their addresses.
         wheel: what the machines have installed; by default, the build under test.
+        system: the system of all machines, instead of both.
     """
 
-    def __init__(self, lan: Lan, *, by_name: bool = False, wheel: Path | None = None) -> None:
+    def __init__(
+        self, lan: Lan, *, by_name: bool = False, wheel: Path | None = None, system: str = ""
+    ) -> None:
         self.lan, self.by_name = lan, by_name
         #: Stays true after a change that has failed.
         self.is_changing = False
         releases = {"s1": 12, "s2": 13, "s3": 12, "w1": 13, "w2": 12}
-        machines = [lan.add(name, f"debian-{number}", wheel) for name, number in releases.items()]
+        machines = [
+            lan.add(name, system or f"debian-{number}", wheel) for name, number in releases.items()
+        ]
         self.servers, self.workers = machines[:3], machines[3:]
         first, *others = self.servers
         first.sh(f"zlayerd setup server --advertise {self.host(first)}")

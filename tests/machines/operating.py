@@ -71,12 +71,18 @@ class Operator:
             answer = client.put(path, json=document)
         assert answer.is_success, answer.text
 
-    def cli(self, *words: str) -> subprocess.CompletedProcess[str]:
+    @contextlib.contextmanager
+    def environment(self) -> Iterator[dict[str, str]]:
+        """Yields the variables for a `zlayerd` that is started in the block."""
         env = os.environ | {"ZLAYER_TOKEN_FILE": str(self._token_file), "NO_COLOR": "1"}
         with self.server.loopback(3669) as port:
+            yield env | {"ZLAYER_ADDR": f"http://127.0.0.1:{port}"}
+
+    def cli(self, *words: str) -> subprocess.CompletedProcess[str]:
+        with self.environment() as env:
             return subprocess.run(
                 [*ZLAYERD, *words],
-                env=env | {"ZLAYER_ADDR": f"http://127.0.0.1:{port}"},
+                env=env,
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 text=True,
