@@ -37,6 +37,7 @@ from tests.cluster.network.images import push_redis  # noqa: E402
 from tests.cluster.network.site import Site, running_site  # noqa: E402
 
 RATE_RATIO_MIN, START_RATIO_MAX, NETWORK_MIB_MAX = 0.8, 0.6, 1.0
+RESOLVER_MIB_MAX = 0.5
 #: The bars for the rate of requests and the time of a start, over those of an earlier release.
 RELEASE_RATE_MIN, RELEASE_START_MAX = 0.95, 1.2
 #: The options of `redis-benchmark` for each load, and its share of `--requests`.
@@ -145,6 +146,23 @@ def memory(site: Site, replicas: int) -> dict[str, float]:
     return {"replica_mib": private, "host_replica_mib": host, "network_mib": private - host}
 
 
+def resolver_mib(site: Site, replicas: int) -> float:
+    """Measure the mean memory of the resolvers of a node, with their page tables and files."""
+    command = ["sh", "-c", "nslookup tasks.asking; nslookup outside.test; exec sleep 600"]
+    site.service("asking", replicas=replicas, **_IDLE | {"exec": command})
+    sizes = []
+    for process in site.boots["a"].processes():
+        with contextlib.suppress(psutil.NoSuchProcess):
+            if process.name() == "zlayer-resolver":
+                status = Path(f"/proc/{process.pid}/status").read_text()
+                page_tables = int(status.partition("VmPTE:")[2].split()[0]) * 1024
+                files = Path(f"/proc/{process.pid}/root").rglob("*")
+                stored = sum(file.stat().st_blocks * 512 for file in files)
+                sizes.append(process.memory_full_info().pss + page_tables + stored)
+    site.remove("asking")
+    return statistics.mean(sizes) / 2**20
+
+
 def rate(load: str, requests: int, place: Place, host: str) -> float:
     """Return the operations per second of one run of a load."""
     options, share = LOADS[load]
@@ -228,6 +246,7 @@ def main() -> None:
     parser.add_argument("--requests", type=int, default=25_000, help="of each path in a round")
     parser.add_argument("--replicas", type=int, default=20, help="for the memory")
     parser.add_argument("--release", choices=RELEASES, help="compare with this release")
+    parser.add_argument("--resolvers", type=int, default=100, help="for the memory of DNS")
     options = parser.parse_args()
     os.environ["PATH"] += f":{ROOT}/target/programs/bin"
     if options.release:
@@ -244,6 +263,7 @@ def main() -> None:
         site.service("client", **_IDLE)
         result = starts(site, options.rounds)
         result |= memory(site, options.replicas)
+        result["resolver_mib"] = resolver_mib(site, options.resolvers)
         result |= rates(site, options.rounds, options.requests)
         is_go = any(name.startswith("wireguard") for name in site.boots["a"].names())
     rounded = {key: round(value, 3) for key, value in result.items()}
@@ -252,6 +272,7 @@ def main() -> None:
         result["same_node_requests_ratio"] < RATE_RATIO_MIN
         or result["start_ratio"] > START_RATIO_MAX
         or result["network_mib"] > NETWORK_MIB_MAX
+        or result["resolver_mib"] > RESOLVER_MIB_MAX
     )
 
 

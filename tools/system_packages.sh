@@ -80,6 +80,7 @@ programs)
   command_needs podman podman
   command_needs skopeo skopeo
   command_needs pv pv
+  command_needs musl-gcc musl-tools
   command_needs psql postgresql-client
   command_needs redis-cli redis-tools
   command_needs dig bind9-dnsutils

@@ -38,7 +38,7 @@ EVERYWHERE = {
         SO_REUSEADDR SO_SNDBUF TCP_INFO TCP_KEEPCNT TCP_KEEPIDLE TCP_KEEPINTVL TCP_NODELAY
         create_connection create_server gaierror getaddrinfo gethostname getnameinfo recv_fds
         send_fds socket socketpair
-        IPPROTO_ICMP MSG_DONTWAIT SOCK_RAW SO_BINDTODEVICE if_nameindex inet_ntoa
+        IPPROTO_ICMP MSG_DONTWAIT SOCK_RAW SO_BINDTODEVICE if_nameindex if_nametoindex inet_ntoa
     """,
     "time": """
         CLOCK_BOOTTIME clock_gettime clock_gettime_ns gmtime localtime monotonic monotonic_ns

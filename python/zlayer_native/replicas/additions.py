@@ -29,6 +29,7 @@ class Additions(NamedTuple):
         anchors: for each of those paths, the folder from which its account must reach it.
         first_data: for new volumes by name, the copies that were seeded from its image.
         private_address: its address in its networks.
+        hostname: its host name, unless it keeps the node's.
     """
 
     folder: Path | None = None
@@ -41,6 +42,7 @@ class Additions(NamedTuple):
     first_data: Mapping[str, Path] = {}
     anchors: Mapping[str, str] = {}
     private_address: str | None = None
+    hostname: str | None = None
 
 
 NOTHING = Additions()

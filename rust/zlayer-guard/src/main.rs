@@ -10,6 +10,7 @@ mod guard;
 mod hold;
 mod logs;
 mod policy;
+mod resolver;
 mod start;
 mod sys;
 mod wire;
@@ -33,6 +34,8 @@ zlayer-guard: runs the replicas of a zlayer worker
       runs the command of `zlayerd lock`
   zlayer-guard launch DESCRIPTOR
       runs a program in a container
+  zlayer-guard resolve FOLDER UDP-DESCRIPTOR TCP-DESCRIPTOR STOP-DESCRIPTOR
+      starts the DNS server of a replica in a private network, in the background
   zlayer-guard discard DIR FOLDER...
       deletes the folders of containers and tasks; one that contains a mount is recorded in DIR
   zlayer-guard version
@@ -83,6 +86,9 @@ fn run(arguments: &[String]) -> Result<u8, String> {
             Ok(u8::from(!is_known))
         }
         ("launch", [descriptor]) => container::launch(descriptor),
+        ("resolve", [folder, udp, tcp, stop]) => resolver::start(Path::new(folder), udp, tcp, stop)
+            .map(|()| 0)
+            .map_err(|error| error.to_string()),
         ("discard", [dir, folders @ ..]) => Ok(container::discard(Path::new(dir), folders)),
         ("cat", files) => cat(files).map(|()| 0),
         ("version", []) => print(env!("CARGO_PKG_VERSION")).map(|()| 0),

@@ -85,7 +85,7 @@ class Boot:
         return [
             *(line for line in lines if " lo: " not in line and " eth0" not in line),
             *(str(path) for name in folders for path in (self.root / "run" / name).glob("*")),
-            *(name for name in self.names() if name.startswith("wireguard")),
+            *(name for name in self.names() if name.startswith(("wireguard", "zlayer-resolver"))),
         ]
 
     def power_off(self) -> None:

@@ -6,13 +6,14 @@ import shutil
 import socket
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.ports import free_port
 from tests.unit.replicas.check_subjects import RESTART, WORKER, programs
 from zlayer_native.replicas.checks import networks
-from zlayer_native.replicas.network import support
+from zlayer_native.replicas.network import resolver, support
 
 COMPLETE = dict.fromkeys(("apt-get", "ip", "nft", "wg", "modprobe"), "")
 
@@ -23,6 +24,7 @@ def warnings_with(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(support, "support_of", lambda _: "ready")
     monkeypatch.setattr(support, "overlapping_route", lambda _: "")
     monkeypatch.setattr(support, "find_program", shutil.which)
+    monkeypatch.setattr(resolver, "try_out", lambda: None)
     monkeypatch.setattr(networks, "_MODULE", tmp_path / "module")
     monkeypatch.setattr(networks, "_TUN", tmp_path / "tun")
 
@@ -58,6 +60,11 @@ def test_firewall_that_lets_no_connection_through_is_named(warnings_with):
     counters = 'counter packets 3 bytes 180 comment "outbound tried"'
     warning = warnings_with({"nft": f"echo '{counters}'"})["networks"]
     assert "firewall has denied all outbound TCP connections" in warning
+
+
+def test_resolver_that_cannot_start_is_named(warnings_with, monkeypatch):
+    monkeypatch.setattr(resolver, "try_out", Mock(side_effect=OSError("chroot failed")))
+    assert "no DNS at 127.0.0.11: chroot failed" in warnings_with({})["resolver"]
 
 
 def test_single_node_needs_no_wireguard(warnings_with):

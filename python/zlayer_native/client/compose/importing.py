@@ -32,7 +32,8 @@ from zlayer_native.model.text.yaml_text import ReadableDumper
 _ORDER = (
     *("name", "kind", "image", "pull", "init", "exec", "args", "user", "workdir", "needs"),
     *("replicas", "count", "retries", "backoff", "select", "arch", "place", "resources"),
-    *("env", "env_from_secret", "files", "volumes", "network", "aliases", "ports", "publish"),
+    *("env", "env_from_secret", "files", "volumes"),
+    *("network", "aliases", "hostname", "ports", "publish"),
     *("health", "route", "restart", "update", "disconnect", "stop", "logs"),
 )
 #: The ports of PostgreSQL, MySQL and MongoDB, which store passwords in their data.

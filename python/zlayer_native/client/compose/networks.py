@@ -34,12 +34,14 @@ class Networks:
         self._names: dict[str, str] = {}
 
     def carry_over(self, drafts: Sequence[Draft]) -> None:
-        """Set `network` and `aliases` of all services."""
+        """Set `network`, `aliases` and `hostname` of all services."""
         for draft in drafts:
             names = sorted({*self._networks_of(draft.name)})
             draft.document["network"] = names[0] if len(names) == 1 else names
+        hostnames = {draft.name: draft.peek("hostname") for draft in drafts}
         _set_aliases(drafts)
         for draft in drafts:
+            _set_hostname(draft, hostnames[draft.name])
             self._note_settings(draft)
             _note_mode(draft)
             hosts = draft.peek("extra_hosts") or ()
@@ -136,6 +138,17 @@ def _set_aliases(drafts: Sequence[Draft]) -> None:
             aliases.append(alias)
 
 
+def _set_hostname(draft: Draft, hostname: str | None) -> None:
+    """Set `hostname`, unless `_set_aliases` has left that name out, with a note."""
+    names = (draft.name, *draft.document.get("aliases", ()))
+    if not hostname or hostname.lower() not in map(str.lower, names):
+        return
+    if draft.is_job or not draft.networks:
+        draft.note("hostname", "left out; only a service in a private network can set it")
+    else:
+        draft.document["hostname"] = hostname
+
+
 def _take_claims(drafts: Sequence[Draft]) -> Iterator[tuple[Draft, str, str]]:
     """Yield (service, alias, Compose key) for each additional name that Docker resolves."""
     by_name = {draft.name: draft for draft in drafts}
@@ -143,8 +156,6 @@ def _take_claims(drafts: Sequence[Draft]) -> Iterator[tuple[Draft, str, str]]:
         for attachment in (draft.peek("networks") or {}).values():
             for alias in (attachment or {}).get("aliases", ()):
                 yield draft, alias, "networks.aliases"
-        if draft.peek("hostname"):
-            draft.note("hostname", "the program still sees its node's host name as its own")
         for key in ("container_name", "hostname"):
             if alias := draft.take(key):
                 yield draft, alias, key

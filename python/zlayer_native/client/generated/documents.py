@@ -2315,6 +2315,7 @@ class Service(TypedDict):
     singleton: NotRequired[bool]
     attached: NotRequired[bool]
     aliases: NotRequired[str | list[str]]
+    hostname: NotRequired[str | None]
     publish: NotRequired[str | int | list[str | int]]
     health: NotRequired[Health | None]
     route: NotRequired[Route | None]

@@ -3,7 +3,7 @@
 Generated from the Rust types by `make bridge`; never edited.
 """
 
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from zlayer_native.model.generated.spec import PublishedPort
 
@@ -24,6 +24,10 @@ class LocalReplica(TypedDict):
     """Fence of the replica."""
     address: str
     """Private address of the replica."""
+    hostname: NotRequired[str]
+    """The replica's host name; absent if it keeps its node's."""
+    own_names: NotRequired[list[str]]
+    """The names of its service. Inside the replica, they resolve to its own address."""
 
 
 class NetworkMembers(TypedDict):
@@ -33,6 +37,10 @@ class NetworkMembers(TypedDict):
     """The replicas, on all nodes. Each may reach all others."""
     names: dict[str, str]
     """The address of each service, by its names."""
+    hosts: NotRequired[dict[str, list[str]]]
+    """The addresses of replicas, by host name."""
+    tasks: NotRequired[dict[str, list[str]]]
+    """The addresses that `tasks.NAME` resolves to, by each name of a service."""
 
 
 class ServiceAddress(TypedDict):

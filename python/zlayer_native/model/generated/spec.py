@@ -380,6 +380,8 @@ class Network(TypedDict):
     """Names of the networks, within the project."""
     aliases: NotRequired[list[str]]
     """Additional names of the service in these networks."""
+    hostname: NotRequired[str | None]
+    """The host name of the service's replicas."""
     ports: NotRequired[list[PortDemand]]
     """
     The named ports in the replica's namespace. They replace `place.ports`, which are ports of

@@ -17,7 +17,12 @@ from zlayer_native.model.validation.fields import Switch, choice
 from zlayer_native.model.workload.blocks import Health, Restart, Update
 from zlayer_native.model.workload.fields import Replicas
 from zlayer_native.model.workload.files import FileName
-from zlayer_native.model.workload.network_fields import NETWORK_UNREADY_FIRST, Aliases, Published
+from zlayer_native.model.workload.network_fields import (
+    NETWORK_UNREADY_FIRST,
+    Aliases,
+    Hostname,
+    Published,
+)
 from zlayer_native.model.workload.spellings import means_job
 from zlayer_native.model.workload.workload import Errors, Workload
 
@@ -64,6 +69,8 @@ class Service(Workload):
             `static`.
         attached: programs that embed a `Worker` run the replicas, in place of `exec`.
         aliases: up to 16 more names of the service in its networks.
+        hostname: the host name of its replicas in a network. By default each slot has a name of
+            its own, but a service with a volume has its node's.
         publish: with `network`, up to 64 ports that are open on the nodes that run the service, as
             `[[ADDRESS:]NODE_PORT:]PORT[/udp]`: `"8080:80"`, `"127.0.0.1:9000:9000"`, `"53/udp"`,
             `"7000-7009"`. A single number is both the node's port and the replica's.
@@ -82,6 +89,7 @@ class Service(Workload):
     singleton: Switch = False
     attached: Switch = False
     aliases: Aliases = ()
+    hostname: Hostname | None = None
     publish: Published = ()
     health: Health | None = None
     route: Route | None = None
@@ -176,6 +184,9 @@ class Service(Workload):
         if self.aliases and not self.network:
             reason = "they are names in a private network, and there is none"
             yield ("aliases",), field_error(reason, "network: NAME beside it")
+        if self.hostname and not self.network:
+            reason = "without a private network, a replica has its node's host name"
+            yield ("hostname",), field_error(reason, "network: NAME beside it")
         if self.publish and not self.network:
             reason = "without a private network, the program listens on the node's ports itself"
             yield (

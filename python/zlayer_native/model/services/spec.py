@@ -145,6 +145,8 @@ def to_spec(service: Service) -> Spec:
         spec["certificates"] = dict(service.certificates)
     if service.aliases:
         spec["network"]["aliases"] = list(service.aliases)
+    if service.hostname:
+        spec["network"]["hostname"] = service.hostname
     if service.publish:
         spec["network"]["publish"] = published_to_spec(service.publish)
     return cast("Spec", spec)
@@ -258,6 +260,7 @@ def _network_keys(spec: Mapping[str, Any]) -> dict[str, Any]:
         "ports": _PORTS.from_spec(declared_ports(spec)),
         "network": names if names[1:] else names[0],
         "aliases": sorted(network.get("aliases", ())),
+        "hostname": network.get("hostname"),
         "publish": published_from_spec(spec),
     }
     return {key: value for key, value in keys.items() if value}

@@ -49,6 +49,7 @@ class ServiceKeywords(TypedDict, total=False):
     singleton: bool | None
     attached: bool | None
     aliases: Sequence[str] | None
+    hostname: str | None
     publish: Sequence[str] | Sequence[str | int] | None
     health: Mapping[str, Any] | BaseModel | None
     route: Mapping[str, Any] | BaseModel | None

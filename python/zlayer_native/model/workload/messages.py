@@ -29,7 +29,7 @@ OWN_KEYS = {
         "temporary", "keep_results_for", "outputs", "checkpoint", "interactive", "wait_for_reader",
     ),
     "service": (
-        "replicas", "singleton", "attached", "aliases", "publish", "health", "route",
+        "replicas", "singleton", "attached", "aliases", "hostname", "publish", "health", "route",
         "certificates", "restart", "update",
     ),
 }  # fmt: skip

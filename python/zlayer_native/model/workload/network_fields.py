@@ -1,4 +1,4 @@
-"""Types of the keys `network`, `aliases` and `publish`. Each keeps its items in a fixed order."""
+"""Types of the keys `network`, `aliases`, `hostname` and `publish`. Lists get a fixed order."""
 
 from __future__ import annotations
 
@@ -91,8 +91,9 @@ Networks = Annotated[
     _distinct(NETWORKS_MAX),
     _NAME_OR_LIST,
 ]
+Hostname = Annotated[Name, AfterValidator(_not_localhost)]
 Aliases = Annotated[
-    tuple[Annotated[Name, AfterValidator(_not_localhost)], ...],
+    tuple[Hostname, ...],
     _distinct(ALIASES_MAX),
     _NAME_OR_LIST,
 ]

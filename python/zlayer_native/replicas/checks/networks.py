@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from zlayer_native.replicas.checks.subject import Check, Subject, passed, warned
-from zlayer_native.replicas.network import firewalls, support
-from zlayer_native.replicas.network.places import PREFIX, Places
+from zlayer_native.replicas.network import firewalls, resolver, support
+from zlayer_native.replicas.network.places import PREFIX, RESOLVER_ADDRESS, Places
 from zlayer_native.replicas.settings import NetworkSettings
 
 _PACKAGES = {"ip": "iproute2", "nft": "nftables"}
@@ -25,13 +25,17 @@ _UFW_RULE = re.compile(
 
 
 def check_networks(subject: Subject) -> list[Check]:
-    """Check `networks`, and also `tunnel` if the daemon is root and has other nodes. Blocks."""
+    """Check `networks`, and as root also `resolver` and, with other nodes, `tunnel`. Blocks."""
     state = support.support_of(NetworkSettings(range=subject.network_range))
     if state == "not_root":
         reason = "`network` needs a daemon that runs as root, with CAP_NET_ADMIN and CAP_SYS_ADMIN"
         return [warned("networks", reason)]
     has_tunnel = subject.role == "worker" or subject.has_peers
-    return [_check_local_networks(subject), *([_check_tunnel(subject)] if has_tunnel else [])]
+    return [
+        _check_local_networks(subject),
+        *([_check_resolver()] if support.find_program("nft") else []),
+        *([_check_tunnel(subject)] if has_tunnel else []),
+    ]
 
 
 def _check_local_networks(subject: Subject) -> Check:
@@ -58,6 +62,16 @@ def _blocked_directions(link: str) -> list[str]:
         return firewalls.blocked_directions(link)
     except OSError:  # The node has no replica in a network.
         return []
+
+
+def _check_resolver() -> Check:
+    try:
+        resolver.try_out()
+    except OSError as error:
+        effect = f"replicas with `network` have only /etc/hosts, and no DNS at {RESOLVER_ADDRESS}"
+        needs = "The resolver needs CAP_SYS_CHROOT, CAP_SETUID and CAP_SETGID"
+        return warned("resolver", f"{effect}: {error}. {needs}")
+    return passed("resolver", f"replicas with `network` have DNS at {RESOLVER_ADDRESS}")
 
 
 def _check_tunnel(subject: Subject) -> Check:

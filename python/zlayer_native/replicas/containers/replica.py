@@ -99,6 +99,12 @@ def contain(
     network_keys, name_files = _network(replica, additions, folder, version)
     mounts = oci.anchored([*name_files, *mounts], additions.anchors)
     config = view.configuration(root, run_folder, cwd, mounts, declared["place"]["memory_bytes"])
+    if additions.hostname:
+        # The guard of 0.4.0 ignores the annotation, so it can still restart this replica after a
+        # downgrade. It fails on the key `hostname`, instead of ignoring what the user has declared.
+        config["annotations"] = {"zlayer.hostname": additions.hostname}
+        if "hostname" in (declared.get("network") or ()):
+            config["hostname"] = additions.hostname
     has_account = declared.get("project") and declared["user"]
     if root.layers and spec["user"] and low_ports(replica) and not has_account:
         oci.allow_low_ports(config)
@@ -123,12 +129,14 @@ def _network(
     """Return the container's keys for its network, and the files by which it resolves names."""
     if "network" in replica["spec"]:
         places, fence = Places(folder), replica["fence"]
-        files = {"/etc/hosts": places.hosts_file(fence), "/etc/resolv.conf": places.resolver_file}
+        etc = places.replica_etc(fence)
+        files = {f"/etc/{name}": etc / name for name in ("hostname", "resolv.conf")}
+        files["/etc/hosts"] = places.hosts_file(fence)
         mounts = [oci.bind(file, at, read_only=True) for at, file in files.items()]
         if not replica["spec"].get("image"):
             # Use an overlay, because a mount on a file in the host's /etc would vanish when the
             # host replaces that file.
-            overlay = oci.special("overlay", "/etc", "ro", f"lowerdir={places.etc}:/etc")
+            overlay = oci.special("overlay", "/etc", "ro", f"lowerdir={etc}:/etc")
             mounts.append(overlay | {"source": "/etc"})
         return {"network": str(places.namespace(fence))}, mounts
     if version >= _HOSTS_FROM and (hosts := _hosts(replica, additions)):

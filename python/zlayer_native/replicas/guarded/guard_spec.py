@@ -80,6 +80,8 @@ def guard_spec(
     own_folder = workdir or str(make_workdir(folder, folder_of(replica), account.ids))
     if account.root and not is_image:
         base["HOME"] = own_folder
+    if additions.hostname:
+        base["HOSTNAME"] = additions.hostname
     prepared = {"REPLICA_DIR": own_folder, **additions.variables}
     prepared |= restart_variables(replica, version)
     prepared |= prepare_volumes(replica, folder, account.ids, additions)

@@ -13,6 +13,7 @@ from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
 from zlayer_native.replicas.isolation.faults import text_of
 from zlayer_native.replicas.network import kernel, name_files
 from zlayer_native.replicas.network.lingering import Lingering, wait_until_sent
+from zlayer_native.replicas.network.names import Names
 from zlayer_native.replicas.network.places import REPLICA_LINK, Places
 from zlayer_native.replicas.network.reservations import Reservations
 from zlayer_native.replicas.network.rules import LoopbackPort, hub_rules, range_of
@@ -70,6 +71,7 @@ class Hub:
         self._file = places.folder / "wanted.json"
         self._uplink = Uplink(places, settings.mtu)
         self._tunnel = Tunnel(places, settings, private_key)
+        self._names = Names(places)
         self._reservations = Reservations(settings.port)
         self._lingering = Lingering(places)
         self._stale_flows = StaleFlows(places)
@@ -210,14 +212,15 @@ class Hub:
         replicas = {replica["fence"]: replica["address"] for replica in wanted["map"]["replicas"]}
         with kernel.inside(self._places.hub):
             links = {name for name in kernel.links() if name.startswith(REPLICA_LINK)}
-        for fence, address in replicas.items():
+        files = name_files.NameFiles(wanted["map"], node["host"])
+        for replica in wanted["map"]["replicas"]:
+            fence, address = replica["fence"], replica["address"]
             needed = wanted["needed"].get(str(fence), {})
             try:
-                text = name_files.hosts_text(wanted["map"], address, node["host"], needed)
-                name_files.rewrite(self._places.hosts_file(fence), text)
                 kernel.make_namespace(self._places.namespace(fence), alive.get(fence))
                 if fence not in self._attached or _link(fence) not in links:
                     self._attach(fence, address, node["hub"], has_link=_link(fence) in links)
+                self._names.update(replica, files, needed)
                 outcome.attached[fence] = address
             except Exception as error:
                 outcome.faults[fence] = text_of(error)
@@ -270,7 +273,7 @@ class Hub:
 
     def _remove_namespaces(self, kept: set[int]) -> None:
         for fence in self._places.fences() - kept:
-            self._places.hosts_file(fence).unlink(missing_ok=True)
+            self._names.remove(fence)
             kernel.remove_namespace(self._places.namespace(fence))
 
 

@@ -86,6 +86,11 @@ class Keeper:
         held = (port["declared"] for port in published if not port["is_inherited"])
         return {port["port"] for port in held if not port.get("udp")}
 
+    def hostname(self, fence: int) -> str | None:
+        """Return the host name of an attached replica; None if it keeps the node's."""
+        replicas = self._tried["map"]["replicas"] if self._tried else ()
+        return next((local.get("hostname") for local in replicas if local["fence"] == fence), None)
+
     async def attach(self, fence: int, needed: Mapping[str, str]) -> tuple[str, str]:
         """Wait until a replica's network namespace is ready; return its address and its host's.
 

@@ -37,7 +37,7 @@ class Networks:
         self._has_checked = True
 
     async def attach(self, replica: NewReplica, additions: Additions) -> Additions:
-        """Wait for a replica's namespace, and add its address.
+        """Wait for a replica's namespace, and add its address and its host name.
 
         Raises:
             CannotStart: it has no namespace. It never falls back to the node's network.
@@ -50,7 +50,8 @@ class Networks:
             variable = f"{name}_HOST".upper().replace("-", "_").replace(".", "_")
             if variables.get(variable) == needed_address:
                 variables[variable] = from_inside(needed_address, host)
-        return additions._replace(variables=variables, private_address=address)
+        hostname = self._open().hostname(replica["fence"])
+        return additions._replace(variables=variables, private_address=address, hostname=hostname)
 
     def check_ports(self, replica: NewReplica) -> None:
         """Raise `CannotStart` while a fixed port of the replica is still published on this node.

@@ -10,6 +10,8 @@ from pathlib import Path
 PREFIX = "zlayer-"
 #: The name by which a replica in a network reaches its node.
 NODE_NAME = "host.docker.internal"
+#: The address of each replica's DNS resolver, as under Docker.
+RESOLVER_ADDRESS = "127.0.0.11"
 #: The name of the interface that connects the hub (the node's router namespace) to the host.
 UPLINK = "host"
 #: The name prefix of the interfaces that connect the hub to replicas.
@@ -28,7 +30,7 @@ class Places:
         self.tunnel = f"zlwg-{suffix}"
         self.hub = _NAMESPACES / self.name
         self.folder = Path("/run/zlayer-network", suffix)
-        #: A sandbox sees this folder on top of the host's /etc.
+        #: What `replica_etc` is to later replicas, for all those that 0.4.0 started.
         self.etc = self.folder / "etc"
         self.resolver_file = self.etc / "resolv.conf"
 
@@ -43,6 +45,14 @@ class Places:
     def hosts_file(self, fence: int) -> Path:
         """Return the file that is a replica's /etc/hosts."""
         return self.folder / f"{fence}.hosts"
+
+    def names_folder(self, fence: int) -> Path:
+        """Return the folder that a replica's resolver is confined to."""
+        return self.folder / f"{fence}.names"
+
+    def replica_etc(self, fence: int) -> Path:
+        """Return the folder of a replica's resolv.conf, which a sandbox sees on top of /etc."""
+        return self.names_folder(fence) / "etc"
 
     def fences(self) -> set[int]:
         """Return the fences of the replicas that have a namespace."""

@@ -8,7 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -42,7 +42,13 @@ def find_program(name: str) -> str | None:
     return shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin:/usr/bin")
 
 
-def run(name: str, *arguments: str, text: str = "") -> str:
+def run(
+    name: str,
+    *arguments: str,
+    text: str = "",
+    pass_fds: Sequence[int] = (),
+    env: Mapping[str, str] | None = None,
+) -> str:
     """Run a program in this thread's network namespace, and return its output. Blocks.
 
     Raises:
@@ -57,6 +63,8 @@ def run(name: str, *arguments: str, text: str = "") -> str:
             capture_output=True,
             timeout=_PROGRAM_SECS,
             check=False,
+            pass_fds=pass_fds,
+            env=env,
             start_new_session=True,
         )
     except subprocess.TimeoutExpired:

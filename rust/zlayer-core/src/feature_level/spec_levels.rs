@@ -34,8 +34,8 @@ use crate::resources::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
-    Artifact, Disconnect, Health, Kind, Limit, Logs, MIDDLEWARES_LEVEL, Network, Probe,
-    ReplicaFile, Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec,
+    Artifact, Disconnect, HOSTNAME_LEVEL, Health, Kind, Limit, Logs, MIDDLEWARES_LEVEL, Network,
+    Probe, ReplicaFile, Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec,
     VERSION_HISTORY_LEVEL, Volume,
 };
 use crate::workload::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
@@ -131,11 +131,12 @@ impl Spec {
             },
             if pids.is_none() { FIRST } else { 7 },
             if image.is_some() || *sandbox { 5 } else { FIRST },
-            network
-                .as_deref()
-                .map_or(FIRST, |Network { names: _, aliases: _, ports: _, publish: _ }| {
-                    NETWORKS_LEVEL
-                }),
+            network.as_deref().map_or(
+                FIRST,
+                |Network { names: _, aliases: _, hostname, ports: _, publish: _ }| {
+                    if hostname.is_none() { NETWORKS_LEVEL } else { HOSTNAME_LEVEL }
+                },
+            ),
             if *init && files_at.is_empty() && !reachable_route { FIRST } else { 6 },
             if volumes.values().any(|volume| volume.seed) { 6 } else { FIRST },
             health.as_ref().map_or(FIRST, health_level),

@@ -1,4 +1,5 @@
 //! The rules for names and labels, and names that are qualified by a project.
 
+pub(crate) mod hash;
 pub mod labels;
 pub mod qualified;

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::level_range::FeatureLevel;
+use crate::names::hash::stable_hash;
 
 /// Level from which the log records the machines of nodes.
 pub const MACHINES_LEVEL: FeatureLevel = 7;
@@ -27,11 +28,9 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Hash the texts. The hashes are stored, so the function (FNV-1a) must stay.
+    /// Hash the texts.
     pub fn new(id: &str, boot: &str, folder: &str, address: &str) -> Self {
-        let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        let [id, boot, folder, address] =
-            [id, boot, folder, address].map(|text| text.bytes().fold(0x811C_9DC5, step));
+        let [id, boot, folder, address] = [id, boot, folder, address].map(stable_hash);
         Self { id, boot, folder, address }
     }
 

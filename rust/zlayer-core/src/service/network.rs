@@ -30,6 +30,9 @@ pub struct Network {
     /// Additional names of the service in these networks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
+    /// The host name of the service's replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hostname: Option<String>,
     /// The named ports in the replica's namespace. They replace `place.ports`, which are ports of
     /// the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -110,6 +113,11 @@ impl Network {
         check_names("aliases", &self.aliases, ALIASES_MAX)?;
         if self.aliases.iter().any(|alias| alias.eq_ignore_ascii_case("localhost")) {
             return invalid("aliases", "localhost is each replica's own name: choose another");
+        }
+        if let Some(name) = &self.hostname
+            && (!is_name(name) || name.eq_ignore_ascii_case("localhost"))
+        {
+            return invalid("hostname", format!("a name other than localhost: {NAME_RULE}"));
         }
         if self.publish.len() > PUBLISHED_MAX {
             return invalid("publish", format!("at most {PUBLISHED_MAX} ports"));

@@ -122,7 +122,7 @@ impl State {
         let before = self.declared_service(&after.name);
         let has_mounts = |service| Mount::all_of(service).next().is_some();
         if !has_mounts(after) && !before.is_some_and(has_mounts) {
-            return Vec::new();
+            return self.hostname_warning(after).into_iter().collect();
         }
         let app = before.and_then(|before| self.application_of(before));
         self.warn_of_volumes(app, &[(after.name.as_str(), Some(after))].into(), &[])
@@ -174,7 +174,8 @@ impl State {
             }
         }
 
-        let mut warnings = Vec::new();
+        let mut warnings: Vec<_> =
+            changes.values().flatten().filter_map(|after| self.hostname_warning(after)).collect();
         let mut sources = Vec::<Source<'_>>::new();
         for old in old_mounts() {
             let is_kept =
@@ -202,6 +203,12 @@ impl State {
         let unpaired = added.iter().enumerate().filter(is_unpaired);
         warnings.extend(unpaired.filter_map(|(_, new)| self.namesake_warning(new)));
         truncate_warnings(warnings)
+    }
+
+    /// Warn of a new host name, which leaves the data under the old name unused.
+    fn hostname_warning(&self, after: &ServiceRecord) -> Option<VolumeWarning> {
+        let text = self.declared_service(&after.name)?.hostname_warning(after)?;
+        Some(VolumeWarning { service: local_name(&after.name).to_owned(), text })
     }
 
     /// Return a service, unless it is being removed: a new declaration then shares nothing with it but the name.

@@ -53,6 +53,10 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
     let init_namespace = |kind| json!({"type": kind, "path": format!("/proc/{init}/ns/{kind}")});
     let pids = if launch.container.init { init_namespace("pid") } else { json!({"type": "pid"}) };
     let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), pids];
+    if let Some(hostname) = config.pointer("/annotations/zlayer.hostname").cloned() {
+        config["hostname"] = hostname;
+        namespaces.push(json!({"type": "uts"}));
+    }
     if is_rootless {
         // Map the program's user to the worker's account, so that the worker owns every file that
         // the program writes.

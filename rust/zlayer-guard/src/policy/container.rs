@@ -17,7 +17,8 @@ pub(crate) struct Container {
     /// The text of an OCI configuration, without namespaces, and without the process's arguments
     /// and variables. The source of a mount with the key `pinned` is opened without following
     /// symlinks. If the key's value is a path, it is the source's anchor: the part below it is
-    /// opened as the container's user.
+    /// opened as the container's user. The annotation `zlayer.hostname` gives the container a host
+    /// name of its own.
     pub(crate) config: String,
     /// The folders of the image's layers, the top one first. Without any, the root is empty.
     pub(crate) layers: Vec<PathBuf>,

@@ -17,7 +17,7 @@ const INTO_CGROUP: u64 = 0x2_0000_0000;
 /// Run `child` in a new process, which exits with 127 if that returns; return its pid.
 ///
 /// `child` receives the result of joining the cgroup whose directory is `group`.
-pub(super) fn fork(group: Option<&File>, child: impl FnOnce(io::Result<()>)) -> io::Result<i32> {
+pub(crate) fn fork(group: Option<&File>, child: impl FnOnce(io::Result<()>)) -> io::Result<i32> {
     let (pid, move_into) = match clone(group) {
         // A kernel before 5.7, or a sandbox that does not know the call.
         Err(_) if group.is_some() => (clone(None)?, group),

@@ -4,7 +4,7 @@ pub(crate) mod cgroup;
 pub(crate) mod clock;
 pub(crate) mod deletion;
 pub(crate) mod fds;
-mod fork;
+pub(crate) mod fork;
 pub(crate) mod listeners;
 pub(crate) mod marks;
 pub(crate) mod network;

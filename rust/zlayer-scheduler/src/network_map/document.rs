@@ -50,6 +50,12 @@ pub struct LocalReplica {
     pub fence: u64,
     /// Private address of the replica.
     pub address: Ipv4Addr,
+    /// The replica's host name; absent if it keeps its node's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hostname: Option<String>,
+    /// The names of its service. Inside the replica, they resolve to its own address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub own_names: Vec<String>,
 }
 
 /// The members of one network.
@@ -60,6 +66,12 @@ pub struct NetworkMembers {
     pub members: SortedSet<Ipv4Addr>,
     /// The address of each service, by its names.
     pub names: SortedMap<String, Ipv4Addr>,
+    /// The addresses of replicas, by host name.
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub hosts: SortedMap<String, Vec<Ipv4Addr>>,
+    /// The addresses that `tasks.NAME` resolves to, by each name of a service.
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub tasks: SortedMap<String, Vec<Ipv4Addr>>,
 }
 
 /// The stable address of a service.

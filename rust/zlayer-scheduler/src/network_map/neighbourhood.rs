@@ -1,6 +1,6 @@
 //! Finds the replicas that are relevant to one node, and builds the node's network map from them.
 
-use core::net::SocketAddr;
+use core::net::{Ipv4Addr, SocketAddr};
 use zlayer_collections::{SortedMap, SortedSet};
 
 use zlayer_core::node::network_support::{NetworkSupport, NodeNetwork};
@@ -22,6 +22,26 @@ struct Placed<'a> {
     slot: u32,
     replica: &'a ReplicaRecord,
     spec: &'a Spec,
+}
+
+impl Placed<'_> {
+    fn name(&self) -> String {
+        self.service.replica_name(self.spec, self.slot)
+    }
+
+    fn service_names(&self) -> impl Iterator<Item = String> {
+        let names = self.spec.network.iter().flat_map(|network| self.service.names_in(network));
+        names.map(str::to_owned)
+    }
+
+    fn as_local(&self, address: Ipv4Addr) -> LocalReplica {
+        LocalReplica {
+            fence: self.replica.fence,
+            address,
+            hostname: (!self.spec.keeps_node_hostname()).then(|| self.name()),
+            own_names: self.service_names().collect(),
+        }
+    }
 }
 
 fn placed(service: &ServiceRecord) -> impl Iterator<Item = Placed<'_>> {
@@ -113,7 +133,7 @@ impl<'a> Neighbourhood<'a> {
             let route = address.zip(private_route(other.spec));
             map.routed.extend(route.map(|(address, port)| ReplicaPort { address, port }));
             if node == self.node {
-                map.replicas.extend(address.map(|address| LocalReplica { fence, address }));
+                map.replicas.extend(address.map(|address| other.as_local(address)));
                 if address.is_none() && other.spec.network.is_some() {
                     faults.insert(fence, RANGE_FULL.to_owned());
                 }
@@ -140,6 +160,9 @@ impl<'a> Neighbourhood<'a> {
         for service in self.services() {
             self.add_service(&mut map, local, service, endpoints);
             self.add_published(&mut map, local, service, endpoints);
+        }
+        for service in self.state.network_users() {
+            self.add_replica_names(&mut map, local, service, endpoints);
         }
         map
     }
@@ -248,6 +271,38 @@ impl<'a> Neighbourhood<'a> {
         }
         let targets = targets.iter().filter_map(address_of).collect();
         map.services.push(ServiceAddress { address, targets });
+    }
+
+    /// Add the host names of a service's or job's replicas, and the list for `tasks.NAME`.
+    fn add_replica_names(
+        &self,
+        map: &mut NetworkMap,
+        local: &NodeNetwork,
+        service: &ServiceRecord,
+        endpoints: &SortedSet<u64>,
+    ) {
+        let is_near = |other: &Placed<'_>| !self.shared(service, other.spec).is_empty();
+        let replicas: Vec<_> = placed(service).filter(is_near).collect();
+        // During an update, the two replicas of a slot share a host name. The name moves to the new
+        // replica when the service's connections do.
+        let are_namesakes = |old: &Placed<'_>, new: &Placed<'_>| {
+            old.slot == new.slot && old.spec.hostname() == new.spec.hostname()
+        };
+        for namesakes in replicas.chunk_by(are_namesakes) {
+            let holder = self.targets(namesakes.to_vec(), endpoints).pop();
+            for other in namesakes {
+                let address = other.replica.host_number.map(|number| local.address(number));
+                for network in self.shared(service, other.spec) {
+                    let network = map.networks.entry(network).or_default();
+                    if holder.is_some_and(|holder| holder.replica.fence == other.replica.fence) {
+                        network.hosts.entry(other.name()).or_default().extend(address);
+                    }
+                    for name in other.service_names().filter(|_| !other.replica.stopping) {
+                        network.tasks.entry(name).or_default().extend(address);
+                    }
+                }
+            }
+        }
     }
 
     /// Add a service's published ports. Each address of a port is listed separately, oldest first,

@@ -106,7 +106,15 @@ def test_other_names_become_aliases_and_texts_keep_them():
     assert values(result, "aliases") == {"cache": ["a", "c", "l"], "api": ["h"]}
     assert values(result, "env") == {"web": variables}
     assert values(result, "needs") == {"web": ["cache"]}
-    assert named(result) == {"hostname (api)"}
+    assert values(result, "hostname") == {"api": "h"}
+    assert not named(result)
+
+
+def test_a_host_name_is_left_out_only_if_it_is_ambiguous_or_invalid():
+    hostnames = {"mq": "mq", "a": "same", "b": "same", "c": "localhost"}
+    result = imported({name: {"hostname": hostname} for name, hostname in hostnames.items()})
+    assert values(result, "hostname") == {"mq": "mq"}
+    assert named(result) == {"hostname (a, b)", "hostname (c)"}
 
 
 def test_an_ambiguous_alias_leads_nowhere():

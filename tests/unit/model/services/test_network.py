@@ -46,6 +46,7 @@ def test_ports_belong_to_the_network():
     "keys",
     [
         {},
+        {"hostname": "mq.example.org"},
         {"network": ["b", "a"], "aliases": ["y", "x"], "ports": {"http": "auto"}},
         {"publish": ["53/udp", "53", "7000-7002:8000-8002", "10.0.0.1:7003:8003"]},
         {"stop": {"unready_first": "0s"}},
@@ -79,6 +80,9 @@ def test_a_replica_leaves_the_endpoints_before_it_stops():
         ({"network": [*"abcdefghi"]}, "at most 8"),
         ({"network": None, "aliases": "a"}, "aliases.*network: NAME"),
         ({"network": None, "publish": 80}, "publish.*network: NAME"),
+        ({"network": None, "hostname": "mq"}, "hostname.*network: NAME"),
+        ({"hostname": "x" * 64}, "hostname"),
+        ({"hostname": "localhost"}, "the replica itself"),
         ({"aliases": ["a", "A"]}, "twice"),
         ({"aliases": ["Web"]}, "the service's name"),
         ({"aliases": ["a\n10.0.0.1 b"]}, "not a name"),

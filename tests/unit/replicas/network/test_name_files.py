@@ -18,12 +18,34 @@ def test_a_replica_knows_the_names_of_its_own_networks_before_the_machines(monke
         "shop": {"members": ["10.199.0.4"], "names": names},
         "wiki": {"members": ["10.199.0.5"], "names": {"wiki": "10.199.0.9"}},
     }
-    lines = name_files.hosts_text({"networks": networks}, "10.199.0.4", HOST, {}).splitlines()
+    files = name_files.NameFiles({"networks": networks}, HOST)
+    lines = files.hosts({"address": "10.199.0.4"}, {}).splitlines()
     assert [line for line in lines[2:] if not line.startswith("10.199.0.4 ")] == [
         "10.199.0.7 db",
+        f"{HOST} host.docker.internal",
         "192.0.2.5 nas",
+    ]
+
+
+def test_the_host_name_comes_first_and_the_machine_hides_no_peer(monkeypatch):
+    monkeypatch.setattr(name_files, "_read", lambda _: "192.0.2.5 broker\n")
+    shop = {"members": ["10.199.0.4"], "names": {"MyCache": "10.199.0.7"}, "hosts": {"broker": []}}
+    replica = {"address": "10.199.0.4", "hostname": "redis", "own_names": ["MyCache"]}
+    text = name_files.NameFiles({"networks": {"shop": shop}}, HOST).hosts(replica, {})
+    assert text.splitlines()[2:] == [
+        "10.199.0.4 redis",
+        "10.199.0.4 MyCache mycache",
         f"{HOST} host.docker.internal",
     ]
+
+
+def test_the_resolver_forwards_to_all_of_the_nodes_servers(monkeypatch):
+    servers = ("127.0.0.53", "::1", "fe80::1%lo", "fe80::2%gone")
+    settings = "".join(f"nameserver {server}\n" for server in servers) + "search lan\n"
+    monkeypatch.setattr(name_files, "_read", lambda _: settings)
+    files = name_files.NameFiles({"networks": {}}, HOST)
+    assert files.upstreams.split() == ["127.0.0.53:53", "[::1]:53", "[fe80::1%1]:53"]
+    assert files.resolv_conf == "nameserver 127.0.0.11\nsearch lan\noptions ndots:0\n"
 
 
 @pytest.mark.parametrize(

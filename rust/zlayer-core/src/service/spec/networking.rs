@@ -57,6 +57,9 @@ impl Spec {
         if self.is_job() && !(network.aliases.is_empty() && network.publish.is_empty()) {
             return invalid("network", "only a service has aliases and published ports");
         }
+        if self.is_job() && network.hostname.is_some() {
+            return invalid("hostname", "only a service can set its host name");
+        }
         if !self.place.ports.is_empty() {
             return invalid("place.ports", "empty in a network: use network.ports");
         }

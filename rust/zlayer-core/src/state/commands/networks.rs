@@ -174,15 +174,27 @@ fn check_names(
     (service, ours): Declared<'_>,
     (other, theirs): Declared<'_>,
 ) -> Result<(), Refusal> {
-    let is_taken = |name: &&str, theirs| {
-        other.names_in(theirs).any(|taken: &str| taken.eq_ignore_ascii_case(name))
+    let is_taken = |name: &&str, theirs: &Network| {
+        other
+            .names_in(theirs)
+            .chain(theirs.hostname.as_deref())
+            .any(|taken| taken.eq_ignore_ascii_case(name))
     };
     if let Some((ours, theirs)) = ours.network.as_deref().zip(theirs.network.as_deref())
         && project_of(&service.name) == project_of(&other.name)
         && let Some(network) = ours.common_with(theirs)
-        && let Some(name) = service.names_in(ours).find(|name| is_taken(name, theirs))
+        && let Some(name) = service
+            .names_in(ours)
+            .chain(ours.hostname.as_deref())
+            .find(|name| is_taken(name, theirs))
     {
-        let field = if name == local_name(&service.name) { "name" } else { "aliases" };
+        let field = if name == local_name(&service.name) {
+            "name"
+        } else if ours.hostname.as_deref() == Some(name) {
+            "hostname"
+        } else {
+            "aliases"
+        };
         let reason = format!(
             "{name} is a name of service {} in the network {network}: choose another, or remove it there first",
             local_name(&other.name)

@@ -11,6 +11,7 @@ mod gangs;
 mod gpu_week;
 mod gpus;
 mod histories;
+mod hostnames;
 mod interruptions;
 mod needs;
 mod networks;

@@ -4,6 +4,7 @@ use core::net::Ipv4Addr;
 use zlayer_collections::SortedSet;
 
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
 use zlayer_core::project::ProjectRecord;
@@ -17,8 +18,8 @@ use crate::network_map::{Neighbourhood, NetworkMap};
 use crate::scheduling::{ReplicaCause, ReplicaState};
 use crate::verdict::{HealthState, ServiceFacts};
 
-const A: NodeId = 1_000;
-const B: NodeId = 1_001;
+pub(super) const A: NodeId = 1_000;
+pub(super) const B: NodeId = 1_001;
 const C: NodeId = 1_002;
 
 fn announce(rig: &mut Rig, node_id: NodeId, change: fn(&mut NodeNetwork)) {
@@ -34,9 +35,13 @@ fn announce(rig: &mut Rig, node_id: NodeId, change: fn(&mut NodeNetwork)) {
 }
 
 fn cluster() -> Rig {
-    let mut rig = Rig::at_level(7, &[], 10_000);
+    cluster_at(7)
+}
+
+pub(super) fn cluster_at(level: FeatureLevel) -> Rig {
+    let mut rig = Rig::at_level(level, &[], 10_000);
     for _ in [A, B, C] {
-        let node = rig.add_node(4, Some(7));
+        let node = rig.add_node(4, Some(level));
         announce(&mut rig, node, |_| {});
     }
     let project = Box::new(ProjectRecord { user: Some("red".into()), ..ProjectRecord::new("red") });
@@ -46,7 +51,7 @@ fn cluster() -> Rig {
 }
 
 /// Declare a service that listens on port 80 in a network.
-fn member(network: &str, node: Option<NodeId>) -> Spec {
+pub(super) fn member(network: &str, node: Option<NodeId>) -> Spec {
     let ports = vec![PortDemand { name: "http".into(), port: 80 }];
     let network = Network { names: vec![network.into()], ports, ..Network::default() };
     let mut spec = Spec { sandbox: true, network: Some(Box::new(network)), ..quick_service(0) };
@@ -73,7 +78,7 @@ fn on_host(port: u16) -> Spec {
     spec
 }
 
-fn map(rig: &Rig, node: NodeId) -> NetworkMap {
+pub(super) fn map(rig: &Rig, node: NodeId) -> NetworkMap {
     let around = Neighbourhood::new(&rig.state, node);
     let fleet = rig.planner.fleet();
     let endpoints = |service| fleet.reachability.endpoints(service, &fleet.view);
@@ -81,7 +86,7 @@ fn map(rig: &Rig, node: NodeId) -> NetworkMap {
 }
 
 /// Return the addresses of a service's replicas, as users are shown them.
-fn addresses(rig: &Rig, name: &str) -> Vec<Ipv4Addr> {
+pub(super) fn addresses(rig: &Rig, name: &str) -> Vec<Ipv4Addr> {
     let reachability = &rig.planner.fleet().reachability;
     let replicas = rig.state.service(name).unwrap().replicas();
     replicas.map(|(_, replica)| reachability.address_of(replica).parse().unwrap()).collect()

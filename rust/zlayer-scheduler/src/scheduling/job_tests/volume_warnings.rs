@@ -21,14 +21,14 @@ fn database(volumes: &[&str]) -> Spec {
 }
 
 /// Return the warnings about a declaration of `db`.
-fn apply_warnings(rig: &mut Rig, replicas: u32, spec: Spec) -> Vec<String> {
+pub(super) fn apply_warnings(rig: &mut Rig, replicas: u32, spec: Spec) -> Vec<String> {
     rig.commit_proposed();
     rig.propose("db", ServiceVerb::Apply { replicas: Some(replicas), spec: spec.into() }).unwrap();
     let after = &rig.proposed.last().unwrap().service;
     rig.state.volume_warnings(after).into_iter().map(|warning| warning.text).collect()
 }
 
-fn release_warnings(rig: &mut Rig, app: &str, verb: ApplicationVerb) -> Vec<String> {
+pub(super) fn release_warnings(rig: &mut Rig, app: &str, verb: ApplicationVerb) -> Vec<String> {
     let before = rig.state.clone();
     request_app(rig, app, verb).unwrap();
     let warnings = before.release_volume_warnings(&rig.state, app);
@@ -37,7 +37,7 @@ fn release_warnings(rig: &mut Rig, app: &str, verb: ApplicationVerb) -> Vec<Stri
 }
 
 #[track_caller]
-fn assert_begin_with(warnings: &[String], beginnings: &[&str]) {
+pub(super) fn assert_begin_with(warnings: &[String], beginnings: &[&str]) {
     let matches = warnings.iter().zip(beginnings).all(|(text, start)| text.starts_with(start));
     assert!(matches && warnings.len() == beginnings.len(), "{warnings:#?}");
 }
