@@ -8,9 +8,11 @@ from __future__ import annotations
 import contextlib
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import httpx
+import psutil
 
 from tests.compat.stored.site import Site
 from tests.harness import eventually
@@ -44,7 +46,19 @@ def own_network() -> Iterator[None]:
     """Puts this thread, and all that it starts, into a namespace that has only loopback."""
     with network_namespace():
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        yield
+        try:
+            yield
+        finally:
+            _end_resolvers()
+
+
+def _end_resolvers() -> None:
+    """Kills the resolvers in this thread's namespace, which outlive a killed worker."""
+    for process in psutil.process_iter():
+        with contextlib.suppress(OSError, psutil.NoSuchProcess):
+            is_here = Path("/proc/thread-self/ns/net").samefile(f"/proc/{process.pid}/ns/net")
+            if is_here and process.name() == "zlayer-resolver":
+                process.kill()
 
 
 def is_offered(running: Site) -> bool:
