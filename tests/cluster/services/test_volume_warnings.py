@@ -84,3 +84,30 @@ def test_a_shared_volume_that_loses_all_users_is_named_once(caller: Caller, tmp_
     for option in ("--dry-run", "--wait"):
         warnings = apply(caller, write(tmp_path, web={}, thumbnails={}), option)
         assert warnings.count("volume media is left unused") == 1, option
+
+
+def test_a_volume_that_gives_its_path_to_another_is_named(caller: Caller, tmp_path: Path) -> None:
+    def mount(**paths: str) -> str:
+        volumes = {name: {"at": path} for name, path in paths.items()}
+        service = {"name": "wiki", "exec": ["true"], "sandbox": True, "replicas": 0}
+        (file := tmp_path / "wiki.yaml").write_text(json.dumps(service | {"volumes": volumes}))
+        return apply(caller, file)
+
+    mount(data="/old")
+    assert "its data is in" not in mount(data="/pages")
+    warnings = mount(data="/cache", data2="/pages")
+    assert "/pages gets volume data2, but its data is in volume data" in warnings
+
+
+def test_the_commands_work_when_a_volume_becomes_shared_and_its_service_stops_slowly(
+    caller: Caller, tmp_path: Path
+) -> None:
+    apply(caller, write(tmp_path, store={"rows": {}}), "--wait")
+    caller.sh("store", 'echo order-17 >"$VOLUME_ROWS/table"')
+    file = write(tmp_path, store={"rows": {"shared": True}})
+    slow = {"exec": ["sh", "-c", "trap '' TERM; sleep 600"], "stop": {"timeout": "2s"}}
+    file.write_text(json.dumps(json.loads(file.read_text()) | slow))
+    for command in commands_in(apply(caller, file, "--wait")):
+        caller.shown(*shlex.split(command), cwd=tmp_path)
+    caller.api.services.wait("store", PATIENCE)
+    assert caller.sh("store", 'cat "$VOLUME_ROWS/table"') == "order-17\n"

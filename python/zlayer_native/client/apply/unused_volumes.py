@@ -1,6 +1,6 @@
-"""Warnings about volumes that need a view of all services and jobs of one `apply`.
+"""Warnings about data that an `apply` leaves behind, where the cluster gives none.
 
-The cluster gets those parts one at a time, and warns of what a single part leaves unused.
+The cluster gets the parts one at a time, and warns of what a single part leaves unused.
 """
 
 from __future__ import annotations
@@ -42,6 +42,22 @@ async def warn_of_dropped_shared(backend: ApplyBackend, parts: Sequence[Part]) -
 
 def _shares(part: Part, name: str) -> bool:
     return name in part.workload.volumes and part.workload.volumes[name].shared
+
+
+def displaced_volumes(part: Part) -> Iterator[str]:
+    """Warn of each volume that moves to another path, while a different one takes its place.
+
+    That happens when `import` numbers volumes of one name, and an edit has changed their order.
+    """
+    volumes = part.workload.volumes
+    by_path = {volume.at: name for name, volume in volumes.items() if volume.at}
+    for name, before in (part.current["spec"].get("volumes", {}) if part.current else {}).items():
+        successor = by_path.get(before.get("at") or "", name)
+        if successor != name and name in volumes and not (before.get("host") or volumes[name].host):
+            yield (
+                f"warning: {before['at']} gets volume {successor}, but its data is in volume"
+                f" {name}: to keep the data there, exchange the two names"
+            )
 
 
 async def renamed_services(

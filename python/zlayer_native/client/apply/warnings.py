@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.inherited_volumes import warn_of_inherited
 from zlayer_native.client.apply.parts import Part
+from zlayer_native.client.apply.unused_volumes import displaced_volumes
 from zlayer_native.client.following.backend import find
 from zlayer_native.model.workload.image_health import CHECK_NOT_RUN
 from zlayer_native.model.workload.image_volumes import uncovered_warning, warned_paths
@@ -20,6 +21,7 @@ async def add_warnings(backend: ApplyBackend, parts: Sequence[Part]) -> None:
     for part in parts:
         part.warnings += await _address_warnings(backend, by_name, part)
         part.warnings += _image_warnings(part)
+        part.warnings += displaced_volumes(part)
         own = part.workload
         part.warnings += swapped_warnings(getattr(own, "publish", ()), own.ports.values())
     await warn_of_inherited(backend, parts)

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import errno
 import os
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar, TypeVarTuple
@@ -30,6 +31,9 @@ from zlayer_native.system.supervision import start
 
 #: Seconds allowed for an import, whose speed depends on its caller. An idle stream ends sooner.
 _IMPORT_SECS = 30 * BULK_SECS
+#: Seconds for which an export waits for a stopping replica, and between polls.
+_STOP_WAIT_SECS = 600
+_STOP_POLL_SECS = 0.1
 
 _T = TypeVar("_T")
 _Arguments = TypeVarTuple("_Arguments")
@@ -100,6 +104,21 @@ def _check_idle(call: Call, path: Path) -> None:
                 and declared.get("shared", False) == shared
             ):
                 raise Refused("a replica with this volume is still running", code="volume_in_use")
+
+
+async def _wait_for_stops(call: Call, slot: str) -> None:
+    """Wait for the replicas of a slot that are no longer assigned to exit.
+
+    A hold also stops a replica that has dropped the volume, and the server does not wait for that.
+    """
+    deadline = time.monotonic() + _STOP_WAIT_SECS
+    while time.monotonic() < deadline:
+        names = call.driver.live_names()
+        if all(
+            call.assignment(fence) for fence in names if names[fence].rpartition(".")[0] == slot
+        ):
+            return
+        await asyncio.sleep(_STOP_POLL_SECS)
 
 
 def _check_unmounted(volume: StoredVolume) -> None:
@@ -182,6 +201,7 @@ async def _supersede(stream: Stream, call: Call, volume: StoredVolume, request: 
 async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Head) -> None:
     """Send the archive. The last frame has the end marker, which the server forwards on success."""
     if request["idle"] or await _is_staged(volume, request["id"]):
+        await _wait_for_stops(call, volume.path.parent.name)
         _check_idle(call, volume.path)
         await _change(volume, volume.activate, request["id"])
     if (await _require_identity(volume, request["id"])).is_stale(request["failed_moves"]):
