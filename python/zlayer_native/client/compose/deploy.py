@@ -47,8 +47,10 @@ def set_update(draft: Draft) -> None:
     if draft.is_job:
         return
     update, key = draft.block("update"), "deploy.update_config"
-    if draft.peek(f"{key}.parallelism"):
-        update["parallel"] = draft.take(f"{key}.parallelism")
+    if parallel := draft.take(f"{key}.parallelism"):
+        update["parallel"] = parallel
+    elif parallel == 0:
+        draft.note(f"{key}.parallelism", "0 is left out, so replicas are replaced one at a time")
     if order := draft.take(f"{key}.order"):
         update["order"] = order.replace("-", "_")
     if monitor := draft.take(f"{key}.monitor"):
@@ -108,7 +110,9 @@ def set_resources(draft: Draft) -> None:
                 draft.note(key, "only GPUs are carried over")
                 continue
             count = len(request.get("device_ids", ())) or request.get("count", -1)
-            draft.block("resources")["devices"] = {"gpu": max(count, 1)}
+            draft.block("resources").setdefault("devices", {"gpu": 0})["gpu"] += max(count, 1)
+            if request.get("options") or request.get("driver", "nvidia") != "nvidia":
+                draft.note(key, "the `driver` and `options` of a GPU are left out")
             if count < 1 or request.get("device_ids"):
                 draft.note(key, "the cluster chooses the GPUs: check `resources.devices.gpu`")
 
@@ -122,5 +126,7 @@ def set_logs(draft: Draft) -> None:
         draft.take("logging.options.max-size")
         count = int(size[1]) << {"k": 10, "m": 20, "g": 30}[size[2].lower()]
         draft.block("logs")["max_bytes"] = units.size_text(max(count, _LOG_BYTES_MIN))
+        if count < _LOG_BYTES_MIN:
+            draft.note("logging.options.max-size", f"raised to {units.size_text(_LOG_BYTES_MIN)}")
     if (draft.peek("logging.options.max-file") or "").isdigit():
         draft.block("logs")["files"] = int(draft.take("logging.options.max-file"))

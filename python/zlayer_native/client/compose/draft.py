@@ -34,6 +34,8 @@ class Draft:
         left: its Compose keys that have not been converted yet.
         document: the service or job that it becomes.
         settings: the texts of its mounted files, by their paths in the container.
+        store_port: the usual port of the data store that it runs, if it runs one.
+        hosts: the services that its variables, commands and files name as hosts.
     """
 
     name: str
@@ -41,6 +43,8 @@ class Draft:
     notes: Notes
     document: dict[str, Any] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
+    store_port: int | None = None
+    hosts: set[str] = field(default_factory=set)
 
     @property
     def is_job(self) -> bool:

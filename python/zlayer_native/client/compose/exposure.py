@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from zlayer_native.client.compose.draft import Draft, Notes
-from zlayer_native.client.compose.ports import Ports, store_port
+from zlayer_native.client.compose.ports import Ports
 
 _WARNING = (
     "warning: containers use their node's network, so whoever reaches a node reaches every port"
@@ -24,7 +24,7 @@ def exposure(drafts: Sequence[Draft], ports: Ports) -> list[str]:
             text = f"this port was private, and is now open on the node: {_ADVICE}"
             notes.add("expose", f"{draft.name}:{number}", text)
     for draft in services:
-        if store_port(draft) and not _has_secret(draft):
+        if draft.store_port and not _has_secret(draft):
             text = "no password was found for this data store: set one before you apply"
             notes.add("expose", draft.name, text)
         if not draft.block("ports"):

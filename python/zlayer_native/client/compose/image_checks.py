@@ -2,42 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeAlias
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from zlayer_native.client.compose.draft import Draft
-from zlayer_native.client.compose.reading import STAND_IN
+from zlayer_native.client.compose.images import Images
 from zlayer_native.errors import ConfigError
 
-#: Returns the configuration of an image for an architecture, or raises `ConfigError`.
-ReadConfig: TypeAlias = Callable[[str, str], Mapping[str, Any]]
-
-_LOOKUPS_AT_ONCE = 8
 _DURATIONS = {"Interval": "interval", "Timeout": "timeout", "StartPeriod": "start_period"}
 
 
-def add_image_checks(drafts: Sequence[Draft], read_config: ReadConfig | None) -> None:
+def add_image_checks(drafts: Sequence[Draft], images: Images) -> None:
     """Copy the image's health check to each service that has no test and does not disable it."""
-
-    def look_up(image: str, arch: str) -> dict[str, Any]:
-        if not image or STAND_IN.search(image):
-            raise ConfigError("it has no name in a registry")
-        if read_config is None:
-            raise ConfigError("--offline")
-        return _check_of(read_config(image, arch))
-
     unchecked = [
         draft
         for draft in drafts
         if not (draft.is_job or draft.peek("healthcheck.test") or draft.peek("healthcheck.disable"))
     ]
-    with ThreadPoolExecutor(_LOOKUPS_AT_ONCE) as pool:
-        lookups = {image: pool.submit(look_up, *image) for image in {*map(_image_of, unchecked)}}
-    for draft in unchecked:
+    for draft, lookup in images.look_up(unchecked):
         healthcheck = draft.take("healthcheck") or {}
         try:
-            check = lookups[_image_of(draft)].result()
+            check = _check_of(lookup.result())
         except ConfigError as error:
             advice = "if it has a HEALTHCHECK, put that into `health.exec`"
             draft.note("healthcheck", f"the image was not read ({error}): {advice}")
@@ -49,11 +34,6 @@ def add_image_checks(drafts: Sequence[Draft], read_config: ReadConfig | None) ->
             draft.note("healthcheck", "`health` is a copy of the image's present HEALTHCHECK")
         elif any(healthcheck.values()):
             draft.note("healthcheck", "left out; neither it nor the image has a test")
-
-
-def _image_of(draft: Draft) -> tuple[str, str]:
-    arch = (draft.peek("platform") or "").partition("/")[2].partition("/")[0]
-    return draft.peek("image") or "", arch or "amd64"
 
 
 def _check_of(config: Mapping[str, Any]) -> dict[str, Any]:

@@ -12,16 +12,19 @@ from typing import Any
 
 import yaml
 
-from zlayer_native.client.compose import deploy, keys, needs, program, routes
+from zlayer_native.client.compose import deploy, keys, need_effects, needs, program, routes
 from zlayer_native.client.compose.draft import Draft, Notes
 from zlayer_native.client.compose.exposure import exposure
-from zlayer_native.client.compose.image_checks import ReadConfig, add_image_checks
+from zlayer_native.client.compose.image_checks import add_image_checks
+from zlayer_native.client.compose.images import Images, ReadConfig
 from zlayer_native.client.compose.mounts import Mounts
 from zlayer_native.client.compose.networks import Networks
-from zlayer_native.client.compose.ports import Ports, store_port
+from zlayer_native.client.compose.ports import Ports
 from zlayer_native.client.compose.publishing import set_published
 from zlayer_native.client.compose.reading import STAND_IN, Project
+from zlayer_native.client.compose.secret_names import SecretNames
 from zlayer_native.client.compose.secrets import Secret, Secrets
+from zlayer_native.client.compose.stores import store_port
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.scalars import labels
@@ -83,27 +86,40 @@ def import_project(
         project: what Compose has read.
         beside: paths of mounted files are relative to this folder, or else absolute.
         is_private: use private networks, and not the host's.
-        read_config: with `is_private`, finds the images' health checks.
+        read_config: with `is_private`, finds the images' health checks and variables.
 
     Raises:
         ConfigError: it has no services, or one that can't be declared here.
     """
-    services, notes = project.model.get("services") or {}, Notes()
     _check_names(project)
+    images = Images(project.model["services"], read_config if is_private else None)
+    contested: set[str] = set()
+    while True:
+        names = SecretNames(project.model["name"], contested)
+        imported = _convert(project, Secrets(project, names), images, beside, is_private=is_private)
+        if not names.contested():
+            return imported
+        contested |= names.contested()
+
+
+def _convert(
+    project: Project, secrets: Secrets, images: Images, beside: Path | None, *, is_private: bool
+) -> Imported:
+    services, notes = project.model["services"], Notes()
     drafts = [
         Draft(name, copy.deepcopy(service), notes, {"name": name})
         for name, service in services.items()
     ]
-    secrets = Secrets(project)
     ports = Ports()
     routed: set[tuple[str, str]] = set()
     for draft in drafts:
         draft.take("profiles")
+        draft.store_port = store_port(draft.name, services)
         _set_kind(draft, services, by_name=is_private)
     if is_private:
         Networks(project.model).carry_over(drafts)
         set_published(drafts, project.model)
-        add_image_checks(drafts, read_config)
+        add_image_checks(drafts, images)
     for draft in drafts:
         program.set_image(draft, project.model["name"])
         program.set_command(draft, secrets)
@@ -120,11 +136,13 @@ def import_project(
     mounts.carry_over(drafts)
     for draft in drafts:
         deploy.prevent_overlap(draft)
-        if store_port(draft) in _DATABASE_PORTS and not draft.is_job:
+        if draft.store_port in _DATABASE_PORTS and not draft.is_job:
             secrets.set_apart(draft, [service for service in drafts if service is not draft])
     (needs.carry_over_in_networks if is_private else needs.carry_over)(drafts, ports)
     exposed = [] if is_private else exposure(drafts, ports)
     ports.check([draft for draft in drafts if not draft.networks])
+    need_effects.settle_waits(drafts, services)
+    need_effects.settle_variables(drafts, images)
     advice = keys.ADVICE if is_private else keys.ADVICE_ON_HOST
     for draft in drafts:
         _note_if_one_time(draft, services[draft.name])
@@ -167,7 +185,7 @@ def _set_kind(draft: Draft, services: Mapping[str, Any], *, by_name: bool) -> No
     policy = draft.peek("deploy.restart_policy.condition") or draft.peek("restart")
     may_end = policy not in ("always", "unless-stopped", "any") and "service_healthy" not in waits
     serves = any(map(draft.peek, ("ports", "expose", "healthcheck.test", "labels")))
-    is_store = store_port(draft) and not (draft.peek("command") or draft.peek("entrypoint"))
+    is_store = draft.store_port and not (draft.peek("command") or draft.peek("entrypoint"))
     if "service_completed_successfully" in waits or draft.peek("deploy.mode") == "replicated-job":
         draft.document["kind"] = "job"
     elif policy in ("no", "none") and not (waits or serves or is_store):
@@ -183,9 +201,7 @@ def _set_kind(draft: Draft, services: Mapping[str, Any], *, by_name: bool) -> No
 def _note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
     """Note that a service without a restart policy will now restart, unless it is a server."""
     policy = service.get("deploy", {}).get("restart_policy", {}).get("condition")
-    # A client such as `psql` runs in the image of its store, and so gets that store's port.
-    may_be_client = store_port(draft) and (service.get("command") or service.get("entrypoint"))
-    listens = service.get("ports") or (draft.block("ports") and not may_be_client)
+    listens = service.get("ports") or draft.block("ports")
     if not (draft.is_job or policy or service.get("restart") or listens or draft.block("health")):
         draft.note("restart", program.ALWAYS_RESTARTS)
 

@@ -13,7 +13,7 @@ CARRIED = {
     "environment env_file": "`env`, and `env_from_secret` for [passwords](#passwords)",
     "user working_dir platform": "`user`, `workdir` and `arch`",
     "init": "`init`, which is `false` unless you set it",
-    "depends_on": "`needs`, which always waits until the other service is healthy",
+    "depends_on": "`needs`, which [waits until the other service is healthy](#start-order)",
     "healthcheck": "[`health`](#health-checks), also from the image's `HEALTHCHECK`",
     "restart deploy.restart_policy": "`restart`, or `retries` of a job. A service always restarts",
     "stop_signal stop_grace_period": "`stop`, with Docker's 10 s by default",
@@ -50,7 +50,8 @@ LEFT_OUT = {
     "sysctls": "set them on the nodes; those of a private network can't be set",
     "ulimits": "replicas inherit the limits of the worker's unit, such as `LimitNOFILE=`",
     "shm_size": "`/dev/shm` has the size of `resources.memory`, or half of the node's memory",
-    "tmpfs read_only storage_opt": "the container's files are writable, and new at each start",
+    "tmpfs": "the path exists only if the image has it; `/dev/shm` is in memory",
+    "read_only storage_opt": "the container's files are writable, and new at each start",
     "tty stdin_open attach": "a replica has no terminal or input; `exec -it` gives you one",
     "cpu_count cpu_percent cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime cpuset"
     " memswap_limit mem_swappiness oom_kill_disable oom_score_adj blkio_config": (

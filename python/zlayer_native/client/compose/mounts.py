@@ -65,6 +65,9 @@ class Mounts:
                     self._add_declared(draft, kind, item["source"], at)
                     if item.keys() - {"source", "target"}:
                         draft.note(kind, "a file's `uid`, `gid` and `mode` can't be set")
+            tmpfs = draft.take("tmpfs") or []
+            for entry in [tmpfs] if isinstance(tmpfs, str) else tmpfs:
+                _note_unmounted(draft, "tmpfs", entry.partition(":")[0])
             for mount in self._mounts_of(draft):
                 self._add_mount(draft, mount)
         for source, users in self._users.items():
@@ -95,8 +98,7 @@ class Mounts:
             self._add_bind(draft, mount["source"], volume)
             return
         if mount["type"] != "volume":
-            advice = "the path is an ordinary folder of the container"
-            draft.note("volumes", f"mounts of the type {mount['type']} are left out: {advice}")
+            _note_unmounted(draft, f"volumes.{mount['type']}", at)
             return
         declared = self._project.model.get("volumes", {}).get(source) or {}
         driver = declared.get("driver_opts", {})
@@ -110,6 +112,12 @@ class Mounts:
             draft.notes.add(f"volumes.{key}", source or "", "a volume has no such setting")
         if declared.get("external"):
             draft.notes.add("volumes.external", source or "", "it is a new volume here")
+        if declared.get("name") not in (None, f"{self._project.model['name']}_{source}"):
+            advice = "to share it between applications, give it one name and `shared: true` in each"
+            text = (
+                f"{declared['name']} is left out, and the volume is named after its key; {advice}"
+            )
+            draft.notes.add("volumes.name", source or "", text)
         if subpath := options.get("subpath"):
             source = f"{source}/{subpath}"
             draft.note("volumes.volume.subpath", f"{source} is a volume of its own")
@@ -127,6 +135,7 @@ class Mounts:
         is_shared = any(draft is not first for draft, _ in users)
         if is_anonymous and first.is_job and not is_shared:
             # Each task gets a new container, which starts as empty as an anonymous volume would.
+            _note_unmounted(first, "volumes", users[0][1]["at"])
             return
         is_shared |= not is_anonymous and (first.is_job or first.document.get("replicas", 1) > 1)
         # Prefix the Compose project's name, so that no other application shares the volume by
@@ -143,6 +152,8 @@ class Mounts:
                 continue
             declared.add(draft.name)
             volumes = draft.block("volumes")
+            if is_shared and full_name in volumes:  # All its users must agree on a shared name.
+                volumes[free_name(full_name, volumes)] = volumes[full_name]
             volumes[full_name if is_shared else free_name(preferred, volumes)] = volume
             if is_shared:
                 volume["shared"] = True
@@ -202,7 +213,7 @@ class Mounts:
                 advice = "run it with its interpreter, or put it into the image"
                 draft.notes.add("volumes", target, f"a mounted file is not executable: {advice}")
             if self._secrets.are_in(text):
-                secret = self._secrets.of_file(file.name, f"the file {file}", content)
+                secret = self._secrets.of_file(draft, file.name, f"the file {file}", content)
                 _add_file(draft, target, {"secret": secret})
                 effect = "so it becomes a secret, and `apply` does not read the file"
                 advice = f"after an edit, run `zlayerd secret put {secret} FILE`"
@@ -219,7 +230,7 @@ class Mounts:
         for key in sorted(declared.keys() - {"name", "file", "environment", "content", "external"}):
             draft.notes.add(f"{kind}.{key}", name, "it has no such setting here")
         content = None
-        origin = f"the external {kind[:-1]} {name}"
+        origin = f"the external {kind[:-1]} {declared.get('name', name)}"
         if file := declared.get("file"):
             if kind == "configs" and self._add_files(draft, Path(file), [Path(file)], at):
                 return
@@ -240,12 +251,18 @@ class Mounts:
                 _add_file(draft, at, {"text": text})
                 return
             content, origin = self._secrets.real(text), f"the content of the config {name}"
-        _add_file(draft, at, {"secret": self._secrets.of_file(name, origin, content)})
+        _add_file(draft, at, {"secret": self._secrets.of_file(draft, name, origin, content)})
 
     def _path_text(self, file: Path) -> str:
         if self._beside is None or self._beside.anchor != file.anchor:
             return str(file)
         return Path(os.path.relpath(file.resolve(), self._beside.resolve())).as_posix()
+
+
+def _note_unmounted(draft: Draft, key: str, at: str) -> None:
+    effect = "it exists only if the image has it, with the image's files and owner"
+    advice = "create it in the image or the command, or use /dev/shm"
+    draft.note(key, f"nothing is mounted at {at}, so {effect}: {advice}")
 
 
 def _add_file(draft: Draft, at: str, source: dict[str, str]) -> None:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 from zlayer_native.client.compose.draft import Draft
-from zlayer_native.client.compose.ports import Ports, store_port
+from zlayer_native.client.compose.ports import Ports
 
 #: Names of variables whose values are hosts.
 _HOST_VARIABLE = re.compile(
@@ -36,14 +36,14 @@ def carry_over(drafts: Sequence[Draft], ports: Ports) -> None:
     for draft in drafts:
         # Skip data stores: their variables may name other hosts only because all services share one
         # `env_file`.
-        if store_port(draft) is None or draft.is_job:
+        if draft.store_port is None or draft.is_job:
             _Mentions(draft, hosts, ports).follow()
     needed = {name for draft in drafts for name in draft.document["needs"]}
     for draft in drafts:
         if draft.name in needed and draft.document.get("replicas", 1) > 1:
             advice = "reach it by a `route`, or by discovery"
             draft.note("deploy.replicas", f"with several replicas its name is not known: {advice}")
-        if draft.name not in needed and store_port(draft) and len(drafts) > 1 and not draft.is_job:
+        if draft.name not in needed and draft.store_port and len(drafts) > 1 and not draft.is_job:
             advice = "add it to the `needs` of those that connect to it"
             draft.note("depends_on", f"no service needs it, so none knows its name: {advice}")
 
@@ -58,7 +58,7 @@ def carry_over_in_networks(drafts: Sequence[Draft], ports: Ports) -> None:
     for draft in drafts:
         peers = (other for other in drafts if other.networks & draft.networks)
         hosts = {alias: peer for peer in peers for alias in peer.document.get("aliases", ())}
-        if draft.networks and (store_port(draft) is None or draft.is_job):
+        if draft.networks and (draft.store_port is None or draft.is_job):
             _Mentions(draft, hosts | by_name, ports).follow()
 
 
@@ -135,12 +135,13 @@ class _Mentions:
                 return match[0]
             if self._draft.networks and not self._draft.networks & target.networks:
                 return match[0]
+            self._draft.hosts.add(target.name)
             if port and int(port[1]) < 1 << 16:
                 self._ports.add(target, int(port[1]))
             if not self._draft.networks:
                 self._add_need(target, place)
                 return target.name
-            is_other_store = store_port(target) and target is not self._draft
+            is_other_store = target.store_port and target is not self._draft
             if is_other_store and not self._depends_on(target, self._draft):
                 self._add_need(target, place)
             return match[0]

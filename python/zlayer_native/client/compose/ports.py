@@ -11,25 +11,8 @@ from zlayer_native.client.compose.draft import Draft
 from zlayer_native.errors import ConfigError
 
 _PORTS_MAX = 16
-#: Where the usual images of data stores listen. Compose files seldom say so.
-_STORES = {
-    "postgres|postgresql|postgis|pgvector|timescaledb": 5432,
-    "mysql|mariadb": 3306,
-    "redis|valkey|keydb": 6379,
-    "mongo|mongodb": 27017,
-    "memcached": 11211,
-    "rabbitmq": 5672,
-    "elasticsearch|opensearch": 9200,
-}
 #: Command arguments or variable names which suggest that a data store uses a different port.
 _OTHER_PORT = re.compile(r"(?i)-+(p|port)\b.*|.*[ \n]-+port\b.*|.*\.co?nf|pgport|\w*port_number")
-
-
-def store_port(draft: Draft) -> int | None:
-    """Return the usual port of a data store's image; None for any other image."""
-    image = draft.document.get("image") or draft.peek("image") or ""
-    name = re.split("[:@]", image.rpartition("/")[2])[0]
-    return next((port for names, port in _STORES.items() if name in names.split("|")), None)
 
 
 class Ports:
@@ -67,7 +50,7 @@ class Ports:
                 self.add(draft, number, protocol or "tcp", is_stated=True)
         words = [*draft.document.get("args", ()), *draft.block("env")]
         is_moved = "exec" in draft.document or any(map(_OTHER_PORT.fullmatch, words))
-        if (usual := store_port(draft)) and not draft.block("ports") and not is_moved:
+        if (usual := draft.store_port) and not draft.block("ports") and not is_moved:
             self.add(draft, usual)
 
     def add(

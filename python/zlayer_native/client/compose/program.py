@@ -47,7 +47,9 @@ def set_image(draft: Draft, project: str) -> None:
     system, _, arch = (draft.peek("platform") or "").partition("/")
     if system == "linux":
         draft.take("platform")
-        document["arch"] = arch.partition("/")[0]
+        document["arch"], _, variant = arch.partition("/")
+        if variant and arch != "arm64/v8":
+            draft.note("platform", f"the variant {variant} is left out")
 
 
 def set_command(draft: Draft, secrets: Secrets) -> None:
@@ -63,7 +65,8 @@ def set_command(draft: Draft, secrets: Secrets) -> None:
         advice = "to run the entrypoint alone, put it into `exec`"
         draft.note("command", f"it is empty, so the image's own command is used: {advice}")
     entrypoint, command = draft.take("entrypoint"), draft.take("command") or []
-    words = secrets.command(draft, "command", [*filter(None, entrypoint or []), *command])
+    program = [] if entrypoint in (None, [""]) else entrypoint
+    words = secrets.command(draft, "command", [*program, *command])
     draft.document["args" if entrypoint is None else "exec"] = words
     if entrypoint is not None and not words:
         draft.note("entrypoint", "the image's entrypoint runs: put the whole command into `exec`")
@@ -74,6 +77,8 @@ def set_stop(draft: Draft) -> None:
     """Carry over `stop_signal` and `stop_grace_period`."""
     if signal := draft.take("stop_signal"):
         draft.block("stop")["signal"] = signal
+        if signal.upper().removeprefix("SIG") in ("TERM", "15"):
+            draft.note("stop_signal", "if the image has a STOPSIGNAL, that is sent instead")
     timeout = milliseconds(draft.take("stop_grace_period") or "10s")
     draft.block("stop")["timeout"] = units.duration_text(timeout)
 

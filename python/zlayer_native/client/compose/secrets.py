@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from zlayer_native.client.compose import passwords
-from zlayer_native.client.compose.draft import Draft, free_name
+from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.passwords import SEPARATOR, Span
 from zlayer_native.client.compose.reading import STAND_IN, Project
+from zlayer_native.client.compose.secret_names import Claim, SecretNames
 
 _REFERENCE = re.compile(r"\$\{([A-Za-z_]\w*)\}", re.ASCII)
 _VARIABLE = re.compile(r"[A-Za-z_]\w{0,127}", re.ASCII)
@@ -37,10 +39,10 @@ class Secrets:
         used: the secrets that documents name, by name.
     """
 
-    def __init__(self, project: Project) -> None:
+    def __init__(self, project: Project, names: SecretNames) -> None:
         self.used: dict[str, Secret] = {}
         self._project = project
-        self._names: set[str] = set()
+        self._names = names
         self._by_text: dict[str, Secret] = {}
         self._public = "\n".join(_public_texts(project.model))
         #: Patterns that find the known passwords where nothing else marks them as passwords.
@@ -50,19 +52,20 @@ class Secrets:
         for name, service in services.items():
             for key, value in _environment(service).items():
                 if self._is_whole_password(name, key, value):
-                    self._learn(value, key, f"{key} of {name}", service=name)
+                    self._learn(value, Claim(name, key, is_key=True), f"{key} of {name}")
         for name, service in services.items():
             texts = {**_environment(service), **_commands(service)}
             for key, text in texts.items():
                 for span in _merge_spans([*passwords.password_spans(text)]):
                     origin = f"the password in {key} of {name}"
-                    self._learn(text[slice(*span)], f"{name}-{key}", origin)
+                    self._learn(text[slice(*span)], Claim(name, f"{name}-{key}"), origin)
 
-    def of_file(self, preferred: str, origin: str, content: bytes | None) -> str:
+    def of_file(self, draft: Draft, label: str, origin: str, content: bytes | None) -> str:
         """Return the name of a secret that holds a whole file."""
         known = (*self.used.values(), *self._by_text.values())
         same = (item for item in known if (item.origin, item.value) == (origin, content))
-        secret = next(same, None) or Secret(self._new_name(preferred), origin, content)
+        claim = Claim(draft.name, label)
+        secret = next(same, None) or Secret(self._names.new(claim), origin, content)
         return self._use(secret)
 
     def set_apart(self, database: Draft, others: Sequence[Draft]) -> None:
@@ -74,7 +77,9 @@ class Secrets:
         for block, key in _uses(database):
             if (name := block[key]) in shared:
                 origin = f"the same as {name}, for making the database {database.name}"
-                block[key] = self.of_file(f"{name}-initial", origin, self.used[name].value)
+                block[key] = self.of_file(
+                    database, f"{name}-initial", origin, self.used[name].value
+                )
 
     def are_in(self, text: str) -> bool:
         """Whether the text of a file has a password."""
@@ -99,7 +104,7 @@ class Secrets:
             is_whole = self._is_whole_password(draft.name, key, value)
             spans = [(0, len(value))] if is_whole else self._spans(value)
             if spans == [(0, len(value))] and _VARIABLE.fullmatch(key):
-                secret = self._learn(value, key, f"{key} of {draft.name}")
+                secret = self._learn(value, Claim(draft.name, key), f"{key} of {draft.name}")
                 draft.block("env_from_secret")[key] = self._use(secret)
             else:
                 rest[key] = spans
@@ -122,12 +127,18 @@ class Secrets:
     def _learn_variables(self) -> None:
         variables = self._project.variables
         for stand_in, name in self._project.stand_ins.items():
-            secret = self._learn(stand_in, name, f"the variable {name}")
+            secret = self._learn_variable(name, stand_in)
             if (value := variables[name]) and value not in self._by_text:
                 self._remember(value, secret)
         for name, value in variables.items():
             if value and value not in self._public and _looks_secret(name, value):
-                self._learn(value, name, f"the variable {name}")
+                self._learn_variable(name, value)
+
+    def _learn_variable(self, name: str, text: str) -> Secret:
+        services = self._project.model["services"]
+        users = (user for user in services if json.dumps(text)[1:-1] in json.dumps(services[user]))
+        claim = Claim(min(users, default="env"), name, is_variable=True)
+        return self._learn(text, claim, f"the variable {name}")
 
     def _is_whole_password(self, service: str, key: str, value: str) -> bool:
         """Whether all of a variable's value is a password."""
@@ -144,11 +155,11 @@ class Secrets:
         is_from_file = inline.get(key) is None
         return _looks_secret(key, value) if is_from_file else passwords.is_random(value)
 
-    def _learn(self, text: str, preferred: str, origin: str, service: str = "") -> Secret:
-        if text not in self._by_text:
-            self._remember(
-                text, Secret(self._new_name(preferred, service), origin, self.real(text))
-            )
+    def _learn(self, text: str, claim: Claim, origin: str) -> Secret:
+        if text in self._by_text:
+            self._names.share(self._by_text[text].name, claim)
+        else:
+            self._remember(text, Secret(self._names.new(claim), origin, self.real(text)))
         return self._by_text[text]
 
     def _remember(self, text: str, secret: Secret) -> None:
@@ -161,17 +172,6 @@ class Secrets:
         if len(text) < 8 or re.fullmatch(r"[a-z_-]+|\d+", text):
             pattern = rf"(?<![\w./-]){pattern}(?![\w./=-]|://)"
         self._repeats.append(re.compile(pattern))
-
-    def _new_name(self, preferred: str, service: str = "") -> str:
-        def named(*parts: str) -> str:
-            return "-".join(filter(None, parts)).lower().replace("_", "-")
-
-        prefix = named(self._project.model["name"])
-        preferred = named(preferred).removeprefix(f"{prefix}-")
-        is_taken = named(prefix, preferred) in self._names
-        name = free_name(named(prefix, service * is_taken, preferred), self._names)
-        self._names.add(name)
-        return name
 
     def _use(self, secret: Secret) -> str:
         self.used[secret.name] = secret
@@ -199,7 +199,8 @@ class Secrets:
             # A `$` before the variable would escape it.
             before = text[done:start].rstrip("$")
             origin = f"the password in {key} of {draft.name}"
-            secret = self._learn(text[done + len(before) : end], f"{draft.name}-{key}", origin)
+            claim = Claim(draft.name, f"{draft.name}-{key}")
+            secret = self._learn(text[done + len(before) : end], claim, origin)
             parts += [escaped(before), f"${{{self._variable(draft, secret)}}}"]
             done = end
         return "".join([*parts, escaped(text[done:])])

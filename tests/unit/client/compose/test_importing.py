@@ -39,6 +39,10 @@ def test_the_sample():
     assert named(result) == {
         "cap_add (cache)",
         "container_name (db)",
+        "depends_on (migrate, web)",
+        "depends_on (web)",
+        "environment (migrate)",
+        "environment (web)",
         "ports (web 80:8000)",
         "ports (web)",
         "profiles (debug)",
@@ -100,6 +104,8 @@ def test_defaults_need_no_note():
         ({"pull_policy": "always", "init": True}, {"pull": None, "init": None}),
         ({"image": "", "build": {"context": "."}}, {"image": "registry.example.com/shop-web"}),
         ({"entrypoint": [], "command": ["a"]}, {"exec": ["a"], "args": None}),
+        ({"entrypoint": ["a", ""]}, {"exec": ["a", ""]}),
+        ({"gpus": [{"count": 2}, {"count": 1}]}, {"resources": {"devices": {"gpu": 3}}}),
         ({"user": "1:2", "working_dir": "/a"}, {"user": "1:2", "workdir": "/a"}),
         ({"platform": "linux/arm64/v8"}, {"arch": "arm64"}),
         ({"healthcheck": {"test": ["NONE"]}}, {"health": None}),
@@ -135,7 +141,7 @@ def test_a_host_that_would_make_a_cycle_is_named():
     api = {"environment": {"FRONT_URL": "http://front"}}
     result = imported({"api": api, "front": {"depends_on": {"api": _STARTED}}})
     assert "needs" not in by_name(result)["api"]
-    assert named(result) == {"depends_on (api)"}
+    assert named(result) == {"depends_on (api)", "environment (front)"}
 
 
 def test_a_port_on_loopback_is_named_because_it_opens():
@@ -302,3 +308,22 @@ def test_a_rule_that_a_route_would_widen_gives_no_route():
 def test_an_unsupported_compose_service_is_rejected(services: dict[str, Any], message: str):
     with pytest.raises(ConfigError, match=message):
         imported(services)
+
+
+@pytest.mark.parametrize(
+    ("keys", "words"),
+    [
+        ({"tmpfs": ["/scratch:size=1m"]}, "/scratch, so it exists only if the image has it"),
+        ({"volumes": [{"type": "tmpfs", "target": "/scratch"}]}, "/scratch, so it exists only"),
+        ({"volumes": [{"type": "volume", "target": "/a"}], "restart": "no"}, "/a, so it exists"),
+        ({"volumes": [volume("files")]}, "common-files is left out"),
+        ({"platform": "linux/amd64/v3"}, "variant v3"),
+        ({"stop_signal": "SIGTERM"}, "STOPSIGNAL"),
+        ({"logging": {"options": {"max-size": "1k"}}}, "raised to 128KiB"),
+        ({"deploy": {"update_config": {"parallelism": 0}}}, "one at a time"),
+        ({"gpus": [{"count": 1, "driver": "amd"}]}, "`driver`"),
+    ],
+)
+def test_a_value_that_differs_from_composes_is_named(keys: dict[str, Any], words: str):
+    result = imported({"web": keys}, volumes={"files": {"name": "common-files"}})
+    assert any(words in note for note in result.notes), result.notes

@@ -16,6 +16,7 @@ from zlayer_native.errors import ConfigError
 IMAGES: dict[str, Any] = {
     "app": {},
     "redis": {},
+    "mailer": {"Env": ["MAIL_HOST=relay.example"]},
     "checked": {"Healthcheck": {"Test": ["CMD-SHELL", "ok"], "Interval": 5 * 10**9, "Retries": 2}},
     "malformed": {"Healthcheck": {"Test": ["CMD", 1]}},
 }
@@ -107,7 +108,7 @@ def test_other_names_become_aliases_and_texts_keep_them():
     assert values(result, "env") == {"web": variables}
     assert values(result, "needs") == {"web": ["cache"]}
     assert values(result, "hostname") == {"api": "h"}
-    assert not named(result)
+    assert named(result) == {"depends_on (web)", "environment (web)"}
 
 
 def test_a_host_name_is_left_out_only_if_it_is_ambiguous_or_invalid():
@@ -146,3 +147,23 @@ def test_the_images_check_is_merged_with_the_files():
 def test_an_image_that_can_not_be_read_is_named(image: str):
     (note,) = imported({"web": {"image": image}}).notes
     assert note.startswith("healthcheck (web): the image was not read")
+
+
+def test_a_need_replaces_no_variable_of_the_image_without_a_note():
+    after_mail = {"depends_on": {"mail": {"condition": "service_started"}}}
+    services = {image: {"image": image, **after_mail} for image in ("mailer", "app", "unread")}
+    result = imported({"mail": {}, **services})
+    assert values(result, "env") == {"mailer": {"MAIL_HOST": "${MAIL_HOST}"}}
+    added, unknown = (note for note in result.notes if "MAIL_HOST" in note)
+    assert added == "environment (app): `needs` also sets MAIL_HOST"
+    assert "to keep a value of the image" in unknown
+
+
+def test_a_service_does_not_wait_for_the_health_of_a_proxy_that_checks_it():
+    started = {"condition": "service_started"}
+    check = {"test": ["CMD", "wget", "http://app:8000/"]}
+    services = {name: {"depends_on": {"proxy": started}} for name in ("app", "other")}
+    proxy = {"healthcheck": check, "depends_on": {"first": started}}
+    result = imported({"first": {}, "proxy": proxy, **services})
+    assert values(result, "needs") == {"proxy": ["first"], "app": ["first"], "other": ["proxy"]}
+    assert {"depends_on (app)", "depends_on (other)"} <= named(result)

@@ -120,7 +120,7 @@ def test_a_name_that_equals_a_password_does_not_follow_the_secret():
 def test_different_passwords_under_one_name_stay_apart():
     result = imported({name: {"environment": {"PASSWORD": f"hush-{name}"}} for name in "ab"})
     found = {one.name: one.value for one in result.secrets}
-    assert found == {"shop-password": b"hush-a", "shop-b-password": b"hush-b"}
+    assert found == {"shop-a-password": b"hush-a", "shop-b-password": b"hush-b"}
 
 
 def test_a_file_with_a_password_becomes_a_secret(tmp_path):

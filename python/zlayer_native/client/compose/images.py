@@ -1,0 +1,45 @@
+"""The configurations of a project's images. Each is read once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, TypeAlias
+
+from zlayer_native.client.compose.draft import Draft
+from zlayer_native.client.compose.reading import STAND_IN
+from zlayer_native.errors import ConfigError
+
+#: Returns the configuration of an image for an architecture, or raises `ConfigError`.
+ReadConfig: TypeAlias = Callable[[str, str], Mapping[str, Any]]
+_Lookup: TypeAlias = Future[Mapping[str, Any]]
+
+_LOOKUPS_AT_ONCE = 8
+
+
+class Images:
+    """Reads the images of Compose's `services`. Without `read_config`, every lookup fails."""
+
+    def __init__(self, services: Mapping[str, Any], read_config: ReadConfig | None) -> None:
+        self._services = services
+        self._read_config = read_config
+        self._lookups: dict[tuple[str, str], _Lookup] = {}
+
+    def look_up(self, drafts: Sequence[Draft]) -> list[tuple[Draft, _Lookup]]:
+        """Pair each service with its finished lookup, whose `result` may raise `ConfigError`."""
+        with ThreadPoolExecutor(_LOOKUPS_AT_ONCE) as pool:
+            for image in {*map(self._image_of, drafts)} - self._lookups.keys():
+                self._lookups[image] = pool.submit(self._read, *image)
+        return [(draft, self._lookups[self._image_of(draft)]) for draft in drafts]
+
+    def _read(self, image: str, arch: str) -> Mapping[str, Any]:
+        if not image or STAND_IN.search(image):
+            raise ConfigError("it has no name in a registry")
+        if self._read_config is None:
+            raise ConfigError("--offline")
+        return self._read_config(image, arch)
+
+    def _image_of(self, draft: Draft) -> tuple[str, str]:
+        service = self._services[draft.name]
+        arch = (service.get("platform") or "").partition("/")[2].partition("/")[0]
+        return service.get("image") or "", arch or "amd64"

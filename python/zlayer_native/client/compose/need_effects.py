@@ -1,0 +1,77 @@
+"""What `needs` does beyond Compose's `depends_on`: it waits for health, and it sets variables."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from zlayer_native.client.compose.draft import Draft
+from zlayer_native.client.compose.images import Images
+from zlayer_native.errors import ConfigError
+
+
+def settle_waits(drafts: Sequence[Draft], services: Mapping[str, Any]) -> None:
+    """Note each wait that is longer than in Compose, and remove those that may never end."""
+    by_name = {draft.name: draft for draft in drafts}
+    for draft in drafts:
+        declared = services[draft.name].get("depends_on", {})
+        for name in [*draft.document["needs"]]:
+            needed = by_name[name]
+            if name not in declared:
+                draft.note("depends_on", f"it also waits for {name}, which it names as a host")
+            elif declared[name].get("condition", "service_started") == "service_started":
+                _settle_started(draft, needed, by_name)
+
+
+def _settle_started(draft: Draft, needed: Draft, by_name: Mapping[str, Draft]) -> None:
+    if not (needed.is_job or needed.document.get("health")):
+        return
+    goal = "has succeeded" if needed.is_job else "is healthy"
+    # On the host's network, a name resolves only if it is among the needs.
+    if draft.networks and draft.name in _reached_by(needed, by_name):
+        needs = dict.fromkeys([*draft.document["needs"], *needed.document["needs"]])
+        draft.document["needs"] = [name for name in needs if name != needed.name]
+        reason = f"{needed.name} may need it before it {goal}"
+        draft.note("depends_on", f"it does not wait for {needed.name}, because {reason}")
+    else:
+        effect = f"it waits until {needed.name} {goal}, and not only until it has started"
+        advice = f"if {needed.name} needs it for that, delete {needed.name} from its `needs`"
+        draft.note("depends_on", f"{effect}; {advice}")
+
+
+def _reached_by(start: Draft, by_name: Mapping[str, Draft]) -> set[str]:
+    """Return the services that a service connects to, directly or through others."""
+    reached: set[str] = set()
+    pending = [start.name]
+    while pending:
+        new = by_name[pending.pop()].hosts - reached
+        reached |= new
+        pending += new
+    return reached
+
+
+def settle_variables(drafts: Sequence[Draft], images: Images) -> None:
+    """Keep the variables of an image that `needs` would replace, and note those that it adds."""
+    by_name = {draft.name: draft for draft in drafts}
+    added = {draft.name: _address_variables(draft, by_name) for draft in drafts}
+    for draft, lookup in images.look_up([draft for draft in drafts if added[draft.name]]):
+        advice = "; to keep a value of the image instead, put `NAME: ${NAME}` into `env`"
+        with contextlib.suppress(ConfigError, TypeError):  # It was not read, or is malformed.
+            of_image = {str(item).partition("=")[0] for item in lookup.result().get("Env") or ()}
+            kept = (name for name in added[draft.name] if name in of_image)
+            draft.block("env").update({name: f"${{{name}}}" for name in kept})
+            advice = ""
+        if names := [name for name in added[draft.name] if name not in draft.block("env")]:
+            draft.note("environment", f"`needs` also sets {', '.join(names)}{advice}")
+
+
+def _address_variables(draft: Draft, by_name: Mapping[str, Draft]) -> list[str]:
+    names = []
+    for needed in (by_name[name] for name in draft.document["needs"]):
+        if "kind" not in needed.document and needed.document.get("replicas", 1) == 1:
+            suffixes = ["host", *(f"port_{port}" for port in needed.block("ports"))]
+            names += [re.sub("[-.]", "_", f"{needed.name}_{end}").upper() for end in suffixes]
+    declared = {*draft.block("env"), *draft.block("env_from_secret")}
+    return [name for name in names if name not in declared]
