@@ -70,6 +70,12 @@ def account_of(name: str | None) -> Account:
     return Account(_variables(entry), None)
 
 
+def has_project_account(spec: Mapping[str, Any]) -> bool:
+    """Return whether a service's `user` is the account of its project or its author's token."""
+    is_of_image = (spec.get("image") or {}).get("resolves_user")
+    return bool(spec.get("project") and spec["user"] and not is_of_image)
+
+
 def is_kept_apart(spec: Mapping[str, Any], ids: Ids | None) -> bool:
     """Return whether a service belongs to a project and runs as another user than the worker."""
     return bool(spec.get("project")) and ids is not None and ids.uid != os.geteuid()

@@ -227,6 +227,17 @@ def test_a_user_binds_a_low_port_that_it_declares_unless_its_project_has_an_acco
     rig.end("web?project=shop")
 
 
+def test_a_project_without_an_account_runs_an_image_as_the_user_that_it_names(rig: Rig) -> None:
+    rig.api.projects.create("open")
+    keys = {"image": rig.pinned(rig.image), "user": "101:102", **rig.on("root")}
+    rig.put(
+        "services", "web?project=open", exec=["sleep", "600"], update={"healthy_for": "0s"}, **keys
+    )
+    rig.shown("service", "scale", "--project=open", "web", "1", "--wait")
+    assert rig.shown("exec", "--project=open", "web", "--", "id").startswith("uid=101 gid=102")
+    rig.end("web?project=open")
+
+
 @pytest.mark.slow
 def test_a_worker_retries_a_hanging_container_check_and_then_runs_images(
     rig: Rig, tmp_path: Path

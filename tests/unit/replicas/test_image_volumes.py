@@ -145,3 +145,31 @@ def test_no_user_of_a_shared_volume_takes_it_from_another(layer: Path) -> None:
     with pytest.raises(CannotStart):
         start_without_image(None, 3000)
     start_without_image(None)  # It takes nothing, because the folder is its own.
+
+
+def start_sharing(layer: Path, at: str) -> Path:
+    """Seeds and claims a shared volume as a worker does, and returns its folder."""
+    spec = {"user": None, "volumes": {"data": {"at": at, "seed": True, "shared": True}}}
+    assigned = {"data": {"id": 7, "failed_moves": 0, "made": (layer.parent / "work").exists()}}
+    replica: Any = {"service": "web", "slot": 0, "spec": spec, "volumes": assigned}
+    account = Account({}, None, Root(Ids(0, 0, []), (), [str(layer)], {}))
+    copies = {}
+    for name, volume in volumes.to_seed(replica, layer.parent):
+        copies[name] = volume.new_copy()
+        volumes.fill_from_image(replica, account, name, volume, copies[name])
+    with contextlib.suppress(CannotStart):  # A new volume waits for its record.
+        additions = Additions(account=account, first_data=copies)
+        volumes.prepare_volumes(replica, layer.parent, None, additions)
+    return volumes.mounts_of(replica, layer.parent)[0].source
+
+
+def test_a_shared_volume_gets_the_files_of_a_later_image_only_while_it_is_empty(
+    layer: Path,
+) -> None:
+    path = start_sharing(layer, "/missing")
+    mounted = path.stat().st_ino
+    start_sharing(layer, "/data")
+    assert ({file.name for file in path.iterdir()}, path.stat().st_ino) == ({"a", "b"}, mounted)
+    (path / "a").unlink()
+    start_sharing(layer, "/data")
+    assert [file.name for file in path.iterdir()] == ["b"]

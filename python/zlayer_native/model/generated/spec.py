@@ -74,6 +74,11 @@ class Image(TypedDict):
     Whether the words of `run` are arguments of the image's entrypoint. If there are no words,
     the image's command is used.
     """
+    resolves_user: NotRequired[bool]
+    """
+    Whether `user` is looked up in the image although the service is in a project. The leader
+    sets this if neither the project nor the author's token has an account.
+    """
 
 
 class VersionNote(TypedDict):

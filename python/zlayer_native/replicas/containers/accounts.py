@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.replicas.account import Account, Ids, Root, account_of
+from zlayer_native.replicas.account import Account, Ids, Root, account_of, has_project_account
 from zlayer_native.replicas.cause import Unsupported
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -33,7 +33,7 @@ def in_image(spec: Mapping[str, Any], image: Mapping[str, Any], private: Sequenc
     """
     config, layers, named = image["config"], image["layers"], spec["user"]
     wanted = named or config.get("User") or "0"
-    account = None if named and spec.get("project") else look_up(wanted, layers)
+    account = None if has_project_account(spec) else look_up(wanted, layers)
     if account is None and not named:
         raise Unsupported(f"the image runs as {wanted[:64]}, which it does not define: set user")
     if account is None:

@@ -16,7 +16,7 @@ from typing import Any
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import inherited
-from zlayer_native.replicas.account import Root
+from zlayer_native.replicas.account import Root, has_project_account
 from zlayer_native.replicas.additions import HOSTS, Additions
 from zlayer_native.replicas.assigned import folder_of, low_ports, name_of
 from zlayer_native.replicas.containers import oci, view
@@ -105,8 +105,7 @@ def contain(
         config["annotations"] = {"zlayer.hostname": additions.hostname}
         if "hostname" in (declared.get("network") or ()):
             config["hostname"] = additions.hostname
-    has_account = declared.get("project") and declared["user"]
-    if root.layers and spec["user"] and low_ports(replica) and not has_account:
+    if root.layers and spec["user"] and low_ports(replica) and not has_project_account(declared):
         oci.allow_low_ports(config)
     if spec["umask"] is not None:
         config["process"]["user"]["umask"] = spec["umask"]

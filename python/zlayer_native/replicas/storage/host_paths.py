@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.errors import InvalidRequest, ZLayerError
 from zlayer_native.model.generated.session import NewReplica
-from zlayer_native.replicas.account import Ids, is_kept_apart
+from zlayer_native.replicas.account import Ids, has_project_account, is_kept_apart
 from zlayer_native.replicas.assigned import is_contained
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
@@ -79,7 +79,7 @@ class HostPaths:
         """
         spec = replica["spec"]
         paths = host_paths_of(replica)
-        is_bound = is_kept_apart(spec, ids) and (spec["user"] or not spec.get("image"))
+        is_bound = is_kept_apart(spec, ids) and (has_project_account(spec) or not spec.get("image"))
         if ids is None or not (paths and is_bound):
             return {}
         # Imported late: an idle worker doesn't need it.

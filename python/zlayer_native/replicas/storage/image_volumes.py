@@ -41,7 +41,7 @@ def fill(
     copy.chmod(
         stat.S_IMODE(source.status.st_mode) | stat.S_IRWXU
     )  # The owner must be able to write to a volume.
-    if declared.get("seed"):
+    if any(copy.iterdir()):
         _sync_file_system(copy)
 
 

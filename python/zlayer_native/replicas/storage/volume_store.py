@@ -17,6 +17,7 @@ import errno
 import json
 import os
 import re
+import stat
 import threading
 import weakref
 from collections.abc import Collection, Iterator
@@ -219,6 +220,31 @@ class StoredVolume:
             self.path.mkdir(0o700, exist_ok=True)
             sync_folder(self.path.parent)
             self.note_use()
+
+    def accepts_first_files(self) -> bool:
+        """Return whether the volume is an empty, ordinary folder that only containers can reach."""
+        if self.path.is_symlink() or not self.path.is_dir() or not self._is_empty():
+            return False
+        return not (self.path.parent.stat().st_mode & 0o077 or self.is_mounted())
+
+    def add_first_files(self, copy: Path) -> None:
+        """Move the entries of a complete copy into the volume, if that is still empty.
+
+        The folder itself must stay, because running replicas have it mounted. A rename follows no
+        link that they may put there.
+        """
+        with self.changing:
+            entries = [*copy.iterdir()] if copy.is_dir() else []
+            if not (entries and self.accepts_first_files()):
+                return
+            if self.path.stat().st_uid == 0:  # Never take it from the user of another image.
+                status = copy.stat()
+                os.chown(self.path, status.st_uid, status.st_gid)
+                self.path.chmod(stat.S_IMODE(status.st_mode))
+            for entry in entries:
+                if not os.path.lexists(self.path / entry.name):
+                    entry.rename(self.path / entry.name)
+            sync_folder(self.path)
 
     def note_use(self) -> None:
         """Record whether the volume is a mounted disk or a folder, and tag it.

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from zlayer_native.model.generated.session import AssignedVolume, NewReplica
 from zlayer_native.model.workload.image_volumes import uncovered_warning
 from zlayer_native.model.workload.variables import volume_variable
-from zlayer_native.replicas.account import Account, Ids
+from zlayer_native.replicas.account import Account, Ids, has_project_account
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import volume_slot
 from zlayer_native.replicas.cause import Unsupported
@@ -79,12 +79,13 @@ def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
 
 
 def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolume]]:
-    """Yield the volumes with `seed` that don't exist yet, with their names."""
+    """Yield the volumes with `seed` that don't exist yet, or are shared and empty, by name."""
     for name, declared in replica["spec"].get("volumes", {}).items():
         assigned = replica.get("volumes", {}).get(name)
-        if declared.get("seed") and not (assigned and assigned["made"]):
+        if declared.get("seed"):
             volume = _stored_volume(replica, folder, name)
-            if not os.path.lexists(volume.path):
+            is_new = not ((assigned and assigned["made"]) or os.path.lexists(volume.path))
+            if is_new or (declared.get("shared") and volume.accepts_first_files()):
                 yield name, volume
 
 
@@ -97,7 +98,7 @@ def fill_from_image(
 
     spec = replica["spec"]
     if account.root is not None:
-        owner = account.ids if spec.get("project") and spec["user"] else None
+        owner = account.ids if has_project_account(spec) else None
         image_volumes.fill(volume, copy, spec["volumes"][name], account.root, owner)
 
 
@@ -150,6 +151,8 @@ def _claim_named(
                     if not is_shared and volume.path.stat().st_mode & 0o077:
                         volume.close_parent()
                     volume.note_image(is_shared=is_shared)
+                    if is_shared and name in first_data:
+                        volume.add_first_files(first_data[name])
                 elif not is_shared:
                     volume.open_parent()
                 elif ids is not None and ids.uid != 0:
@@ -174,7 +177,7 @@ def _may_take_shared(
     replica: NewReplica, declared: Mapping[str, Any], volume: StoredVolume
 ) -> bool:
     """Return whether an image's user may be given a shared volume: never another user's."""
-    if replica["spec"].get("project") and replica["spec"]["user"]:
+    if has_project_account(replica["spec"]):
         return True  # All replicas that use it have this account.
     status = volume.path.stat()
     return status.st_uid == 0 and not (declared.get("read_only") and status.st_mode & stat.S_IROTH)

@@ -131,6 +131,7 @@ impl Spec {
             },
             if pids.is_none() { FIRST } else { 7 },
             if image.is_some() || *sandbox { 5 } else { FIRST },
+            if image.as_ref().is_some_and(|image| image.resolves_user) { 8 } else { FIRST },
             network.as_deref().map_or(
                 FIRST,
                 |Network { names: _, aliases: _, hostname, ports: _, publish: _ }| {

@@ -50,7 +50,15 @@ impl ProjectRecord {
             return refuse("kind", format!("project {name} has no services: run it as a job"));
         }
         let user = author.user.or(self.user.as_deref());
-        if spec.user.is_some() && spec.user.as_deref() != user {
+        // Without an account, an image may run as any user by its own `USER`, so `user` grants
+        // nothing more.
+        let is_image_user = user.is_none() && spec.user.is_some() && spec.image.is_some();
+        if let Some(image) = &mut spec.image {
+            image.resolves_user = is_image_user;
+        }
+        if spec.user.is_none() {
+            spec.user = user.map(str::to_owned);
+        } else if spec.user.as_deref() != user && !is_image_user {
             let account = user.unwrap_or("the worker's account");
             let subject = match author.user {
                 Some(_) => format!("the work of token {}", author.name),
@@ -58,7 +66,6 @@ impl ProjectRecord {
             };
             return refuse("user", format!("{subject} runs as {account}: leave it out"));
         }
-        spec.user = user.map(str::to_owned);
         author.user.map_or("", |_| author.name).clone_into(&mut spec.owner);
         if let (Some(job), Some(limit)) = (&mut spec.job, self.max_time_ms) {
             let timeout = *job.timeout_ms.get_or_insert(limit);

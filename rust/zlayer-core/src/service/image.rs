@@ -29,6 +29,10 @@ pub struct Image {
     /// Whether the words of `run` are arguments of the image's entrypoint. If there are no words,
     /// the image's command is used.
     pub keeps_entrypoint: bool,
+    /// Whether `user` is looked up in the image although the service is in a project. The leader
+    /// sets this if neither the project nor the author's token has an account.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub resolves_user: bool,
 }
 
 impl Image {

@@ -276,8 +276,9 @@ fn locks_out(user: User<'_>, other: User<'_>) -> bool {
 
 /// Return the account to which a worker changes the volume's owner each time that this service or
 /// job starts. Return `None` if the owner is left unchanged: without a `user`, for root, and for a
-/// container image in the project `default`.
+/// user of a container image.
 fn account(User { name, spec, .. }: User<'_>) -> Option<&str> {
-    let is_given = spec.image.is_none() || project_of(name) != zlayer_core::project::DEFAULT;
+    let is_in_project = project_of(name) != zlayer_core::project::DEFAULT;
+    let is_given = spec.image.as_ref().is_none_or(|image| is_in_project && !image.resolves_user);
     spec.user.as_deref().filter(|user| is_given && *user != "root")
 }

@@ -14,7 +14,8 @@ fn with_image(reference: &str, arches: &[&str]) -> Spec {
     let digest = |arch: &&str| ((*arch).to_owned(), format!("sha256:{}", "ab".repeat(32)));
     let reference = reference.into();
     let digests = arches.iter().map(digest).collect();
-    let image = Image { reference, digests, secret: None, keeps_entrypoint: true };
+    let image =
+        Image { reference, digests, secret: None, keeps_entrypoint: true, resolves_user: false };
     Spec { image: Some(image.into()), run: Run::Exec(Vec::new()), ..spec() }
 }
 

@@ -3,7 +3,7 @@
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::job::{JobSpec, JobVerb};
 use zlayer_core::project::ProjectRecord;
-use zlayer_core::service::{Artifact, Run, ServiceVerb, Spec};
+use zlayer_core::service::{Artifact, Image, Run, ServiceVerb, Spec};
 use zlayer_core::state::EventsQuery;
 
 use super::rig::{Rig, array, job};
@@ -65,6 +65,31 @@ fn declarations_that_exceed_the_projects_settings_are_rejected() {
     }
     assert_eq!(refusal(&mut rig, "green..a", plain()), "there is no project green");
     assert_eq!(rig.state.service_count(), 0);
+}
+
+#[test]
+fn an_image_chooses_its_user_only_in_a_project_without_an_account() {
+    let in_image = |user: &str, resolves_user| {
+        let image = Image {
+            reference: format!("app@sha256:{}", "a".repeat(64)),
+            digests: zlayer_collections::SortedMap::new(),
+            secret: None,
+            keeps_entrypoint: true,
+            resolves_user,
+        };
+        Spec { image: Some(image.into()), user: Some(user.into()), ..plain() }
+    };
+    let mut rig = cluster();
+    for (name, user, is_of_image) in [("red-2..a", "101:101", true), ("red..a", "red", false)] {
+        // What the client claims does not count.
+        rig.apply(name, in_image(user, !is_of_image));
+        let stored = rig.state.service(name).unwrap().spec(1).unwrap();
+        assert_eq!(stored.user.as_deref(), Some(user));
+        assert_eq!(stored.image.as_ref().unwrap().resolves_user, is_of_image);
+    }
+    assert!(refusal(&mut rig, "red..b", in_image("root", true)).starts_with("user"));
+    let on_host = Spec { user: Some("root".into()), ..plain() };
+    assert!(refusal(&mut rig, "red-2..b", on_host).starts_with("user"));
 }
 
 #[test]
