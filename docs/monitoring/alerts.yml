@@ -140,6 +140,14 @@ groups:
           summary: "{{ $labels.job }}: {{ $labels.instance }} can't save snapshots, its log grows"
           runbook: docs/guides/monitoring.md#zlayersnapshotsfail
 
+      - alert: ZlayerBackupsFail
+        expr: zlayer_backup_failing == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the scheduled backups of {{ $labels.instance }} fail"
+          runbook: docs/guides/monitoring.md#zlayerbackupsfail
+
       - alert: ZlayerCommitsSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(zlayer_commit_seconds_bucket[10m])))

@@ -119,3 +119,18 @@ tests:
               runbook: docs/guides/monitoring.md#zlayerschedulemissed
       - {eval_time: 12m, alertname: ZlayerScheduleMissed}
       - {eval_time: 22m, alertname: ZlayerScheduleMissed, exp_alerts: *missed}
+
+  - name: backups that keep failing are an alert, and a short failure is none
+    interval: 1m
+    input_series:
+      - series: zlayer_backup_failing{job="zlayer-a", instance="s2:3669"}
+        values: 1x2 0x4 1x20
+    alert_rule_test:
+      - {eval_time: 2m, alertname: ZlayerBackupsFail}
+      - eval_time: 15m
+        alertname: ZlayerBackupsFail
+        exp_alerts:
+          - exp_labels: {job: zlayer-a, instance: "s2:3669", severity: ticket}
+            exp_annotations:
+              summary: "zlayer-a: the scheduled backups of s2:3669 fail"
+              runbook: docs/guides/monitoring.md#zlayerbackupsfail

@@ -97,7 +97,7 @@ class WorkerTier(Life):
             self._add_server(self.machines[5])
 
     def back_up(self) -> None:
-        guide = Section("guides/backups.md")
+        guide = Section("guides/backups.md", "Save a backup by hand")
         self.server.follow(guide.commands())
         self.server.copy("backup.zlb", self.desk)
         guide.quote("also back up one server's `cluster/` folder")

@@ -41,6 +41,8 @@ def test_two_commands_set_up_a_cluster_and_the_doctors_fixes_work(host: Machine)
     said = host.run(f"umask 077; {SERVER}")
     assert "the server is ready" in said
     assert "zlayerd context add" in said
+    assert "save the keys in /var/lib/zlayerd/cluster and the data of volumes separately" in said
+    host.wait_for("ls /var/lib/zlayerd-backups/*/cluster.zlb")
     (line,) = re.findall(r"^  (zlayerd setup worker .*)", said, re.MULTILINE)
     assert host.path("/etc/zlayer/join.token").stat().st_mode & 0o777 == 0o600
     token = host.path("/etc/zlayer/join.token").read_text().strip()

@@ -6,6 +6,8 @@ from __future__ import annotations
 TEXTS = {
     "accepted_connections": "sockets accepted on the worker port",
     "acks": "heartbeats answered",
+    "backup_age_seconds": "age of this server's newest scheduled backup; absent if it has none",
+    "backup_failing": "1 while this server's scheduled backups fail",
     "beats": "heartbeats received",
     "beats_per_second": "heartbeats received in the last second",
     "changes_folded": "changes of flapping nodes that were recorded together with later ones",

@@ -24,7 +24,7 @@ from zlayer_native.model.generated.views import FeatureLevel
 from zlayer_native.model.validation.fields import SERVER_ID_MAX
 from zlayer_native.system.supervision import start
 
-#: Prefix of the temporary files of backups that are being downloaded.
+#: Prefix of the temporary files of backups that are being downloaded or copied.
 BACKUP_PREFIX = "backup-"
 
 

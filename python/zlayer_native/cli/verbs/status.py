@@ -254,6 +254,18 @@ def _clocks(report: _Report) -> Cell:
     return Cell(f"within {text.span(skew_ms)} of each other", "green")
 
 
+def _backups(health: ClusterHealth) -> Cell:
+    """Describe the newest scheduled backup, and the servers whose backups fail."""
+    if not (backups := health.get("backups")):
+        return Cell("not scheduled")
+    summary = "none yet"
+    if backups["newest_ms"] is not None:
+        summary = f"newest {text.since(backups['newest_ms'])}, on server {backups['newest_on']}"
+    if failing := ", ".join(f"server {server}" for server in backups["failing"]):
+        return Cell(f"{summary}; failing on {failing}", "yellow")
+    return Cell(summary)
+
+
 def _quorum(servers: ServerList, down: set[int | None]) -> Cell:
     """Describe how many voters respond and how many a quorum needs; or the nodes in mode static."""
     voters = [item for item in servers["items"] if item["voter"]]
@@ -304,6 +316,7 @@ def _print(state: _Report, workloads: list[tuple[str, Cell]]) -> None:
             *([("servers", _quorum(servers, down))] if servers["items"] else []),
             *(("peers", advice_cell(note, "yellow")) for note in servers.get("notes", ())),
             *([("clocks", _clocks(state))] if "clock" in state else []),
+            *([("backups", _backups(health))] if health["by_leader"] else []),
             ("workers", Cell(f"{workers['total']}{connected}")),
             ("states", Cell(by_state)),
             *([("gpus", Cell(text.gpus(gpus["total"], gpus["held"])))] if gpus else []),

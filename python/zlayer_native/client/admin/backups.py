@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -10,6 +9,7 @@ from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.generated.paths import RAFT_SNAPSHOT, artifact_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ConfigError, ZLayerError
+from zlayer_native.model.saved_artifacts import verify_artifact
 from zlayer_native.model.text import text
 
 
@@ -32,17 +32,6 @@ def download(api: Api, file: Path, artifacts: Path | None, note: Callable[[str],
             raise
         note(f"the backup contains no artifacts, and they could not be listed: {error}")
     return size
-
-
-def verify_artifact(file: Path) -> None:
-    """Raise `ConfigError` unless a file's SHA-256 equals its name."""
-    try:
-        with file.open("rb") as content:
-            actual = hashlib.file_digest(content, "sha256").hexdigest()
-    except OSError as error:
-        raise ConfigError(f"{file}: can't be read: {error.strerror}") from None
-    if actual != file.name:
-        raise ConfigError(f"{file} is damaged (its SHA-256 is {actual}); remove it and try again")
 
 
 def _in_use(api: Api) -> dict[str, int]:

@@ -146,6 +146,14 @@ class Backoff(TypedDict):
     max_delay: NotRequired[str]
 
 
+class BackupSummary(TypedDict):
+    """The scheduled backups of all servers."""
+
+    newest_ms: int | None
+    newest_on: int | None
+    failing: list[int]
+
+
 class BindingLockFields(TypedDict):
     name: str
     fence: int
@@ -2445,6 +2453,7 @@ class ClusterHealth(TypedDict):
     can_lose: int | None
     by_leader: bool
     is_leader_older: bool
+    backups: NotRequired[BackupSummary]
     nodes_stalled: NotRequired[int]
 
 

@@ -249,6 +249,17 @@ class Disk(TypedDict):
     """Bytes that a process without privileges can still write."""
 
 
+class BackupSummary(TypedDict):
+    """The scheduled backups of all servers."""
+
+    newest_ms: int | None
+    """When the newest backup was made, in Unix milliseconds; null if no server has one."""
+    newest_on: int | None
+    """Id of the server that has the newest backup."""
+    failing: list[int]
+    """Ids of the servers whose backups fail. Their verdicts have the causes."""
+
+
 class FoundCopy(TypedDict):
     """A copy on a disk that has no record."""
 
@@ -337,6 +348,15 @@ class AdminRequestClockFields(TypedDict):
 class AdminRequestSnapshotFields(TypedDict):
     path: str
     """Path of the file."""
+
+
+class BackupReport(TypedDict):
+    """What a server reports about its scheduled backups."""
+
+    newest_ms: NotRequired[int | None]
+    """When the server's newest backup was made, in Unix milliseconds; null if it has none."""
+    error: NotRequired[str | None]
+    """Why the backup that is due has not been made; null while the schedule is kept."""
 
 
 class AdminRequestHealthFields(TypedDict):
@@ -592,6 +612,12 @@ class AdminRequestSnapshot(TypedDict):
     """Save a backup of all acknowledged writes in a new file on this server's machine."""
 
     snapshot: AdminRequestSnapshotFields
+
+
+class AdminRequestReportBackups(TypedDict):
+    """Record the state of this server's scheduled backups, for the cluster's health."""
+
+    report_backups: BackupReport
 
 
 class AdminRequestHealth(TypedDict):
@@ -861,6 +887,8 @@ class ClusterHealth(TypedDict):
     """Whether a leader has given this verdict."""
     is_leader_older: bool
     """Whether the leader runs a release before 0.2.0, which gives no verdicts."""
+    backups: NotRequired[BackupSummary]
+    """The scheduled backups; left out if the leader knows of no server with a schedule."""
     nodes_stalled: NotRequired[int]
     """Number of nodes that are stalled. A leader of a release before 0.4.0 does not say."""
 
@@ -906,6 +934,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestMembers
     | AdminRequestClock
     | AdminRequestSnapshot
+    | AdminRequestReportBackups
     | AdminRequestHealth
     | AdminRequestObserved
     | AdminRequestPreviewDrain

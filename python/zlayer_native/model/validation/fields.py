@@ -288,9 +288,11 @@ ActWith = Annotated[
     Takes(_act_with, kind="integer", values=f"1..{SERVER_ID_MAX}, or majority"),
 ]
 Count = Annotated[int, whole(1, 1_000_000)]
+CountOrNull = Annotated[int | None, _or_null(whole(1, 1_000_000))]
 Rate = Annotated[int, whole(0, 1_000_000)]
 Bytes = Annotated[int, Takes(_bytes, kind="size", values=_BYTES_EXPECTED)]
 Seconds = Annotated[int, duration(1)]
+SecondsOrNull = Annotated[int | None, _or_null(duration(1))]
 SecondsOrZero = Annotated[int, duration(0)]
 #: An election timeout is never below the default of 0.7 s: a leader relies on every server waiting
 #: at least that long.

@@ -25,6 +25,9 @@ def advise(config: Config, origin_of: Callable[[Path], Origin] = lambda _: DEFAU
         origin_of: returns the origin of a value, as `Resolved.origin_of`.
     """
     advice = [(("cluster", key), text) for key, text in _cluster_advice(config.cluster)]
+    if config.cluster.is_worker_tier_worker():
+        keys = (key for key, value in config.backups if value is not None)
+        advice += [(("backups", key), "ignored, only servers make backups") for key in keys]
     return [Advice(dotted(path), text, origin_of(path)) for path, text in advice]
 
 

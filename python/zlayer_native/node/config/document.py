@@ -43,6 +43,7 @@ from zlayer_native.model.validation.fields import (
 )
 from zlayer_native.model.validation.model import Model
 from zlayer_native.node.config.artifacts import ArtifactsConfig
+from zlayer_native.node.config.backups import BackupsConfig
 from zlayer_native.node.config.ca import CaConfig
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.network import NetworkConfig
@@ -184,6 +185,7 @@ class Config(Model):
         log: settings of the log.
         services: settings of the services that run on this node.
         artifacts: limits of the artifacts that this server stores.
+        backups: the schedule of this server's backups.
         ca: how the keys of the cluster's CA are kept on this server's disk.
         cluster: what kind of cluster this process is part of.
         cluster_id: id of the cluster that this machine belongs to already. With it the daemon
@@ -203,6 +205,7 @@ class Config(Model):
     advertise: IpOrNull = None
     dns: DnsConfig = DnsConfig()
     artifacts: ArtifactsConfig = ArtifactsConfig()
+    backups: BackupsConfig = BackupsConfig()
     ca: CaConfig = CaConfig()
     cluster: SerializeAsAny[ClusterMode] = SingleNode()
     cluster_id: NameOrNull = None

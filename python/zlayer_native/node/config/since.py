@@ -32,6 +32,7 @@ _NEW_KEYS = {
         cluster_id cluster.renewal_grace
         services.network.range services.network.port services.network.mtu
     """,
+    "0.5.0": "backups.every backups.keep backups.dir",
 }
 
 #: Maps each dotted key to the version that introduced it.

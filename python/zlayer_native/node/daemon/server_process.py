@@ -19,6 +19,7 @@ from zlayer_native.api.dashboard.history import History
 from zlayer_native.api.routes.servers import remove_backups
 from zlayer_native.errors import NotSupported
 from zlayer_native.model.scalars.addresses import split
+from zlayer_native.node.backups.schedule import BackupSchedule
 from zlayer_native.node.cluster.bootstrap import api_address, has_leader, reachable
 from zlayer_native.node.cluster.certificates import shown_certificates
 from zlayer_native.node.cluster.core import CoreCluster
@@ -70,6 +71,7 @@ class ServerProcess:
         self._listed: Sequence[RaftPeer] = ()
         self._stopping = asyncio.Event()
         self._history: History | None = None
+        self._backups: BackupSchedule | None = None
         self._ports: ApiPorts | None = None
 
     @classmethod
@@ -113,6 +115,8 @@ class ServerProcess:
             process._listed = listed_servers(cluster)
             process._ports = ports
             remove_backups(config.data_dir / "run")
+            backups = BackupSchedule(core, config, server.authority.cluster_id, server.node_id)
+            process._backups = backups
             options = ApiOptions(
                 hosts=ports.placement.hosts(config),
                 remote_urls=lambda: ports.remote_urls(server),
@@ -138,6 +142,7 @@ class ServerProcess:
                     **server.extra_metrics(),
                     **server.certificates.metrics(),
                     **http.metrics(),
+                    **backups.metrics(),
                     "log_lines_dropped_total": core_logs.lines_dropped()
                     + log_queue.lines_dropped(),
                 },
@@ -194,6 +199,7 @@ class ServerProcess:
                 self._feed_watchdog(),
                 self._record_history(),
                 self._open_api_addr(),
+                self._make_backups(),
             ):
                 await asyncio.wait(awaited, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -224,6 +230,11 @@ class ServerProcess:
     async def _open_api_addr(self) -> None:
         if self._ports is not None:
             await self._ports.keep_trying()
+
+    @restarted("the scheduled backups")
+    async def _make_backups(self) -> None:
+        if self._backups is not None:
+            await self._backups.run()
 
     async def _record_history(self) -> None:
         if self._history is not None:

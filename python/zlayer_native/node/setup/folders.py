@@ -22,6 +22,8 @@ from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.private_files import sync_dir
 
 SERVER_DIR, WORKER_DIR = Path("/var/lib/zlayerd"), Path("/var/lib/zlayerd-worker")
+#: Outside the data folder, so that backups survive its loss or replacement.
+BACKUPS_DIR = Path("/var/lib/zlayerd-backups")
 #: The subfolder that holds all of a worker's data.
 _WORKER_FOLDER = "worker"
 

@@ -20,6 +20,7 @@ from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refu
 from zlayer_native.node.setup import folders, joining, links, preflight, systemctl, units
 from zlayer_native.node.setup.daemon import UNITS, account, installed, is_profile_loaded
 from zlayer_native.node.setup.managed_file import ManagedFile
+from zlayer_native.node.setup.mounts import missing_mount
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import CONFIGS, Rejoin, Target, decide, proxy_file
@@ -94,7 +95,8 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     line = preflight.check(request, target, is_running=is_running)
     # One process at a time may use an identity.
     is_stopped = bool(line and daemon.files)
-    steps = [*_account_steps(target), *_folder_steps(target), *_move_steps(target)]
+    new_folders = list(_folder_steps(target))
+    steps = [*_account_steps(target), *new_folders, *_move_steps(target)]
     steps += _stop_to_join(target, state) if is_stopped else []
     steps += _set_aside(target)
     config = list(_proxy_steps(target))
@@ -127,7 +129,8 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
         pid=state.pid,
         files=(str(target.config_file), *daemon.files),
     )
-    is_changed = config or line or any(daemon.unit in step.text for step in written)
+    # A unit can write only to the folders that existed when it started.
+    is_changed = config or line or new_folders or any(daemon.unit in step.text for step in written)
     if is_moved or is_stopped or not is_running:
         steps.append(_systemctl_step("start", daemon.unit))
     elif is_changed or not state.is_active or check_restart(subject)["status"] != "ok":
@@ -324,7 +327,10 @@ def _account_steps(target: Target) -> Iterator[Step]:
 def _folder_steps(target: Target) -> Iterator[Step]:
     data_dir, user = target.config.data_dir, target.daemon.user
     keys = [] if target.state.is_member else [target.state.folder]
-    for folder in (data_dir, *(key for key in keys if not key.is_relative_to(data_dir))):
+    wanted = [data_dir, *(key for key in keys if not key.is_relative_to(data_dir))]
+    if (backups := units.backup_folder(target.config)) and not missing_mount(backups):
+        wanted.append(backups)
+    for folder in wanted:
         make = partial(folders.make_folder, folder, user)
         if not folder.exists():
             # Never delete a folder that a move has filled.

@@ -14,19 +14,20 @@ import yaml
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.config import Config, RaftPeer, WorkerTierServer
+from zlayer_native.node.config.backups import DEFAULT_EVERY_SECS, DEFAULT_KEEP
 from zlayer_native.node.config.display.plain import to_values
 from zlayer_native.node.config.load import Resolved
 from zlayer_native.node.daemon.settings import is_chosen
 from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS
 from zlayer_native.node.setup.daemon import Daemon, installed
-from zlayer_native.node.setup.folders import choose_folders, is_unused
+from zlayer_native.node.setup.folders import BACKUPS_DIR, choose_folders, is_unused
 from zlayer_native.node.setup.managed_file import ManagedFile
 from zlayer_native.node.setup.mounts import missing_mount
 from zlayer_native.node.setup.proxy import proxy_text
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.server_addresses import own_peer, place_server
 from zlayer_native.node.setup.state import State, keys_folder, read_state
-from zlayer_native.node.setup.units import program, runs_replicas
+from zlayer_native.node.setup.units import backup_folder, program, runs_replicas
 from zlayer_native.system.files.modes import chown_command
 from zlayer_native.system.network.own_addresses import is_own
 
@@ -131,6 +132,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     if role == "server":
         addresses, joins_at = place_server(request, base, resolved, state, former_peer)
         changes |= addresses
+        changes |= {} if file.exists() else _default_backups(resolved)
     if is_new and user == "root" and runs_replicas(resolved.config):
         changes["services.user"] = resolved.config.services.user or REPLICA_USER
     resolved = base.resolve(changes)
@@ -171,6 +173,13 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
         lost_cluster=lost_cluster,
         proxy_text=proxy,
     )
+
+
+def _default_backups(resolved: Resolved) -> dict[str, Any]:
+    """Return the keys of the block `backups` that a new configuration file still lacks."""
+    defaults = {"every": DEFAULT_EVERY_SECS, "keep": DEFAULT_KEEP, "dir": str(BACKUPS_DIR)}
+    unset = (key for key, value in resolved.config.backups if value is None)
+    return {f"backups.{key}": defaults[key] for key in unset}
 
 
 def _former_peer(base: Daemon, former: Resolved | None, state: State) -> RaftPeer | None:
@@ -289,7 +298,10 @@ def _check_new(
 def _user(request: Request, before: Daemon | None, state: State, config: Config) -> str:
     owner = state.owner
     if request.user and owner and request.user not in (owner, before and before.user):
-        chown = shlex.join(chown_command(f"{request.user}:", [config.data_dir]))
+        backups = backup_folder(config)
+        # Any other folder of backups may be shared with other accounts.
+        owned = [config.data_dir, *([BACKUPS_DIR] if backups == BACKUPS_DIR else [])]
+        chown = shlex.join(chown_command(f"{request.user}:", owned))
         raise ConfigError(
             f"--user {request.user}: the daemon's files belong to {owner}; to change its account,"
             f" stop it, run `{chown}`, and try again"

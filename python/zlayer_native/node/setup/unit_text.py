@@ -172,6 +172,7 @@ class Unit:
         user: name of the user that it runs as.
         replica_user: `services.user`, if that is set.
         folders: absolute paths of the folders that it writes to.
+        backup_folder: absolute path of the folder of its backups. It also starts without that.
         stop_secs: seconds that a stop gives the cluster to move replicas; None for a daemon that
             runs none.
         token: the option for a token file, and that file, which systemd reads as root; None without
@@ -189,6 +190,7 @@ class Unit:
     command: Sequence[str]
     user: str
     folders: Sequence[Path]
+    backup_folder: Path | None = None
     replica_user: str | None = None
     stop_secs: int | None = None
     token: tuple[str, Path] | None = None
@@ -202,7 +204,7 @@ class Unit:
             raise ConfigError(
                 f"--user {self.user!r}: not a valid user name; use letters, digits and ._-@"
             )
-        for folder in self.folders:
+        for folder in self._written_folders():
             if not folder.is_absolute():
                 raise ConfigError(
                     f"{str(folder)!r}: systemd starts the daemon in /, so configure an absolute"
@@ -215,7 +217,8 @@ class Unit:
         Raises:
             ConfigError: a path has characters that are special in a unit.
         """
-        after = "" if self.stop_secs is None else f" {_FILE_SYSTEMS}"
+        needs_file_systems = self.stop_secs is not None or self.backup_folder is not None
+        after = f" {_FILE_SYSTEMS}" if needs_file_systems else ""
         if self.role == "worker":  # At a shutdown, it needs this machine's server to leave.
             after += f" {UNIT_NAMES['server']}"
         head = _HEAD.format(
@@ -225,7 +228,13 @@ class Unit:
             command=" ".join(self._command()),
             user=self.user,
             settings="\n".join(
-                [*self._folders(), *self._token(), *self._profile(), *self.variable_lines]
+                [
+                    *self._folders(),
+                    *self._backups(),
+                    *self._token(),
+                    *self._profile(),
+                    *self.variable_lines,
+                ]
             ),
             prevent=f"{exits.USAGE} {exits.NOT_ALLOWED}",
         )
@@ -317,6 +326,16 @@ class Unit:
             if self.stop_secs is None:
                 yield f"ReadWritePaths={_plain(path)}"
 
+    def _written_folders(self) -> list[Path]:
+        return [*self.folders, *filter(None, [self.backup_folder])]
+
+    def _backups(self) -> Iterator[str]:
+        if self.backup_folder is not None:
+            path = _plain(self.backup_folder)
+            yield f"# For backups. Make it first: install -d -m 0700 -o {self.user} {path}"
+            if self.stop_secs is None:
+                yield f"ReadWritePaths=-{path}"
+
     def _profile(self) -> Iterator[str]:
         if self.profile is not None:
             yield "# It allows the user namespaces that images and sandboxes need without root."
@@ -324,7 +343,10 @@ class Unit:
 
     def _temporary(self) -> str:
         """Return `PrivateTmp=yes`, unless that would hide a path that the daemon needs."""
-        paths = [*(word.rpartition("=")[2] for word in self.command), *map(str, self.folders)]
+        paths = [
+            *(word.rpartition("=")[2] for word in self.command),
+            *map(str, self._written_folders()),
+        ]
         if not any(path.startswith(_TEMPORARY) for path in paths):
             return "PrivateTmp=yes"
         return "# No PrivateTmp=, which would hide a path above. Move it: a boot may delete it."

@@ -48,6 +48,12 @@ def runs_replicas(config: Config) -> bool:
     return config.services.enabled and not config.cluster.is_worker_tier_server()
 
 
+def backup_folder(config: Config) -> Path | None:
+    """Return the folder of a server's backups, if it has one outside its data folder."""
+    folder = None if config.cluster.is_worker_tier_worker() else config.backups.dir
+    return None if folder is None or folder.is_relative_to(config.data_dir) else folder
+
+
 def needs_profile(config: Config, user: str) -> bool:
     """Whether AppArmor would keep this daemon from running images and sandboxes."""
     return user not in ("root", "0") and runs_replicas(config) and is_kept_by_apparmor()
@@ -68,6 +74,7 @@ def build_unit(role: str, resolved: Resolved, data_dir: Path, **fields: Any) -> 
         role=role,
         replica_user=config.services.user if has_replicas else None,
         folders=[data_dir, *separate],
+        backup_folder=backup_folder(config),
         stop_secs=config.services.stop_timeout if has_replicas else None,
         has_low_port=_has_low_port(config),
         **fields,

@@ -5,7 +5,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::reach::ReachReport;
 use zlayer_core::time::UnixMs;
-use zlayer_scheduler::verdict::{Disk, Verdict};
+use zlayer_scheduler::verdict::{BackupReport, Disk, Verdict};
 
 /// A member's role, as the other servers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -137,6 +137,10 @@ pub(crate) struct WallClock {
     /// Only for other servers.
     #[cfg_attr(feature = "schema", schemars(skip))]
     pub(crate) reach: ReachReport,
+    /// Only for other servers.
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backups: Option<BackupReport>,
 }
 
 /// The servers and the CAs of the cluster that a backup was saved from.

@@ -11,7 +11,7 @@ use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_raft::backup::BackupHeader;
 use zlayer_scheduler::scheduling::{ApplicationRequest, DrainPreview, DrainQuery};
-use zlayer_scheduler::verdict::ClusterHealth;
+use zlayer_scheduler::verdict::{BackupReport, ClusterHealth};
 
 use super::applications::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 use super::artifacts::ArtifactRequest;
@@ -111,6 +111,10 @@ admin_requests! {
         path: PathBuf,
     } => fn snapshot -> BackupHeader,
         route: Local, effect: Once, limit: Long, since: 1, scope: Cluster;
+
+    /// Record the state of this server's scheduled backups, for the cluster's health.
+    ReportBackups(report: BackupReport) => fn report_backups -> Done,
+        route: Local, effect: Once, limit: Short, since: 8, scope: Cluster;
 
     // Nodes and health.
 

@@ -11,6 +11,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::servers::reach::ServerReach;
 use zlayer_raft::{ControlLog, StateView};
 
+use super::backup_reports::BackupReports;
 use super::check_clock::CheckClock;
 use super::disks::Disks;
 use super::software::SoftwareTable;
@@ -30,6 +31,7 @@ pub(crate) struct Common {
     pub(crate) cluster_clock: Arc<ClusterClock>,
     /// The disk usage of this server and of the other servers.
     pub(crate) disks: Arc<Disks>,
+    pub(crate) backups: Arc<BackupReports>,
     /// The clock that periodic checks are aligned to.
     pub(crate) checks: CheckClock,
     pub(crate) limits: ServerLimits,
@@ -74,6 +76,7 @@ impl Common {
             clock: cluster_clock.monotonic(),
             cluster_clock,
             disks: Arc::new(Disks::new(options.node_id, options.control_dir.clone())),
+            backups: Arc::default(),
             checks: CheckClock::new(),
             limits: options.limits.clone(),
             state: log.state(),

@@ -25,6 +25,7 @@
 
 mod admin;
 mod artifacts;
+mod backup_reports;
 mod check_clock;
 mod common;
 mod control;

@@ -7,6 +7,7 @@ use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::names::qualified::project_of;
 use zlayer_core::record::{Liveness, NodeId, NodeRecord};
 
+use super::backups::BackupSummary;
 use super::health::HealthState::{self, Degraded, Down, Unknown};
 use super::health::{Verdict, counted};
 use super::job::JobFacts;
@@ -78,6 +79,9 @@ pub struct ClusterHealth {
     /// Number of further voters that may fail without the loss of the quorum; null if it is
     /// unknown, or there is no vote.
     pub can_lose: Option<usize>,
+    /// The scheduled backups; left out if the leader knows of no server with a schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<BackupSummary>,
     /// Whether a leader has given this verdict.
     pub by_leader: bool,
     /// Whether the leader runs a release before 0.2.0, which gives no verdicts.
@@ -157,6 +161,7 @@ impl ClusterHealth {
             servers: Vec::new(),
             servers_answering: None,
             can_lose: None,
+            backups: None,
             by_leader: false,
             is_leader_older: false,
         }
@@ -198,6 +203,9 @@ impl Survey {
             let verdict = server.verdict();
             survey.add_finding(Subject::Server, (id, &name), verdict.clone(), || server.headline());
             survey.sums.servers.push(Finding { kind: Subject::Server, id, name, verdict });
+            if let Some(report) = &server.backups {
+                survey.sums.backups.get_or_insert_default().add(server.id, report);
+            }
         }
         let count = |matches: fn(&ServerFacts) -> bool| {
             servers.iter().filter(|server| matches(server)).count()
@@ -220,7 +228,11 @@ impl Survey {
         let verdict = facts.verdict(record);
         *self.sums.nodes.entry(verdict.health).or_default() += 1;
         // A server that is a node too has one disk, and is listed once.
-        let is_same = |server: &Finding| server.id == Some(record.id) && server.verdict == verdict;
+        let is_same = |server: &Finding| {
+            server.id == Some(record.id)
+                && server.verdict.health == verdict.health
+                && server.verdict.reason.starts_with(&verdict.reason)
+        };
         if verdict.alarm && self.sums.servers.iter().any(is_same) {
             return;
         }

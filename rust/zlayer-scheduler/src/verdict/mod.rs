@@ -6,6 +6,7 @@
 //! `docs/reference/health.md` has the rules for users.
 
 mod application;
+mod backups;
 mod cluster;
 mod disk;
 mod health;
@@ -17,6 +18,7 @@ mod service;
 mod tally;
 
 pub use application::{MemberFacts, MemberStanding, judge_application};
+pub use backups::{BackupReport, BackupSummary};
 pub use cluster::{ClusterFacts, ClusterHealth, Finding, Subject, Survey};
 pub use disk::Disk;
 pub use health::{HealthState, Verdict};

@@ -2,6 +2,7 @@
 
 use zlayer_core::record::NodeId;
 
+use super::backups::BackupReport;
 use super::disk::Disk;
 use super::health::HealthState::{Degraded, Down, Unknown};
 use super::health::Verdict;
@@ -48,6 +49,8 @@ pub struct ServerFacts {
     pub disk: Option<Disk>,
     /// Ids of the servers that can't reach this one.
     pub unreached_by: Vec<NodeId>,
+    /// The server's scheduled backups; `None` if it has reported no schedule.
+    pub backups: Option<BackupReport>,
 }
 
 impl ServerFacts {
@@ -69,16 +72,28 @@ impl ServerFacts {
                 Verdict::alarm(Down, format!("it does not answer: {reason}"))
             }
             _ if !self.answers() => Verdict::alarm(Down, "it does not answer the leader"),
-            _ => self.fault().map_or(Verdict::ok(), |(reason, _)| Verdict::alarm(Degraded, reason)),
+            _ => match (self.fault(), self.backup_failure()) {
+                (Some((reason, _)), backups) => {
+                    Verdict::alarm(Degraded, reason).with_detail(backups)
+                }
+                (None, Some(backups)) => Verdict::alarm(Degraded, backups),
+                (None, None) => Verdict::ok(),
+            },
         }
     }
 
     /// Return a short phrase for the server's alarm.
     pub(super) fn headline(&self) -> String {
-        match self.fault().filter(|_| self.answers()) {
+        match self.fault() {
+            _ if !self.answers() => format!("server {} does not answer", self.id),
             Some((_, headline)) => headline,
-            None => format!("server {} does not answer", self.id),
+            None => format!("the backups of server {} fail", self.id),
         }
+    }
+
+    fn backup_failure(&self) -> Option<String> {
+        let error = self.backups.as_ref()?.error.as_ref()?;
+        Some(format!("its backups fail: {error}"))
     }
 
     /// Return the reason and the headline for a fault of a server that responds.

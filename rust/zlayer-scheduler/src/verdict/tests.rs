@@ -9,6 +9,7 @@ use zlayer_core::record::{Liveness, NodeRecord};
 use zlayer_core::resources::{Demand, DeviceDemand, PortDemand};
 use zlayer_core::rollout::{HoldReason, Phase};
 use zlayer_core::service::Intent;
+use zlayer_core::time::UnixMs;
 
 use super::HealthState::{Degraded, Down, Failed, Ok, Stopped, Unknown, Updating};
 use super::*;
@@ -70,6 +71,7 @@ fn server(id: u64, contact: Contact) -> ServerFacts {
         is_log_full,
         disk,
         unreached_by: Vec::new(),
+        backups: None,
     }
 }
 
@@ -211,6 +213,30 @@ fn server_health_and_failure_tolerance_follow_from_contact_and_faults() {
         assert_eq!((cluster.can_lose, cluster.verdict.reason.as_str()), (Some(can_lose), reason));
     }
     assert_eq!(server(1, Contact::NoLeader).verdict().health, Unknown);
+}
+
+#[test]
+fn failing_backups_of_one_server_degrade_the_cluster_and_no_other_fault_hides_them() {
+    let scheduled = |id, newest_ms, error: Option<&str>| {
+        let report =
+            BackupReport { newest_ms: Some(UnixMs(newest_ms)), error: error.map(Into::into) };
+        ServerFacts { backups: Some(report), ..server(id, Contact::Heard(0)) }
+    };
+    let judge = |servers: &[ServerFacts]| Survey::new(servers).finish(&ClusterFacts::default());
+    assert_eq!(judge(&[server(1, Contact::Heard(0))]).backups, None);
+    assert_eq!(judge(&[scheduled(1, 5, None)]).verdict.health, Ok);
+
+    let failing = scheduled(3, 7, Some("no space"));
+    let cluster = judge(&[scheduled(1, 5, None), scheduled(2, 9, None), failing.clone()]);
+    assert_eq!(cluster.verdict.health, Degraded);
+    assert_eq!(cluster.alarms, ["the backups of server 3 fail"]);
+    let summary =
+        BackupSummary { newest_ms: Some(UnixMs(9)), newest_on: Some(2), failing: vec![3] };
+    assert_eq!(cluster.backups, Some(summary));
+    assert_eq!(
+        ServerFacts { is_clock_wrong: true, ..failing }.verdict().reason,
+        "its clock is wrong; its backups fail: no space"
+    );
 }
 
 #[test]

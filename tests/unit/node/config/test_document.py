@@ -20,6 +20,7 @@ from zlayer_native.node.config import (
     WorkerTierServer,
 )
 from zlayer_native.node.config.artifacts import ArtifactsConfig
+from zlayer_native.node.config.backups import BackupsConfig
 from zlayer_native.node.config.document import host_name
 from zlayer_native.node.config.network import NetworkConfig
 from zlayer_native.system.files import data_dir
@@ -38,6 +39,7 @@ def test_every_key_has_a_default(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
         "advertise": None,
         "dns": DnsConfig(bind=None),
         "artifacts": ArtifactsConfig(max_size=2 << 30, keep_unused=3600),
+        "backups": BackupsConfig(every=None, keep=None, dir=None),
         "ca": CaConfig(),
         "cluster": SingleNode(),
         "cluster_id": None,

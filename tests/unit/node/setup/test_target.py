@@ -18,6 +18,7 @@ from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import Rejoin, Target, decide
 from zlayer_native.node.setup.unit_text import Unit
+from zlayer_native.node.setup.units import build_unit
 
 SERVERS = {"cluster.servers": ["10.0.0.1:3670"]}
 
@@ -288,6 +289,7 @@ def test_the_first_server_joins_again_without_its_id_and_keeps_its_files(root: P
     again = decide(Request(**JOIN), Rejoin.EMPTY)
     assert again.joins_at == "10.0.0.1:3671"
     assert written(again) == {
+        "backups": {"every": 43200, "keep": 10, "dir": "/var/lib/zlayerd-backups"},
         "data_dir": str(root / "zlayerd"),
         "log": {"level": "debug"},
         "cluster": {"worker_advertise": "10.0.0.1:3670"},
@@ -356,3 +358,18 @@ def test_a_new_worker_gets_the_proxy_but_no_password_unasked(root: Path):
     put(root / "environment")
     with pytest.raises(ConfigError, match="neither this shell"):
         proxy.proxy_text(True, is_new=False)
+
+
+def test_only_a_new_configuration_of_a_server_gets_a_schedule_of_backups(root: Path):
+    first = decide(Request(role="server", advertise="10.0.0.1", changes={"backups.keep": 3}))
+    document = written(first)
+    assert document.pop("backups") == {"every": 43200, "keep": 3, "dir": "/var/lib/zlayerd-backups"}
+    ManagedFile.read(first.config_file).write(yaml.safe_dump(document))
+    assert "backups" not in written(decide(Request(role="server", changes={"name": "other"})))
+
+
+def test_a_unit_may_write_backups_but_starts_without_their_disk(root: Path):
+    server = decide(Request(role="server", advertise="10.0.0.1", changes={"backups.dir": "/mnt/b"}))
+    unit = build_unit("server", server.found, root, command=["/bin/zlayerd"], user="zlayer")
+    settings = [line for line in unit.text().splitlines() if not line.startswith("#")]
+    assert [line for line in settings if "/mnt/b" in line] == ["ReadWritePaths=-/mnt/b"]

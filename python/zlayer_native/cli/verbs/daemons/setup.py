@@ -333,6 +333,11 @@ def _finish(target: Target, wait_secs: int, *, is_changed: bool) -> None:
     if not is_changed:
         output.plain_line(_UNCHANGED)
     output.plain_line(joined)
+    if role == "server" and config.backups.is_enabled:
+        output.plain_line(
+            f"backups go to {config.backups.folder(config.data_dir)}; copy them to another machine,"
+            f" and save the keys in {target.state.folder} and the data of volumes separately"
+        )
     print_checks(defects)
     for line in lines:
         if not line.startswith(" "):

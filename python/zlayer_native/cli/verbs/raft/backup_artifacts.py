@@ -6,11 +6,9 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from zlayer_native.client.admin.backups import verify_artifact
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.saved_artifacts import ARTIFACT_NAMES, verify_artifact
 from zlayer_native.system.files.new_file import NewFile
-
-_HASH_NAME = "[0-9a-f]" * 64
 
 
 def verified(folder: Path | None) -> list[Path]:
@@ -19,7 +17,7 @@ def verified(folder: Path | None) -> list[Path]:
         return []
     if not folder.is_dir():
         raise ConfigError(f"--artifacts {folder} is not a folder")
-    files = sorted(folder.glob(_HASH_NAME))
+    files = sorted(folder.glob(ARTIFACT_NAMES))
     for file in files:
         verify_artifact(file)
     return files

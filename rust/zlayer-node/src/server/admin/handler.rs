@@ -12,7 +12,7 @@ use zlayer_core::state::State;
 use zlayer_raft::backup::{self, BackupHeader};
 use zlayer_raft::{ControlLog, MembershipError, ProposeError, Replicated};
 use zlayer_scheduler::scheduling::{ApplicationRequest, DrainPreview, DrainQuery};
-use zlayer_scheduler::verdict::ClusterHealth;
+use zlayer_scheduler::verdict::{BackupReport, ClusterHealth};
 
 use super::members::{addresses, document, joining, local_document, transfer_to_any};
 use super::state::Admin;
@@ -157,7 +157,8 @@ impl Handlers for Handler {
         let Software { version, commit } = common.servers_software.get(common.node_id);
         let reach = common.reach().report(common.clock.now());
         let disk = common.disks.get(common.node_id);
-        Ok(Reply::new(&WallClock { wall_ms: Clock::unix(), disk, version, commit, reach }))
+        let backups = common.backups.get(common.node_id);
+        Ok(Reply::new(&WallClock { wall_ms: Clock::unix(), disk, version, commit, reach, backups }))
     }
 
     async fn snapshot(&self, path: PathBuf) -> Handled<BackupHeader> {
@@ -171,6 +172,12 @@ impl Handlers for Handler {
         let failed = |reason: String| AdminError::Backup { why: reason };
         let header = saved.await.map_err(|error| failed(error.to_string()))?;
         Ok(Reply::new(&header.map_err(|error| failed(error.to_string()))?))
+    }
+
+    async fn report_backups(&self, report: BackupReport) -> Handled<Done> {
+        let common = &self.admin.common;
+        common.backups.record(common.node_id, Some(report));
+        Ok(Reply::DONE)
     }
 
     async fn health(&self, project: Option<String>) -> Handled<ClusterHealth> {

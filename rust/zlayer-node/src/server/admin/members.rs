@@ -195,6 +195,7 @@ pub(super) fn local_facts(admin: &Admin, id: u64) -> ServerFacts {
         is_clock_wrong: admin.common.cluster_clock.is_wrong(id),
         is_log_full: id == admin.common.node_id && admin.common.log.health().is_full,
         disk: admin.common.disks.get(id),
+        backups: admin.common.backups.get(id),
         unreached_by: admin.common.reach().unreached_by(id),
     }
 }

@@ -1,5 +1,5 @@
 //! Samples the other servers' wall clocks. This runs on every server. The responses also carry disk
-//! usage and versions, and show which servers can reach each other.
+//! usage, versions and the state of backups, and show which servers can reach each other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,6 +81,8 @@ impl ClockSync {
         {
             self.common.cluster_clock.record_reading(id, UnixMs(wall_ms), sent, received);
             self.common.disks.record(id, serde_json::from_value(document["disk"].clone()).ok());
+            let backups = serde_json::from_value(document["backups"].clone()).ok();
+            self.common.backups.record(id, backups);
             let text = |key: &str| document[key].as_str().unwrap_or_default();
             self.common.servers_software.record(id, text("version"), text("commit"));
             let report = serde_json::from_value(document["reach"].clone()).ok();

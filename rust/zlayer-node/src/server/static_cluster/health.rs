@@ -5,7 +5,7 @@ use zlayer_core::feature_level::{FeatureLevel, MAX, MIN};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
-use zlayer_scheduler::verdict::Disk;
+use zlayer_scheduler::verdict::{BackupReport, Disk};
 
 use super::cluster::StaticCluster;
 use super::peer_lists::{IdRanges, to_ranges};
@@ -69,6 +69,9 @@ pub(crate) struct HealthDocument {
     /// The disk usage of the node's data folder; `None` before level 5.
     #[serde(default)]
     pub(super) disk: Option<Disk>,
+    /// The node's scheduled backups; `None` without a schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) backups: Option<BackupReport>,
     /// Which containers it can run.
     #[serde(default)]
     pub(super) containers: ContainerSupport,
@@ -108,6 +111,7 @@ impl HealthDocument {
             secret_hash: cluster.secrets.hash_of(cluster.node_id),
             misses: Some(to_ranges(&cluster.misses())),
             disk: common.disks.get(cluster.node_id),
+            backups: common.backups.get(cluster.node_id),
         }
     }
 

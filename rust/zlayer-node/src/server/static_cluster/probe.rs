@@ -136,6 +136,7 @@ impl PeerProbe {
                     received,
                 );
                 self.sessions.common.disks.record(id, health.disk);
+                self.sessions.common.backups.record(id, health.backups.clone());
                 self.sessions.common.servers_software.record(id, &health.version, &health.commit);
                 self.cluster.secrets.record(id, &health.secret_hash);
                 let list =

@@ -6,7 +6,7 @@ import { summary } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { html, useRef } from "../lib/view.js";
 import { ActionButton, canOperateCluster } from "../parts/action.js";
-import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tile, verdictOf } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tile, When, verdictOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
 import { Table } from "../parts/table.js";
 
@@ -80,6 +80,16 @@ function WhoSeesWhom({ members: { items, leader } }) {
   <//>`;
 }
 
+/** The newest scheduled backup. The table of servers has the cause of a failure. */
+function Backups({ health }) {
+  if (!health?.by_leader) return null;
+  if (!health.backups) return html`<p class="muted">No backups are scheduled.</p>`;
+  const { newest_ms, newest_on, failing } = health.backups;
+  const newest = newest_ms == null ? "There is no backup yet." : html`Newest backup: <${When} ms=${newest_ms} />, on server ${newest_on}.`;
+  if (failing.length === 0) return html`<p class="muted">${newest}</p>`;
+  return html`<${Notice} tone="warn">Backups fail on ${failing.map((id) => `server ${id}`).join(", ")}. ${newest}<//>`;
+}
+
 function Charts() {
   const { data } = useResource("dashboard/history");
   const chart = (title, column) => html`<${Chart} title=${title} times=${data?.at_ms} text=${(us) => `${number(us / 1000)} ms`} unit=${1000}
@@ -91,7 +101,7 @@ function Charts() {
 }
 
 export function ServersPage() {
-  const { status, mode } = summary.value;
+  const { status, mode, health } = summary.value;
   const members = useMembers();
   const isStatic = mode === "static";
   const { total, answering, note } = quorum(summary.value);
@@ -108,6 +118,7 @@ export function ServersPage() {
     </div>
     ${members.data?.notes?.map((text) => html`<${Notice} tone="warn"><${Sentence} text=${text} /><//>`)}
     <${Card}><${Loaded} resource=${members}>${(data) => html`<${Members} members=${data} status=${status} isStatic=${isStatic} />`}<//><//>
+    <${Backups} health=${health} />
     ${isStatic && members.data && html`<${WhoSeesWhom} members=${members.data} />`}
     <${Charts} />
     <${SameInCli} text=${command("raft", "peers")} />`;

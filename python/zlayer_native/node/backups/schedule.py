@@ -1,0 +1,158 @@
+"""Makes a server's backups when they are due, and reports their state to the core."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import secrets
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+
+from zlayer_native._bridge.backup import read_work
+from zlayer_native._bridge.server import Server
+from zlayer_native.api.routes.servers import BACKUP_PREFIX
+from zlayer_native.errors import ArtifactError, CoreStopped, ZLayerError
+from zlayer_native.model.scalars.projects import shown
+from zlayer_native.model.text import text
+from zlayer_native.node.backups.store import Backup, BackupStore, check_room
+from zlayer_native.node.cluster.bootstrap import has_leader
+from zlayer_native.node.config import Config
+from zlayer_native.node.config.backups import DEFAULT_EVERY_SECS, DEFAULT_KEEP
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import background_tasks
+from zlayer_native.system.threads import in_thread
+
+#: First and longest wait before a failed step is repeated, in seconds.
+_RETRY_FIRST_SECS = 1
+_RETRY_MAX_SECS = 60
+#: A step that takes longer than the interval, within these bounds in seconds, counts as failing.
+_OVERDUE_MIN_SECS = 60
+_OVERDUE_MAX_SECS = 3600
+_LEADER_POLL_SECS = 0.25
+
+_REMEDIES = {
+    errno.ENOENT: "create or mount it",
+    errno.EACCES: "give it to the server's account",
+    errno.EROFS: "mount it writable, or under systemd run `zlayerd setup server`",
+    errno.ENOSPC: "free some space",
+}
+
+_log = get_logger("zlayer.server")
+
+
+class BackupSchedule:
+    """The scheduled backups of this server, as the block `backups` configures them."""
+
+    def __init__(self, core: Server, config: Config, cluster_id: str, server_id: int) -> None:
+        settings = config.backups
+        self._core = core
+        self._is_enabled = settings.is_enabled
+        self._every_secs = settings.every or DEFAULT_EVERY_SECS
+        self._keep = settings.keep or DEFAULT_KEEP
+        self._store = BackupStore(settings.folder(config.data_dir), cluster_id, server_id)
+        self._scratch = config.data_dir.absolute() / "run"
+        self._newest: Backup | None = None
+        self._error: str | None = None
+
+    def metrics(self) -> dict[str, float]:
+        """Return the gauges for `/metrics`."""
+        gauges = {"backup_failing": float(self._error is not None)}
+        if self._newest is not None:
+            gauges["backup_age_seconds"] = max(time.time() - self._newest.made_at, 0)
+        return gauges
+
+    async def run(self) -> None:
+        """Keep the schedule until cancelled. A restart neither adds nor postpones a backup."""
+        if not self._is_enabled:
+            return
+        await self._report(None)
+        await self._until_done(self._open)
+        if self._newest is not None:
+            await asyncio.sleep(self._newest.made_at + self._every_secs - time.time())
+        while True:
+            await self._until_done(self._back_up)
+            await self._until_done(self._rotate)
+            await asyncio.sleep(self._every_secs)
+
+    async def _open(self) -> None:
+        now = time.time()
+        with contextlib.suppress(FileNotFoundError):
+            backups = await in_thread(partial(self._store.backups, now))
+            self._newest = max((item for item in backups if item.made_at <= now), default=None)
+        await in_thread(self._store.prepare)
+
+    async def _back_up(self) -> None:
+        while not has_leader(self._core):  # noqa: ASYNC110 - there is no event for it
+            await asyncio.sleep(_LEADER_POLL_SECS)
+        await in_thread(self._store.prepare)
+        # The core saves to the data folder: the size is then known before the copy, and a backup
+        # disk that hangs holds up no thread of the core.
+        check_room(self._scratch)
+        state = self._scratch / f"{BACKUP_PREFIX}{secrets.token_hex(8)}"
+        await self._core.admin_request({"artifacts": {}})  # Listing them postpones their deletion.
+        try:
+            await self._core.admin_request({"snapshot": {"path": str(state)}})
+            now = time.time()
+            used = (await in_thread(partial(read_work, state)))["artifacts"]
+            files = {sha256: await self._fetch(sha256, users[0]) for sha256, users in used.items()}
+            self._newest = await in_thread(partial(self._store.add, state, files, now))
+        finally:
+            state.unlink(missing_ok=True)
+        _log.info("saved a backup", path=str(self._newest.path))
+
+    async def _fetch(self, sha256: str, user: str) -> Path:
+        try:
+            file = await self._core.admin_request({"artifact": {"sha256": sha256, "verb": "fetch"}})
+        except ArtifactError as error:
+            raise ZLayerError(f"an artifact of {shown(user)} can't be saved: {error}") from None
+        return Path(file["path"])
+
+    async def _rotate(self) -> None:
+        if self._newest is not None:
+            await in_thread(partial(self._store.rotate, self._keep, self._newest))
+
+    async def _until_done(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Repeat a step until it succeeds. One failure is no alarm, as an election can cause it."""
+        delay = _RETRY_FIRST_SECS
+        cause = await self._attempt(step)
+        while cause is not None:
+            await asyncio.sleep(min(delay, self._every_secs))
+            delay = min(2 * delay, _RETRY_MAX_SECS)
+            if (cause := await self._attempt(step)) is not None:
+                await self._report(cause)
+        await self._report(None)
+
+    async def _attempt(self, step: Callable[[], Awaitable[None]]) -> str | None:
+        """Run a step; return the cause if it fails."""
+        try:
+            async with background_tasks(self._report_when_overdue()):
+                await step()
+        except CoreStopped:
+            raise
+        except OSError as error:
+            return self._describe(error)
+        except Exception as error:  # Even a bug must not end the backups unnoticed.
+            return str(error) or repr(error)
+        return None
+
+    def _describe(self, error: OSError) -> str:
+        folder = self._store.folder
+        path = folder / (error.filename or "")
+        path = folder if path.is_relative_to(folder) else path  # Not a temporary file in it.
+        remedy = _REMEDIES.get(error.errno or 0)
+        return f"{path}: {error.strerror or error}" + (f" ({remedy})" if remedy else "")
+
+    async def _report_when_overdue(self) -> None:
+        limit = min(max(self._every_secs, _OVERDUE_MIN_SECS), _OVERDUE_MAX_SECS)
+        await asyncio.sleep(limit)
+        await self._report(f"{self._store.folder}: not finished after {text.span(limit * 1000)}")
+
+    async def _report(self, error: str | None) -> None:
+        if error is not None and error != self._error:
+            _log.error("the scheduled backup has failed", why=error)
+        self._error = error
+        newest_ms = int(self._newest.made_at * 1000) if self._newest else None
+        await self._core.admin_request({"report_backups": {"newest_ms": newest_ms, "error": error}})
