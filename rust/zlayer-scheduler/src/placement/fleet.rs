@@ -222,7 +222,7 @@ impl Fleet {
     }
 
     /// The available nodes that suit a demand, whatever their size.
-    fn available_for(&self, demand: &Demand) -> impl Iterator<Item = &NodeEntry> {
+    pub(super) fn available_for(&self, demand: &Demand) -> impl Iterator<Item = &NodeEntry> {
         let classes = self.classes.iter().filter(|class| class.key.lacks(demand).is_none());
         let entries = classes
             .flat_map(|class| &class.members)

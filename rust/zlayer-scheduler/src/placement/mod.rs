@@ -32,6 +32,7 @@ mod fleet;
 mod load_tree;
 mod miss;
 mod node;
+mod node_copy;
 mod reason;
 mod reserved;
 mod room;
@@ -42,6 +43,7 @@ pub use avoid::{Avoid, FAILURE_WINDOW_MS, FAILURES_BEFORE_EXCLUSION, Failures};
 pub use fleet::Fleet;
 pub use miss::Miss;
 pub use node::{Availability, Node};
+pub(crate) use node_copy::NodeCopy;
 pub use succession::{Departure, Outgoing, Succession};
 
 pub use reason::{PlacementReason, ReasonKind};

@@ -71,6 +71,16 @@ pub enum PlanBug {
     PreemptedInVain,
     /// Tasks are preempted as soon as they have started.
     PreemptedAtOnce,
+    /// A task backfills if half of its time limit ends before the reserved run's expected start.
+    BackfillOverruns,
+    /// An array that backfills goes on with tasks that would end after the expected start.
+    BackfillGoesOn,
+    /// A preemptible task backfills although the reserved run may not preempt it.
+    EqualsBackfill,
+    /// A reservation does not move to nodes that are free sooner.
+    ReservationStays,
+    /// A new leader starts tasks before it has computed the reservations.
+    ReservationsNotAwaited,
     /// A task that starts again goes to any of the run's replicas, regardless of its earlier
     /// attempts.
     PastIgnored,

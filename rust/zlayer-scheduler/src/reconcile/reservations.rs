@@ -36,6 +36,11 @@ impl QueuePosition {
         Self { priority, turn: usize::MAX, created_ms, service: service.id, run }
     }
 
+    /// Return the number of the run's turn in the last round; `usize::MAX` if it had none.
+    pub(crate) fn turn(self) -> usize {
+        self.turn
+    }
+
     /// Return the priority of a run; none for a service.
     pub fn priority(self) -> Option<i32> {
         self.priority.map(|Reverse(priority)| priority)
@@ -48,11 +53,25 @@ pub(crate) struct Claim {
     pub(crate) turn: usize,
     /// Number of lanes (replicas that run tasks) that the run may start.
     pub(crate) lanes: u32,
-    /// The reserved node of each such lane, except for lanes that still wait for quota.
+    /// The reserved node of each such lane, except for lanes that still wait for quota, or that
+    /// must not start before a run that is further ahead.
     pub(crate) nodes: Vec<NodeId>,
     /// The entries of `nodes` that the run can't use yet: another job's replica still holds the
     /// reserved capacity, and the capacity that is free on that node is reserved for a larger run.
     pub(crate) occupied: Vec<NodeId>,
+    /// When the run's next task will start, according to the time limits of the running tasks.
+    pub(crate) expected_start: Option<UnixMs>,
+    /// Number of the entries of `nodes` whose expected start is now.
+    pub(crate) ready: u32,
+    /// The node of each further lane that the run may start now, because it delays no reservation.
+    pub(crate) backfill: Vec<NodeId>,
+}
+
+impl Claim {
+    /// Whether capacity or quota is reserved for the run or service.
+    pub(crate) fn has_reservation(&self) -> bool {
+        self.lanes > 0 || self.expected_start.is_some()
+    }
 }
 
 /// The capacity that waiting runs and services will get, once the replicas of runs that come later
@@ -69,6 +88,12 @@ pub struct Reservations {
     pub yielding: SortedSet<u64>,
     /// Fences of job replicas that are stopped to make room for a run with a higher priority.
     pub preempted: SortedSet<u64>,
+    /// The fences in `yielding` of replicas that have taken too long to prepare to backfill. They
+    /// give back even their first task.
+    pub(crate) late: SortedSet<u64>,
+    /// A new leader has yet to compute the reservations. No task that reserves capacity is handed
+    /// out meanwhile, because it could take what the previous leader had kept free.
+    pub(crate) are_unknown: bool,
 }
 
 impl Reservations {
@@ -112,6 +137,25 @@ impl Reservations {
         self.claims.get(&(position.service, position.run))
     }
 
+    pub(crate) fn claim_mut(&mut self, position: QueuePosition) -> Option<&mut Claim> {
+        self.claims.get_mut(&(position.service, position.run))
+    }
+
+    /// Let a run start a lane (a replica that runs tasks) on each of these nodes.
+    pub(crate) fn allow_backfill(&mut self, position: QueuePosition, nodes: Vec<NodeId>) {
+        self.give_turn(position);
+        if let Some(claim) = self.claim_mut(position) {
+            claim.backfill = nodes;
+        }
+    }
+
+    /// Record that a waiter has reserved capacity on a node.
+    pub(crate) fn hold(&mut self, node: NodeId, position: QueuePosition, name: &str) {
+        if self.holders.get(&node).is_none_or(|(holder, _)| position < *holder) {
+            self.holders.insert(node, (position, name.to_owned()));
+        }
+    }
+
     /// Return the position with its assigned turn, if it has one.
     pub(crate) fn with_turn(&self, position: QueuePosition) -> QueuePosition {
         self.claim(position)
@@ -134,13 +178,12 @@ impl Reservations {
         lanes: u32,
         nodes: impl Iterator<Item = NodeId>,
     ) {
-        let Some(claim) = self.claims.get_mut(&(position.service, position.run)) else { return };
+        let Some(claim) = self.claim_mut(position) else { return };
+        let nodes: Vec<_> = nodes.collect();
         claim.lanes += lanes;
+        claim.nodes.extend(&nodes);
         for node in nodes {
-            claim.nodes.push(node);
-            if self.holders.get(&node).is_none_or(|(holder, _)| position < *holder) {
-                self.holders.insert(node, (position, name.to_owned()));
-            }
+            self.hold(node, position, name);
         }
     }
 

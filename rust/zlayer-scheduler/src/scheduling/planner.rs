@@ -194,6 +194,7 @@ impl Planner {
             self.must_load = false;
             self.fleet.load(state, now);
             self.load_quotas(state);
+            self.await_reservations(state, now);
             for service in state.services_after("") {
                 self.reserve_for_update(service.id);
             }

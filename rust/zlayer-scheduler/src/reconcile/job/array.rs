@@ -62,6 +62,9 @@ impl<'a> RunPlan<'a> {
         let limit = self.parallel(spec).saturating_sub(closing);
         let assigned: u32 = open.iter().map(|lane| lane.tasks.min(1) + lane.movable).sum();
         let wanted = limit.min(assigned + ready.retry_count() + ready.other_count());
+        if self.awaits_reservations() {
+            return wanted.saturating_sub(open.len() as u32);
+        }
         for lane in open.iter_mut().filter(|lane| lane.tasks == 0) {
             let retry = ready.take_retries(lane.node_and_fence(), 1);
             self.assign(lane, retry);
@@ -119,7 +122,8 @@ impl<'a> RunPlan<'a> {
             let yields = self.around.view.reservations.yielding.contains(&replica.fence)
                 && !self.around.view.planted.is(PlanBug::LanesNeverYield);
             let must_close = is_unwanted || yields;
-            let keeps_tasks = yields && !is_unwanted && self.is_unused(replica, lane);
+            let is_late = self.around.view.reservations.late.contains(&replica.fence);
+            let keeps_tasks = yields && !is_unwanted && !is_late && self.is_unused(replica, lane);
             let can_recall = lane.can_recall() && !keeps_tasks;
             let movable = alternatives.movable(lane, pasts);
             let lane = OpenLane { slot, node, replica: Some(replica), tasks, movable, can_recall };

@@ -43,7 +43,10 @@ impl RunPlan<'_> {
         if is_intact || run.halt.is_some() {
             return 0;
         }
-        if !lanes.is_empty() || run.pending.ready(self.around.time) < run.count {
+        if !lanes.is_empty()
+            || run.pending.ready(self.around.time) < run.count
+            || self.awaits_reservations()
+        {
             return run.count;
         }
         let past = self.history().and_then(|history| history.pasts.get(0));

@@ -61,7 +61,7 @@ impl<'a> RunPlan<'a> {
     }
 
     /// Grant up to `wanted` places, without taking capacity that is reserved for waiters ahead in
-    /// the queue.
+    /// the queue, except where the run may backfill.
     ///
     /// The nodes in `failed_on` are tried last, or never if `excludes_failed` is set.
     pub(super) fn place(
@@ -79,7 +79,7 @@ impl<'a> RunPlan<'a> {
         let position = QueuePosition::of(self.service, self.number);
         let obeys_queue =
             demand.reserves_capacity() && !view.planted.is(PlanBug::ReservationsIgnored);
-        let wanted = wanted.min(self.allowance(position, obeys_queue));
+        let wanted = wanted.min(self.allowance(position, false));
         let reserved = if obeys_queue { self.shares_left(position) } else { SortedMap::new() };
         let mut run_avoid: SortedMap<NodeId, Avoid> = view.avoid.clone();
         for node in failed_on {
@@ -89,7 +89,13 @@ impl<'a> RunPlan<'a> {
         run_avoid.extend(self.avoided.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
         let mut avoid = run_avoid.clone();
         avoid.extend(reserved.keys().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
-        let mut grants = self.fleet.place(id, demand, wanted, &avoid);
+        let backfill = self.backfill_left(position).into_iter();
+        let backfill =
+            backfill.filter_map(|node| self.fleet.place_on(id, demand, node, &run_avoid).ok());
+        let mut grants: Vec<_> = backfill.take(wanted as usize).collect();
+        let backfilled = grants.len() as u32;
+        let wanted = wanted.min(self.allowance(position, obeys_queue).saturating_add(backfilled));
+        grants.extend(self.fleet.place(id, demand, wanted - backfilled, &avoid));
         for (node, share) in reserved {
             if self.fleet.is_passed_over(node, demand) {
                 continue;
@@ -101,13 +107,35 @@ impl<'a> RunPlan<'a> {
         grants
     }
 
+    /// Whether the run gets no tasks yet, because a new leader has not computed the reservations.
+    pub(super) fn awaits_reservations(&self) -> bool {
+        self.around.view.reservations.are_unknown && self.demand.reserves_capacity()
+    }
+
+    /// Return the node of each lane that this change has started for the run.
+    fn started_on(&self) -> impl Iterator<Item = NodeId> {
+        let started = self.step.lanes.iter().zip(&self.change.start);
+        started.filter(|(lane, _)| lane.run == self.number).map(|(_, new)| new.grant.node)
+    }
+
+    /// Return the node of each further lane with which this change may backfill.
+    fn backfill_left(&self, position: QueuePosition) -> Vec<NodeId> {
+        let claim = self.around.view.reservations.claim(position);
+        let mut nodes = claim.map(|claim| claim.backfill.clone()).unwrap_or_default();
+        for used in self.started_on() {
+            if let Some(index) = nodes.iter().position(|node| *node == used) {
+                nodes.remove(index);
+            }
+        }
+        nodes
+    }
+
     /// For each node that is reserved for a run or service ahead in the queue, return how many more
     /// lanes (replicas that run tasks) this change may start there.
     fn shares_left(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares = self.around.view.reservations.free_shares(position);
-        let started = self.step.lanes.iter().zip(&self.change.start);
-        for (_, new) in started.filter(|(lane, _)| lane.run == self.number) {
-            shares.entry(new.grant.node).and_modify(|share| *share = share.saturating_sub(1));
+        for node in self.started_on() {
+            shares.entry(node).and_modify(|share| *share = share.saturating_sub(1));
         }
         shares
     }

@@ -3,6 +3,7 @@
 
 mod accounts;
 mod arrays;
+mod backfill;
 mod broken_nodes;
 mod costs;
 mod drains;

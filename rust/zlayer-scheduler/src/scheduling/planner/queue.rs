@@ -1,7 +1,8 @@
 //! The planner's side of the queue: reservations, quotas and listings.
 
+use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
-use zlayer_core::time::MonoMs;
+use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::usage::Account;
 
 use super::Planner;
@@ -39,8 +40,27 @@ impl Planner {
         }
     }
 
+    /// If this leader takes over running tasks, hand out no more until it knows the whole queue.
+    pub(super) fn await_reservations(&mut self, state: &State, now: MonoMs) {
+        let view = &mut self.fleet.view;
+        let mut services = state.services_after("");
+        if !self.has_reconciled_once
+            && services.any(|service| service.job.is_some() && !service.slots.is_empty())
+            && !view.planted.is(PlanBug::ReservationsNotAwaited)
+        {
+            view.reservations.are_unknown = true;
+            self.reserve_at = Some(now);
+        }
+    }
+
     /// Recompute the reservations, and mark the affected services and jobs as due.
     pub(super) fn reserve(&mut self, state: &State, now: MonoMs) {
+        if self.fleet.view.reservations.are_unknown {
+            if !self.has_reconciled_once {
+                return;
+            }
+            self.due.extend(self.queue.with_lanes.iter().cloned());
+        }
         let has_runs = self.queue.has_runs();
         self.reserve_at = has_runs.then(|| now.plus(PLACEMENT_RETRY_MS));
         if has_runs && (self.queue.lacks_room() || self.fleet.view.quotas.left.is_any_exceeded()) {
@@ -67,6 +87,12 @@ impl Planner {
         limit: usize,
     ) -> (Vec<Listed<'a>>, usize) {
         self.round(state, now).list(is_shown, limit)
+    }
+
+    /// Return when the next task of a waiting run is expected to start. Return `None` if the run
+    /// has no reservation, or waits for a task without a time limit.
+    pub fn expected_start(&self, job: &ServiceRecord, run: u64) -> Option<UnixMs> {
+        self.fleet.view.reservations.claims.get(&(job.id, run))?.expected_start
     }
 
     /// Return what each project holds and waits for, by name.

@@ -15,7 +15,7 @@ use crate::reconcile::{QueuePosition, Reservations};
 
 /// Longest time for which later runs wait for a job's stopping replica, in milliseconds. A replica
 /// that hangs must not keep the node idle.
-const CLEARING_MS: u64 = 30_000;
+pub(super) const CLEARING_MS: u64 = 30_000;
 
 /// The capacity that is reserved for one replica of a job or service.
 pub(super) struct Place<'a> {

@@ -11,6 +11,7 @@ use zlayer_core::time::UnixMs;
 use zlayer_core::usage::Account;
 
 use super::line::{Key, Line, Queued};
+use super::tenure::Tenure;
 use crate::reconcile::{Change, View};
 use crate::scheduling::memory::ServiceMemory;
 
@@ -23,10 +24,12 @@ pub(in crate::scheduling) struct Queue {
     pub(super) levels: SortedMap<Priority, SortedMap<Account, Line>>,
     /// Names of the jobs that have lanes (replicas that run tasks), including lanes of runs that
     /// have ended.
-    pub(super) with_lanes: SortedSet<String>,
+    pub(in crate::scheduling) with_lanes: SortedSet<String>,
     keys: SortedMap<Arc<str>, Vec<(Priority, Account, Key)>>,
     /// Number of queue entries that wait for capacity.
     lacking: usize,
+    /// Number of queue entries that have a time limit or are preemptible.
+    limited: usize,
 }
 
 impl Queue {
@@ -73,6 +76,7 @@ impl Queue {
                 held: held as u32,
                 missing,
                 needed: job.map_or(1, JobSpec::lanes_needed),
+                tenure: Tenure::of(spec),
                 age,
                 account: account.clone(),
                 is_gang: job.is_some_and(|job| job.gang),
@@ -82,6 +86,7 @@ impl Queue {
             let priority = job.map(|job| Reverse(job.priority));
             let key = (age, Arc::clone(&name));
             let line = self.levels.entry(priority).or_default().entry(account.clone());
+            self.limited += usize::from(queued.tenure != Tenure::UNLIMITED);
             line.or_default().insert(key.clone(), queued);
             self.lacking += usize::from(missing > 0);
             keys.push((priority, account, key));
@@ -103,7 +108,10 @@ impl Queue {
         for (priority, account, key) in &keys {
             let Some(level) = self.levels.get_mut(priority) else { continue };
             let Some(line) = level.get_mut(account) else { continue };
-            self.lacking -= usize::from(line.remove(key).is_some_and(|queued| queued.missing > 0));
+            if let Some(queued) = line.remove(key) {
+                self.lacking -= usize::from(queued.missing > 0);
+                self.limited -= usize::from(queued.tenure != Tenure::UNLIMITED);
+            }
             if line.is_empty() {
                 level.remove(account);
             }
@@ -121,6 +129,11 @@ impl Queue {
     /// Whether any service or run waits for capacity.
     pub(in crate::scheduling) fn lacks_room(&self) -> bool {
         self.lacking > 0
+    }
+
+    /// Whether any run has a time limit or is preemptible. Otherwise nothing can backfill.
+    pub(super) fn allows_backfill(&self) -> bool {
+        self.limited > 0
     }
 
     /// Return all entries, by priority, account and age.

@@ -9,11 +9,15 @@ use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
 use zlayer_core::usage::Account;
 
+use super::tenure::Tenure;
 use crate::sharing::Age;
 
 /// Maximum number of groups per line, enough for the steps of a large workflow. Entries with
 /// further demands are visited one by one.
 const GROUPS_MAX: usize = 64;
+
+/// Number of different time limits in a group that backfill considers, beginning with the shortest.
+const TENURES_MAX: usize = 64;
 
 /// Sort key of a queue entry. Two new jobs may have the same id until they are committed, so the
 /// name is part of the key.
@@ -37,6 +41,7 @@ pub struct Queued {
     pub missing: u32,
     /// Minimum number of replicas that must fit at once for this run or service to start.
     pub(super) needed: u32,
+    pub(super) tenure: Tenure,
     pub(super) age: Age,
     pub(super) account: Account,
     pub(super) is_gang: bool,
@@ -60,6 +65,25 @@ struct Group {
     demand: Demand,
     needed: u32,
     keys: SortedSet<Key>,
+    /// The same keys, by how long the entries' tasks can keep their resources.
+    by_tenure: SortedMap<Tenure, SortedSet<Key>>,
+}
+
+impl Group {
+    fn insert(&mut self, key: &Key, tenure: Tenure) {
+        self.keys.insert(key.clone());
+        self.by_tenure.entry(tenure).or_default().insert(key.clone());
+    }
+
+    fn remove(&mut self, key: &Key, tenure: Tenure) {
+        if self.keys.remove(key)
+            && let Some(alike) = self.by_tenure.get_mut(&tenure)
+            && alike.remove(key)
+            && alike.is_empty()
+        {
+            self.by_tenure.remove(&tenure);
+        }
+    }
 }
 
 /// One account's entries at one priority, oldest first.
@@ -76,33 +100,60 @@ impl Line {
     /// Add an entry under a key that the line does not have.
     pub(super) fn insert(&mut self, key: Key, queued: Queued) {
         if queued.has_turn {
-            self.group_keys_for(&queued).insert(key.clone());
+            match self.group_for(&queued) {
+                Some(group) => group.insert(&key, queued.tenure),
+                None => _ = self.ungrouped.insert(key.clone()),
+            }
         }
         self.entries.insert(key, queued);
     }
 
-    fn group_keys_for(&mut self, queued: &Queued) -> &mut SortedSet<Key> {
+    fn group_for(&mut self, queued: &Queued) -> Option<&mut Group> {
         let is_alike =
             |group: &Group| group.needed == queued.needed && group.demand == queued.demand;
         let index = self.groups.iter().position(is_alike).unwrap_or(self.groups.len());
         if index == GROUPS_MAX || !queued.is_unstarted() {
-            return &mut self.ungrouped;
+            return None;
         }
         if index == self.groups.len() {
             self.groups.push(Group {
                 demand: queued.demand.clone(),
                 needed: queued.needed,
                 keys: SortedSet::new(),
+                by_tenure: SortedMap::new(),
             });
         }
-        &mut self.groups[index].keys
+        self.groups.get_mut(index)
     }
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Queued> {
+        let queued = self.entries.remove(key)?;
         if !self.ungrouped.remove(key) {
-            self.groups.retain_mut(|group| !(group.keys.remove(key) && group.keys.is_empty()));
+            self.groups.retain_mut(|group| {
+                group.remove(key, queued.tenure);
+                !group.keys.is_empty()
+            });
         }
-        self.entries.remove(key)
+        Some(queued)
+    }
+
+    pub(super) fn get(&self, key: &Key) -> Option<&Queued> {
+        self.entries.get(key)
+    }
+
+    /// Return the waiting entries that backfill tries first. Of grouped entries with the same
+    /// demand and tenure, that is only the oldest; [`Line::next_alike`] finds the others.
+    pub(super) fn backfill_candidates(&self) -> SortedSet<&Key> {
+        let alike = self.groups.iter().flat_map(|group| group.by_tenure.values().take(TENURES_MAX));
+        let is_waiting = |key: &&Key| self.get(key).is_some_and(|queued| queued.missing > 0);
+        alike.filter_map(SortedSet::first).chain(self.ungrouped.iter().filter(is_waiting)).collect()
+    }
+
+    /// Return the entry that follows this one in its group and has the same tenure.
+    pub(super) fn next_alike(&self, key: &Key) -> Option<&Key> {
+        let group = self.groups.iter().find(|group| group.keys.contains(key))?;
+        let alike = group.by_tenure.get(&self.get(key)?.tenure)?;
+        alike.range::<Key, _>((Excluded(key), Unbounded)).next()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -171,6 +222,7 @@ mod tests {
             held,
             missing,
             needed,
+            tenure: Tenure::UNLIMITED,
             age,
             account,
             is_gang,

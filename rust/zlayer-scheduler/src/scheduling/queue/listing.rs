@@ -93,7 +93,7 @@ impl<'a> Round<'a> {
                 let mut rest = VecDeque::new();
                 for queued in line.values() {
                     let claim = self.view.reservations.claims.get(&(queued.age.1, queued.run));
-                    let claim = claim.filter(|claim| claim.lanes > 0 && queued.missing > 0);
+                    let claim = claim.filter(|claim| claim.has_reservation() && queued.missing > 0);
                     let charged = queued.held + claim.map_or(0, |_| queued.missing);
                     if charged > 0 && queued.run != 0 {
                         turns.charge(owner, &queued.demand, charged);

@@ -10,7 +10,7 @@
 
 use std::cmp::Reverse;
 
-use zlayer_collections::SortedMap;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
 
@@ -50,15 +50,16 @@ struct Attempt<'a> {
 
 impl Round<'_> {
     /// Choose the job replicas to preempt, record them in `reservations`, and move the waiting
-    /// runs' reservations to those replicas' nodes. Return the names of the affected jobs.
+    /// runs' reservations to those replicas' nodes. Add the names of the affected jobs to
+    /// `concerned`, and return those nodes.
     pub(super) fn preempt(
         self,
         lanes: &[HeldLane<'_>],
         waiters: &[Waiter<'_>],
         reservations: &mut Reservations,
-    ) -> Vec<String> {
+        concerned: &mut SortedSet<String>,
+    ) -> Vec<NodeId> {
         let mut victims = self.victims(lanes);
-        let mut concerned = Vec::new();
         let is_above = |waiter: &Waiter<'_>, low: i32| {
             let is_lax = self.view.planted.is(PlanBug::EqualsPreempted);
             waiter
@@ -72,7 +73,7 @@ impl Round<'_> {
         let ending = stopping.filter_map(HeldLane::priority_if_preemptible).min();
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
         let last = lowest.and_then(|low| waiters.iter().rposition(|waiter| is_above(waiter, low)));
-        let Some(last) = last else { return concerned };
+        let Some(last) = last else { return Vec::new() };
         let mut trial = self.trial(lanes);
         let mut served = Vec::new();
         for waiter in
@@ -96,7 +97,7 @@ impl Round<'_> {
                 if !trial.put_back(&victims[index].1, &attempt) {
                     let (_, lanes) = victims.remove(index);
                     reservations.preempted.extend(lanes.iter().filter_map(|lane| lane.fence));
-                    concerned.push(lanes[0].service.name.clone());
+                    concerned.insert(lanes[0].service.name.clone());
                 }
             }
             if victims.len() < before || fits && ending.is_some_and(|low| is_above(waiter, low)) {
@@ -106,7 +107,8 @@ impl Round<'_> {
             }
         }
         reservations.make_exclusive(&served);
-        concerned
+        let claims = served.iter().filter_map(|position| reservations.claim(*position));
+        claims.flat_map(|claim| claim.nodes.iter().copied()).collect()
     }
 
     /// Create the copy of the fleet on which preemptions are tried. In it, services take back the
@@ -149,7 +151,7 @@ impl Round<'_> {
 
     /// Whether a waiter would start if it had capacity. A gang keeps its reservation between two
     /// attempts.
-    fn is_ready(self, Waiter { queued, service, .. }: &Waiter<'_>) -> bool {
+    pub(super) fn is_ready(self, Waiter { queued, service, .. }: &Waiter<'_>) -> bool {
         let run = service.job.as_ref().and_then(|job| job.runs.get(&queued.run));
         !queued.is_gang || run.is_some_and(|run| run.pending.ready(self.time) >= queued.needed)
     }

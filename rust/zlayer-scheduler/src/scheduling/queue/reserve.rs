@@ -4,21 +4,26 @@
 //! and filled again lane by lane, in queue order. The capacity that a waiting run gets in the copy
 //! is reserved for it, and a lane that no longer fits has to close after its task. So later runs
 //! use only the capacity that earlier runs leave, and a gang does not starve. A run that would not
-//! fit even then reserves nothing.
+//! fit even then reserves nothing here.
 //!
-//! A reservation stays on its node for as long as it fits there. If it followed the best node, any
-//! change of a service could move it, and the lanes that closed for it would get their capacity
-//! back.
+//! A reservation stays on its node for as long as it fits there, unless `starts` finds a node that
+//! is free sooner. If it followed the best node, any change of a service could move it, and the
+//! lanes that closed for it would get their capacity back.
 
 use std::cmp::Reverse;
 
 use zlayer_collections::{SortedMap, SortedSet};
+use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::usage::Account;
 
+use super::backfill::Backfill;
 use super::clearing::Place;
 use super::line::{Line, Queued, Rest};
+use super::occupant::Occupant;
 use super::round::{HeldLane, Round, Waiter, held_lanes};
+use super::timetable::Timetable;
 use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
 use crate::sharing::{Allowances, Turns};
@@ -72,6 +77,10 @@ struct Filling<'a> {
     hopeless: Vec<&'a Queued>,
     /// The entries that have a reservation, in queue order.
     waiters: Vec<Waiter<'a>>,
+    /// Runs that have the quota for their first replica, but do not fit beside the work ahead of them.
+    blocked: Vec<Waiter<'a>>,
+    /// For each job replica that keeps its node, by job and slot: the next turn in the queue.
+    kept_before: SortedMap<(ServiceId, u32), usize>,
     /// For each entry of `waiters` that waits for its first replica: its index, and what it lacks.
     newcomers: Vec<(usize, Lack)>,
     /// The capacity that is reserved for the entries of `waiters`, in the same order.
@@ -94,6 +103,8 @@ impl Round<'_> {
             unused: self.view.quotas.left.clone(),
             hopeless: Vec::new(),
             waiters: Vec::new(),
+            blocked: Vec::new(),
+            kept_before: SortedMap::new(),
             newcomers: Vec::new(),
             places: Vec::new(),
             displaced: Vec::new(),
@@ -109,16 +120,44 @@ impl Round<'_> {
             }
         }
         filling.fill_levels(&lanes);
-        let Filling { fleet, waiters, places, displaced, mut reservations, mut concerned, .. } =
-            filling;
-        let leaving = displaced.iter().chain(lanes.iter().filter(|lane| lane.stopping));
-        self.mark_occupied(fleet, leaving, &waiters, places, &mut reservations);
-        concerned.extend(self.preempt(&lanes, &waiters, &mut reservations));
-        (reservations, concerned)
+        filling.finish(&lanes)
     }
 }
 
 impl<'a> Filling<'a> {
+    /// Complete the reservations with their expected starts, preemptions and backfill.
+    fn finish(self, lanes: &'a [HeldLane<'a>]) -> (Reservations, SortedSet<String>) {
+        let Self { round, waiters, mut reservations, mut concerned, .. } = self;
+        let leaving = self.displaced.iter().chain(lanes.iter().filter(|lane| lane.stopping));
+        round.mark_occupied(self.fleet, leaving, &waiters, self.places, &mut reservations);
+        if !round.queue.allows_backfill() {
+            round.preempt(lanes, &waiters, &mut reservations, &mut concerned);
+            return (reservations, concerned);
+        }
+        let occupants = lanes.iter().map(|lane| {
+            let kept_before = self.kept_before.get(&(lane.service.id, lane.slot));
+            Occupant::new(round, lane, kept_before.copied())
+        });
+        let mut timetable = Timetable::new(round, occupants);
+        timetable.book_all(waiters.iter().chain(&self.blocked).collect(), &mut reservations);
+        concerned.extend(timetable.close_lanes(&mut reservations));
+        let closed = round.preempt(lanes, &waiters, &mut reservations, &mut concerned);
+        if !timetable.bookings.is_empty() {
+            let backfill = Backfill {
+                timetable: &mut timetable,
+                reservations: &mut reservations,
+                concerned: &mut concerned,
+                fleet: round.fleet.clone(),
+                quotas: [self.quotas.clone(), self.unused],
+                closed,
+                refused: Vec::new(),
+            };
+            let refused = backfill.run(self.turns);
+            timetable.reopen_lanes(&refused, self.quotas, &mut reservations);
+        }
+        (reservations, concerned)
+    }
+
     /// Give turns to the services, then to each priority. A run does not wait for quota that it can
     /// get by preemption.
     fn fill_levels(&mut self, lanes: &[HeldLane<'_>]) {
@@ -280,6 +319,7 @@ impl<'a> Filling<'a> {
             self.displaced.push(lane.clone());
             return false;
         }
+        self.kept_before.insert((service.id, lane.slot), self.reservations.claims.len());
         let is_allowed = self.quotas.places(*holder, &spec.place) > 0;
         self.quotas.hold(*holder, &spec.place, is_allowed.into());
         is_allowed
@@ -288,11 +328,9 @@ impl<'a> Filling<'a> {
     /// Whether a waiting run that is ahead in the queue could start with the resources of this job
     /// replica. It is unknown which task ends next, so all such replicas get no further task until
     /// that run has started.
-    fn could_make_room(
-        &self,
-        HeldLane { service, spec, run, holder, grant, .. }: &HeldLane<'_>,
-    ) -> bool {
-        let mean = service.job.as_ref().and_then(|job| job.runs.get(run)?.mean_micros());
+    fn could_make_room(&self, lane: &HeldLane<'_>) -> bool {
+        let HeldLane { spec, holder, grant, .. } = lane;
+        let mean = lane.run_record().and_then(RunRecord::mean_micros);
         let could_start = |&(index, lack): &(usize, Lack)| {
             let Waiter { queued, avoid, .. } = &self.waiters[index];
             spec.place.covers(&queued.demand)
@@ -337,6 +375,10 @@ impl<'a> Filling<'a> {
         if granted == 0 {
             if avoid.is_empty() && current.over_quota == 0 {
                 self.mark_hopeless(queued);
+            }
+            let has_quota = self.unused.places(holder, demand) >= queued.needed;
+            if current.granted + queued.held == 0 && has_quota {
+                self.blocked.push(current.waiter.clone());
             }
             return 0;
         }

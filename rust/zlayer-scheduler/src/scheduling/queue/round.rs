@@ -1,7 +1,7 @@
 //! The inputs of one scheduling round over the queue.
 
 use zlayer_collections::SortedMap;
-use zlayer_core::job::JobRecord;
+use zlayer_core::job::{JobRecord, Lane, RunRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
 use zlayer_core::service::{ServiceRecord, Spec};
@@ -41,14 +41,26 @@ pub(super) struct HeldLane<'a> {
     pub(super) service: &'a ServiceRecord,
     pub(super) spec: &'a Spec,
     pub(super) run: u64,
+    pub(super) slot: u32,
     pub(super) holder: Holder<'a>,
     pub(super) grant: &'a Allocation,
     /// The replica's fence; `None` while its start is proposed but not yet committed.
     pub(super) fence: Option<u64>,
+    /// The lane's tasks; `None` until its start is committed.
+    pub(super) record: Option<&'a Lane>,
     pub(super) stopping: bool,
 }
 
 impl HeldLane<'_> {
+    pub(super) fn run_record(&self) -> Option<&RunRecord> {
+        self.service.job.as_ref()?.runs.get(&self.run).map(AsRef::as_ref)
+    }
+
+    /// Whether this replica may run more than one task.
+    pub(super) fn is_of_array(&self) -> bool {
+        self.spec.job.as_ref().is_some_and(|job| !job.gang && job.count > 1)
+    }
+
     /// Return the priority of this replica's job, if the job is preemptible. Only a higher priority
     /// can preempt it.
     pub(super) fn priority_if_preemptible(&self) -> Option<i32> {
@@ -110,17 +122,31 @@ pub(super) fn held_lanes<'a>(
     service: &'a ServiceRecord,
     memory: &'a ServiceMemory,
 ) -> impl Iterator<Item = HeldLane<'a>> {
-    let lane = move |run, version, grant, fence, stopping| {
+    let lane = move |run, slot, version, grant| {
         let spec = service.spec(version).ok()?;
         let holder = Holder::charged_for(service, version, run);
-        Some(HeldLane { service, spec, run, holder, grant, fence, stopping })
+        Some(HeldLane {
+            service,
+            spec,
+            run,
+            slot,
+            holder,
+            grant,
+            fence: None,
+            record: None,
+            stopping: false,
+        })
     };
     let recorded = service.job.iter().flat_map(|_| service.lanes());
-    let recorded = recorded.filter_map(move |(_, replica, record)| {
-        lane(record.run, replica.version, &replica.grant, Some(replica.fence), replica.stopping)
+    let recorded = recorded.filter_map(move |(slot, replica, record)| {
+        Some(HeldLane {
+            fence: Some(replica.fence),
+            record: Some(record),
+            stopping: replica.stopping,
+            ..lane(record.run, slot, replica.version, &replica.grant)?
+        })
     });
     let proposed = memory.unsettled.iter().flat_map(|unsettled| &unsettled.start);
-    recorded.chain(
-        proposed.filter_map(move |(run, new)| lane(*run, new.version, &new.grant, None, false)),
-    )
+    recorded
+        .chain(proposed.filter_map(move |(run, new)| lane(*run, new.slot, new.version, &new.grant)))
 }

@@ -1,0 +1,152 @@
+//! For each node, when its tasks end and when the runs that have reserved it will start.
+
+use zlayer_collections::SortedMap;
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Demand;
+use zlayer_core::time::UnixMs;
+
+use super::occupant::{Occupant, UNKNOWN, any_moment};
+use super::preempt::MIN_RUN_MS;
+use super::round::{Round, Waiter};
+use super::tenure::Tenure;
+use crate::placement::NodeCopy;
+use crate::reconcile::{PlanBug, QueuePosition};
+use crate::scheduling::next_reconcile::PLACEMENT_RETRY_MS;
+
+/// Time by which a task may start later than the round that allows it, in milliseconds: until the
+/// next round, plus a second for that round's decision to reach the worker.
+const START_DELAY_MS: u64 = PLACEMENT_RETRY_MS + 1_000;
+
+/// A reservation on one node, with its expected start.
+#[derive(Clone)]
+pub(super) struct Booking {
+    pub(super) position: QueuePosition,
+    pub(super) start: UnixMs,
+    /// What will be free at `start`, beside this booking and those ahead of it.
+    pub(super) spare: NodeCopy,
+}
+
+impl Booking {
+    /// Whether a task that starts now is out of the way at the booking's start, because it has
+    /// ended or can be preempted by then. This is the rule of backfill.
+    pub(super) fn is_vacated_by(&self, tenure: Tenure, round: Round<'_>) -> bool {
+        let left_ms = self.start.0.saturating_sub(round.time.0).saturating_sub(START_DELAY_MS);
+        let planted = round.view.planted;
+        let longest_ms = match tenure.longest_ms {
+            ms if planted.is(PlanBug::BackfillOverruns) => ms / 2,
+            ms => ms,
+        };
+        let is_preempted = tenure.is_preempted_by(self.position)
+            || planted.is(PlanBug::EqualsBackfill) && tenure.is_preemptible();
+        self.start != UNKNOWN && longest_ms <= left_ms || is_preempted && MIN_RUN_MS <= left_ms
+    }
+
+    /// Whether a task that starts now is out of the way in time, or fits into the spare capacity.
+    pub(super) fn could_admit(&self, demand: &Demand, tenure: Tenure, round: Round<'_>) -> bool {
+        // While a run waits only for tasks to stop, its spare capacity may be theirs. A stream of
+        // tasks that used the free capacity instead would keep that run waiting for ever.
+        let has_spare = self.start != UNKNOWN && self.start != any_moment(round.time);
+        self.is_vacated_by(tenure, round) || has_spare && self.spare.fits(demand)
+    }
+
+    /// Let a task start now if that does not delay the booking, and return whether it may. A task
+    /// that is still there at the booking's start is deducted from the spare capacity.
+    pub(super) fn admit(&mut self, demand: &Demand, tenure: Tenure, round: Round<'_>) -> bool {
+        self.could_admit(demand, tenure, round)
+            && (self.is_vacated_by(tenure, round) || self.spare.set_aside(demand))
+    }
+}
+
+/// The lanes (replicas that run tasks) and the bookings of all nodes.
+///
+/// A booking has no end, so each resource is booked for at most one run.
+pub(super) struct Timetable<'a> {
+    pub(super) round: Round<'a>,
+    pub(super) occupants: SortedMap<NodeId, Vec<Occupant<'a>>>,
+    /// The bookings of each node, in queue order.
+    pub(super) bookings: SortedMap<NodeId, Vec<Booking>>,
+    /// The resources of each booked node, with those of its lanes and of its bookings all held.
+    booked: SortedMap<NodeId, NodeCopy>,
+}
+
+impl<'a> Timetable<'a> {
+    pub(super) fn new(round: Round<'a>, all: impl Iterator<Item = Occupant<'a>>) -> Self {
+        let mut occupants: SortedMap<_, Vec<_>> = SortedMap::new();
+        for occupant in all {
+            occupants.entry(occupant.lane.grant.node).or_default().push(occupant);
+        }
+        Self { round, occupants, bookings: SortedMap::new(), booked: SortedMap::new() }
+    }
+
+    pub(super) fn occupants_of(&self, node: NodeId) -> &[Occupant<'a>] {
+        self.occupants.get(&node).map_or(&[], Vec::as_slice)
+    }
+
+    fn copy(&self, node: NodeId) -> Option<NodeCopy> {
+        self.booked.get(&node).cloned().or_else(|| self.round.fleet.copy_node(node))
+    }
+
+    /// Return when a node will have room for each of `count` replicas, in ascending order. The list
+    /// is shorter if too much is held by services, by bookings, and by lanes ahead of the waiter
+    /// whose end is unknown.
+    pub(super) fn free_times(
+        &self,
+        node: NodeId,
+        waiter: &Waiter<'_>,
+        count: usize,
+    ) -> Vec<UnixMs> {
+        let now = self.round.time;
+        let mut times = Vec::new();
+        let Some(mut copy) = self.copy(node) else { return times };
+        let occupants = self.occupants_of(node).iter();
+        let mut ends: Vec<_> = occupants
+            .map(|occupant| (occupant.end_for(waiter.position, now), occupant))
+            .filter(|(end, occupant)| *end != UNKNOWN || !occupant.is_ahead_of(waiter.position))
+            .collect();
+        ends.sort_by_key(|(end, _)| *end);
+        let mut ends = ends.into_iter();
+        let mut time = now;
+        while times.len() < count {
+            if copy.take(&waiter.queued.demand).is_some() {
+                times.push(time);
+            } else if let Some((end, Occupant { lane, .. })) = ends.next() {
+                copy.release(&lane.spec.place, lane.grant);
+                time = end;
+            } else {
+                break;
+            }
+        }
+        times
+    }
+
+    /// Book a node for `count` replicas that start together.
+    pub(super) fn book(&mut self, node: NodeId, waiter: &Waiter<'_>, count: usize, start: UnixMs) {
+        let Waiter { queued, position, .. } = *waiter;
+        let Some(mut booked) = self.copy(node) else { return };
+        let mut spare = booked.clone();
+        for occupant in self.occupants_of(node) {
+            if occupant.end_for(position, self.round.time) <= start {
+                spare.release(&occupant.lane.spec.place, occupant.lane.grant);
+            }
+        }
+        for grant in (0..count).map_while(|_| spare.take(&queued.demand)) {
+            booked.hold(&queued.demand, &grant);
+        }
+        self.booked.insert(node, booked);
+        self.bookings.entry(node).or_default().push(Booking { position, start, spare });
+    }
+
+    /// Set capacity aside for one replica of a waiter, beside all bookings of the node that are
+    /// ahead of the waiter and have an expected start. Return whether each of them could spare it.
+    pub(super) fn share(&mut self, node: NodeId, waiter: &Waiter<'_>) -> bool {
+        let demand = &waiter.queued.demand;
+        let now = self.round.time;
+        let bookings = self.bookings.get_mut(&node).into_iter().flatten();
+        bookings
+            .filter(|booking| booking.position < waiter.position && booking.start != UNKNOWN)
+            .all(|Booking { start, spare, .. }| {
+                // A run that starts now chooses its devices first, as the copy assumes.
+                if *start == now { spare.take(demand).is_some() } else { spare.set_aside(demand) }
+            })
+    }
+}
