@@ -107,9 +107,9 @@ pub use planted_bug::PlantedBug;
 pub use report::{Failure, Summary, Violation};
 pub use scenario::{Fault, SCENARIOS, Scenario};
 pub use services::{
-    JobBug, JobSummary, ServiceBug, ServiceFailure, ServiceSummary, ServiceWorld, SharedSummary,
-    SharedWorld, StaticBug, StaticSummary, StaticWorld, TightSummary, TightWorld, UnevenSummary,
-    UnevenWorld, VerdictBug, VolumeBug, VolumeSummary, VolumeWorld,
+    BatchJob, JobBug, JobSummary, ServiceBug, ServiceFailure, ServiceSummary, ServiceWorld,
+    SharedSummary, SharedWorld, StaticBug, StaticSummary, StaticWorld, TightSummary, TightWorld,
+    UnevenSummary, UnevenWorld, VerdictBug, VolumeBug, VolumeSummary, VolumeWorld,
 };
 pub use settings::Settings;
 pub use stalls::{StallBug, StallWorld};

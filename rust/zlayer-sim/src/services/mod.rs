@@ -48,7 +48,7 @@ pub use bug::ServiceBug;
 pub use failure::{ServiceFailure, ServiceSummary};
 pub use invariants::verdicts::VerdictBug;
 pub use jobs::{JobBug, JobSummary};
-pub use shared::{SharedSummary, SharedWorld};
+pub use shared::{BatchJob, SharedSummary, SharedWorld};
 pub use static_cluster::{StaticBug, StaticSummary, StaticWorld};
 pub use tight::{TightSummary, TightWorld};
 pub use uneven::{UnevenSummary, UnevenWorld};

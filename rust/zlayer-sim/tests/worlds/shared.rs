@@ -33,3 +33,26 @@ fn every_planted_bug_is_detected_on_shared_clusters() {
     };
     assert_eq!(planted.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
 }
+
+#[test]
+fn backfill_never_delays_the_first_waiting_run() {
+    let run =
+        |seed| SharedWorld::new(seed).run_backfill().unwrap_or_else(|failure| panic!("{failure}"));
+    assert!((1..=200).map(run).sum::<u64>() > 1_000, "few tasks have passed the large runs");
+}
+
+#[test]
+fn every_planted_bug_of_backfill_is_detected() {
+    let planted = [
+        (PlanBug::BackfillOverruns, "backfill"),
+        (PlanBug::BackfillGoesOn, "backfill"),
+        (PlanBug::EqualsBackfill, "backfill"),
+        (PlanBug::ReservationsNotAwaited, "backfill"),
+        (PlanBug::ReservationStays, "expected start"),
+    ];
+    for (bug, invariant) in planted {
+        let mut failures =
+            (1..=200).filter_map(|seed| SharedWorld::with_bug(seed, bug).run_backfill().err());
+        assert!(failures.any(|failure| failure.invariant == invariant), "{bug:?} is missed");
+    }
+}

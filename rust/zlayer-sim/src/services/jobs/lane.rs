@@ -85,6 +85,16 @@ impl Lane {
         self.running.is_some()
     }
 
+    /// Return when the running task will exit.
+    pub(in crate::services) fn ends_at(&self) -> Option<Ms> {
+        Some(self.running.as_ref()?.ends_at)
+    }
+
+    /// Return when the running task reaches its time limit; `Ms::MAX` if it has none.
+    pub(in crate::services) fn limit_at(&self) -> Option<Ms> {
+        Some(self.running.as_ref()?.since.saturating_add(self.timeout_ms))
+    }
+
     /// Accept the currently assigned tasks. This acknowledges the outcomes of the tasks that are no
     /// longer listed.
     pub(in crate::services) fn assign(&mut self, lane: &job::Lane) {

@@ -12,11 +12,13 @@ use crate::rng::{SimRng, Stream};
 const STRAGGLER_MS: Ms = 40_000;
 
 /// The environment variables that hold the fields of a [`Program`].
-const NAMES: [&str; 4] = ["LONGEST_MS", "FAILS", "STRAGGLES", "BREAKS"];
+const NAMES: [&str; 5] = ["SHORTEST_MS", "LONGEST_MS", "FAILS", "STRAGGLES", "BREAKS"];
 
 /// The behaviour of a job's tasks. It is encoded in the environment variables of the job's spec.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::services) struct Program {
+    /// Shortest run time of an ordinary task.
+    pub(super) shortest_ms: Ms,
     /// Longest run time of an ordinary task.
     pub(super) longest_ms: Ms,
     /// One attempt in this many fails; 0 for none.
@@ -32,14 +34,14 @@ impl Program {
     /// Decode the program from a spec.
     pub(in crate::services) fn from_spec(spec: &Spec) -> Self {
         let read = |name| spec.env.get(name).and_then(|value| value.parse().ok()).unwrap_or(0);
-        let [longest_ms, fails, straggles, breaks] = NAMES.map(read);
-        Self { longest_ms, fails, straggles, breaks }
+        let [shortest_ms, longest_ms, fails, straggles, breaks] = NAMES.map(read);
+        Self { shortest_ms, longest_ms, fails, straggles, breaks }
     }
 
     /// Encode the program into a spec.
     pub(super) fn write(self, spec: &mut Spec) {
-        let Self { longest_ms, fails, straggles, breaks } = self;
-        let values = NAMES.into_iter().zip([longest_ms, fails, straggles, breaks]);
+        let Self { shortest_ms, longest_ms, fails, straggles, breaks } = self;
+        let values = NAMES.into_iter().zip([shortest_ms, longest_ms, fails, straggles, breaks]);
         spec.env.extend(values.map(|(name, value)| (name.to_owned(), value.to_string())));
     }
 
@@ -66,7 +68,7 @@ impl Program {
         let ms = if rng.once_in(self.straggles) {
             STRAGGLER_MS
         } else {
-            rng.between(1, self.longest_ms)
+            rng.between(self.shortest_ms.max(1), self.longest_ms)
         };
         (ms, Reason::Code { code: rng.once_in(self.fails).into() })
     }

@@ -21,17 +21,19 @@ use crate::rng::SimRng;
 use crate::services::host::inventory;
 
 /// Length of a step.
-const TICK_MS: Ms = 100;
+pub(super) const TICK_MS: Ms = 100;
 
 pub(super) struct Cluster {
     pub(super) now: Ms,
     pub(super) journal: Journal,
     planner: Planner,
     proposed: Vec<Decision>,
-    workers: SortedMap<NodeId, Worker>,
+    pub(super) workers: SortedMap<NodeId, Worker>,
     pub(super) truth: Truth,
     /// The leader changes once in this many steps; 0 for never.
     pub(super) elections: u64,
+    /// When the leader last changed.
+    pub(super) elected_at: Ms,
     pub(super) rng: SimRng,
     pub(super) facts: Vec<(Ms, String)>,
     #[cfg(feature = "planted-bugs")]
@@ -58,6 +60,7 @@ impl Cluster {
             workers: SortedMap::new(),
             truth: Truth::default(),
             elections: 600,
+            elected_at: 0,
             rng,
             facts: Vec::new(),
             #[cfg(feature = "planted-bugs")]
@@ -66,18 +69,44 @@ impl Cluster {
     }
 
     pub(super) fn add_nodes(&mut self, count: u64, cores: u64) {
+        self.add_machines(
+            count,
+            &Inventory { cpu_millicores: cores as u32 * 1_000, ..inventory() },
+        );
+        self.facts.push((0, format!("{count} nodes with {cores} cores")));
+    }
+
+    pub(super) fn add_machines(&mut self, count: u64, machine: &Inventory) {
         let (jti, token) = self.journal.token(count as u32);
         self.journal.apply(0, token);
         for key in 0..count {
             let Some(node_id) = self.journal.enrol(0, &jti, key) else { continue };
-            let cpu_millicores = cores as u32 * 1_000;
-            let feature_level = Some(MAX);
-            let inventory = Some(Inventory { cpu_millicores, feature_level, ..inventory() });
+            let inventory = Some(Inventory { feature_level: Some(MAX), ..machine.clone() });
             self.journal.apply(0, Command::NoteInventory { node_id, inventory });
             self.journal.set_liveness(0, node_id, Liveness::Ready);
             self.workers.insert(node_id, Worker::default());
         }
-        self.facts.push((0, format!("{count} nodes with {cores} cores")));
+    }
+
+    /// Switch a random machine off for good.
+    pub(super) fn lose_node(&mut self) {
+        let index = self.rng.below(self.workers.len() as u64) as usize;
+        let Some(node) = self.workers.keys().nth(index).copied() else { return };
+        self.workers.remove(&node);
+        self.journal.set_liveness(self.now, node, Liveness::Unreachable);
+        self.facts.push((self.now, format!("node {node} is lost")));
+        self.truth.disturb(self.now);
+    }
+
+    /// Return when the leader expects the first run of a job to start.
+    pub(super) fn expected_start(&self, name: &str) -> Option<Ms> {
+        let job = self.journal.state().service(name)?;
+        Some(self.planner.expected_start(job, 1)?.0 - EPOCH_MS)
+    }
+
+    /// Move the clock forward, so that the next step ends just after `time`.
+    pub(super) fn skip_to(&mut self, time: Ms) {
+        self.now = self.now.max(time - time % TICK_MS);
     }
 
     pub(super) fn add_project(&mut self, name: &str, weight: u64, cores: Option<u64>) {
@@ -91,8 +120,8 @@ impl Cluster {
     /// Apply a declaration. Its entry is proposed, but not yet committed, when this returns.
     pub(super) fn submit(&mut self, owner: &str, name: &str, spec: Spec) -> Checked {
         let tasks = spec.job.as_ref().map(|job| {
-            let JobSpec { count, gang, priority, preemptible, .. } = **job;
-            format!(", {count} tasks, gang {gang}, priority {priority}, preemptible {preemptible}")
+            let JobSpec { count, gang, priority, preemptible, timeout_ms, .. } = **job;
+            format!(", {count} tasks, gang {gang}, priority {priority}, preemptible {preemptible}, limit {timeout_ms:?}")
         });
         let cpu = spec.place.cpu_millicores;
         let tasks = tasks.unwrap_or_default();
@@ -145,6 +174,7 @@ impl Cluster {
         });
         self.commit()?;
         self.planner = Planner::default();
+        self.elected_at = self.now;
         self.workers.values_mut().for_each(|worker| worker.last_report = None);
         self.facts.push((self.now, "a new leader".to_owned()));
         self.truth.disturb(self.now);

@@ -26,6 +26,8 @@ const HAND_OVER_MS: Ms = 5_000;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
     pub(super) started: u32,
+    /// When the latest task started.
+    pub(super) started_at: Ms,
     pub(super) succeeded: u32,
     /// Millicores, summed over all steps.
     pub(super) used: u64,
@@ -34,6 +36,7 @@ pub(super) struct Tally {
 #[derive(Default)]
 pub(super) struct Truth {
     tallies: SortedMap<String, Tally>,
+    pub(super) started: u64,
     pub(super) succeeded: u64,
     pub(super) preempted: u64,
     /// Preemptions that have not been checked yet: the time, and the job's priority and name.
@@ -110,6 +113,8 @@ impl Truth {
             return Ok(());
         }
         tally.started += 1;
+        tally.started_at = now;
+        self.started += 1;
         self.starts.extend(job.job_spec().map(|spec| (spec.priority, now)));
         for need in job.current_specs().flat_map(|spec| &spec.needs) {
             let need = sibling(&job.name, need);

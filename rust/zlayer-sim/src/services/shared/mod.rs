@@ -1,20 +1,23 @@
 //! Simulation of a cluster that several projects and owners share, with slow commits and changing
 //! leaders.
 //!
-//! Each seed runs four scenarios, all checked against what actually ran on the machines:
+//! Each seed runs five scenarios, all checked against what actually ran on the machines:
 //!
 //! * `shares`: projects with full queues get shares in proportion to their weights, and a newcomer
 //!   starts when the next task ends.
 //! * `large_run`: a gang starts although its owner and another owner have endless small tasks.
 //! * `slow_lanes`: owners whose lanes take long to prepare all get work done.
 //! * `mixed`: arrays, gangs and services with quotas, priorities, preemption and needs all finish.
+//! * `backfill`: small jobs use the capacity that is reserved for a large run, and never delay it.
 //!
 //! `invariants` holds the checks that run at every step.
 
+mod backfill;
 mod cluster;
 mod fairness;
 mod invariants;
 mod mixed;
+mod replay;
 mod worker;
 
 use std::fmt;
@@ -23,9 +26,11 @@ use std::fmt;
 use zlayer_scheduler::reconcile::PlanBug;
 
 use super::failure::ServiceFailure;
+use crate::Ms;
 use crate::rng::{SimRng, Stream};
 use cluster::Cluster;
 use invariants::Checked;
+pub use replay::BatchJob;
 
 /// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -68,7 +73,24 @@ impl SharedWorld {
         let preempted = self.run_scenario(mixed::run)?;
         self.run_scenario(fairness::large_run)?;
         self.run_scenario(fairness::slow_lanes)?;
+        self.run_backfill()?;
         Ok(SharedSummary { share_error: self.run_scenario(fairness::shares)?, preempted })
+    }
+
+    /// Run only the scenario `backfill`. Return the number of tasks that passed the large run.
+    ///
+    /// # Errors
+    /// Returns the first violated invariant, with the events that led to it.
+    pub fn run_backfill(&self) -> Result<u64, Box<ServiceFailure>> {
+        self.run_scenario(backfill::run)
+    }
+
+    /// Run batch jobs that are sorted by arrival, for a benchmark. Return when each one started.
+    ///
+    /// # Errors
+    /// Returns an error if a job is refused or does not succeed.
+    pub fn replay(self, jobs: &[BatchJob]) -> Result<Vec<Ms>, Box<ServiceFailure>> {
+        self.run_scenario(|cluster| replay::run(cluster, jobs))
     }
 
     /// Queue the runs of many projects on a full fleet, for a benchmark. `measure` receives a
