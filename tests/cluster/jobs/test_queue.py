@@ -120,6 +120,22 @@ def test_a_project_sees_its_own_entries_and_only_demand_within_a_quota_counts(
     assert "there is no project green" in running.cli_result("queue", "--project", "green").stderr
 
 
+def test_a_short_job_backfills_and_the_large_one_keeps_its_expected_start(running: Cluster) -> None:
+    with member(running, "gap") as gap:
+        gap.jobs.apply(work("first", 1, timeout="1h"))
+        gap.jobs.apply(work("large", 2))
+        gap.jobs.apply(work("long", 1, timeout="2h"))
+        gap.jobs.apply(work("short", 1, "true", timeout="10m"))
+        running.cli("job", "wait", "short", "--project", "gap")
+        large, long = gap.queue(waiting=True)
+    runs = {job["name"]: job["run"] for job in running.get("/api/v1/jobs", project="gap")["items"]}
+    assert large.expected_start_ms == runs["first"]["started_ms"] + 3_600_000
+    assert large.expected_start_ms == runs["large"]["expected_start_ms"]
+    assert (long.name, long.running, long.expected_start_ms) == ("long", 0, None)
+    header, row, *_ = running.cli("queue", "--waiting").splitlines()
+    assert row[header.index("START") :].startswith("in 5")
+
+
 def test_a_preempted_task_saves_its_work_and_resumes_without_a_retry(
     running: Cluster, tmp_path: Path
 ) -> None:

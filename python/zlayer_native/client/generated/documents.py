@@ -1057,6 +1057,7 @@ class QueueEntry(TypedDict):
     created_ms: int
     reason: str | None
     command: NotRequired[str]
+    expected_start_ms: NotRequired[int]
     nodes: NotRequired[list[str]]
     title: NotRequired[str]
 
@@ -2260,6 +2261,7 @@ class RunSummary(TypedDict):
     outputs: NotRequired[int]
     awaited: NotRequired[dict[str, int]]
     checkpoints: NotRequired[int]
+    expected_start_ms: NotRequired[int]
     kept_until_ms: NotRequired[int]
     left: NotRequired[LeftView]
     note: NotRequired[VersionNote]

@@ -214,6 +214,11 @@ class RunSummary(TypedDict):
     """
     checkpoints: NotRequired[int]
     """Number of tasks that have a stored checkpoint; absent if none has."""
+    expected_start_ms: NotRequired[int]
+    """
+    When its next task is expected to start, from the time limits of the running tasks. Absent
+    unless capacity is reserved for it and those limits are known.
+    """
     kept_until_ms: NotRequired[int]
     """When an ended run of a temporary job is deleted, with its logs, outputs and files."""
     left: NotRequired[LeftView]

@@ -66,6 +66,11 @@ class QueueEntry(TypedDict):
     Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out,
     and so does an attached service.
     """
+    expected_start_ms: NotRequired[int]
+    """
+    When its next task is expected to start, from the time limits of the running tasks. Absent
+    unless capacity is reserved for it and those limits are known.
+    """
     nodes: NotRequired[list[str]]
     """Names of the first 32 nodes that it runs on; absent if there are none."""
     title: NotRequired[str]

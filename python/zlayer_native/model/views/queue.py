@@ -33,6 +33,8 @@ class QueueEntry:
         reason: what it waits for.
         command: its program and arguments, truncated after 200 characters.
         nodes: names of the first 32 nodes that it runs on.
+        expected_start_ms: when its next task is expected to start, in Unix milliseconds; None
+            unless capacity is reserved for it and the running tasks have time limits.
     """
 
     position: int | None
@@ -49,12 +51,13 @@ class QueueEntry:
     reason: str | None
     command: str = ""
     nodes: tuple[str, ...] = ()
+    expected_start_ms: int | None = None
 
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> QueueEntry:
         """Create an instance from the core's view of an entry."""
         read = {"resources": amounts(view["resources"]), "nodes": tuple(view.get("nodes", ()))}
-        return cls(**known_fields(cls, {"command": "", **view, **read}))
+        return cls(**known_fields(cls, {"command": "", "expected_start_ms": None, **view, **read}))
 
 
 @public

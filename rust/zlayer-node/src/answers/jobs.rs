@@ -84,6 +84,10 @@ pub(crate) struct RunSummary {
     /// The time for which the run was scheduled.
     pub(crate) scheduled_ms: Option<UnixMs>,
     pub(crate) created_ms: UnixMs,
+    /// When its next task is expected to start, from the time limits of the running tasks. Absent
+    /// unless capacity is reserved for it and those limits are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expected_start_ms: Option<UnixMs>,
     pub(crate) started_ms: Option<UnixMs>,
     pub(crate) ended_ms: Option<UnixMs>,
     pub(crate) count: u32,

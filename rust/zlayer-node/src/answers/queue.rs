@@ -36,6 +36,10 @@ pub(crate) struct QueueEntry {
     pub(crate) waiting: u32,
     /// When the run or the service's version was created.
     pub(crate) created_ms: UnixMs,
+    /// When its next task is expected to start, from the time limits of the running tasks. Absent
+    /// unless capacity is reserved for it and those limits are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expected_start_ms: Option<UnixMs>,
     /// Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out,
     /// and so does an attached service.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -207,7 +207,7 @@ def test_an_option_wins_over_its_variable(site: Site) -> None:
 @pytest.mark.parametrize(
     ("line", "named"),
     [
-        ("squeue --start", "--start is not supported"),
+        ("squeue --iterate", "--iterate is not supported"),
         ("sinfo -o '%P %W'", "'%W' is not supported"),
         ("squeue -O SiblingsActive", "'SiblingsActive' is not supported"),
         ("squeue -o %99999i", "at most 10,000"),
@@ -320,3 +320,18 @@ def test_many_jobs_take_a_request_for_each_page() -> None:
 )  # fmt: skip
 def test_time_arguments_are_parsed(text: str, hours_ago: int) -> None:
     assert notation.read_moment(text, "-S", NOW_MS) == NOW_MS - hours_ago * 3_600_000
+
+
+def test_squeue_lists_waiting_jobs_by_their_expected_start(site: Site) -> None:
+    site.jobs["10"]["run"]["expected_start_ms"] = NOW_MS + 7_200_000
+    site.add(13, span("pending"))["run"]["expected_start_ms"] = NOW_MS + 60_000
+    assert [(line.split()[0], line.split()[5]) for line in site("squeue --start")] == [
+        ("JOBID", "START_TIME"),
+        ("13", "2027-01-15T12:01:00"),
+        ("10_[7-8,20%1]", "2027-01-15T14:00:00"),
+        ("11", "N/A"),
+    ]
+    assert site("squeue --start -hr -j 10 -o %S") == ["2027-01-15T14:00:00", "N/A", "N/A"]
+    shown = " ".join(site("scontrol show job 13"))
+    assert "StartTime=2027-01-15T12:01:00 EndTime=2027-01-15T13:01:00" in shown
+    assert site("sacct -nXP -j 13 -o Start") == ["Unknown"]

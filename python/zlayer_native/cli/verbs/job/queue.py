@@ -26,7 +26,7 @@ _HEADERS = ("POS", "PROJECT", "OWNER", "NAME", "PRIORITY", "RESOURCES", "RUNNING
 _NODES_SHOWN, _COMMAND_SHOWN = 2, 24
 
 
-def _row(entry: QueueEntry, now_ms: int, wide: bool) -> list[Cell]:
+def _row(entry: QueueEntry, now_ms: int, wide: bool, has_starts: bool) -> list[Cell]:
     return [
         Cell(entry["position"]),
         Cell(entry["project"]),
@@ -37,11 +37,18 @@ def _row(entry: QueueEntry, now_ms: int, wide: bool) -> list[Cell]:
         Cell(entry["running"], "cyan" if entry["running"] else ""),
         Cell(entry["waiting"], "yellow" if entry["waiting"] else ""),
         Cell(text.span(max(0, now_ms - entry["created_ms"]))),
+        *([Cell(_start(entry.get("expected_start_ms"), now_ms))] if has_starts else []),
         *([Cell(entry["run"]), Cell(entry["preemptible"])] if wide else []),
         Cell(_nodes(entry.get("nodes", ()), wide)),
         Cell(_truncate_command(shown_command(entry.get("command", "")), wide)),
         advice_cell(entry["reason"] and entry["reason"].removeprefix("waiting for room: ")),
     ]
+
+
+def _start(expected_ms: int | None, now_ms: int) -> str | None:
+    if expected_ms is None:
+        return None
+    return f"in {text.span(expected_ms - now_ms)}" if expected_ms >= now_ms + 1000 else "now"
 
 
 def _nodes(names: Sequence[str], wide: bool) -> str:
@@ -54,9 +61,11 @@ def _truncate_command(command: str, wide: bool) -> str:
 
 def _draw(view: QueueView, wide: bool) -> None:
     items = view["items"]
+    has_starts = any("expected_start_ms" in entry for entry in items)
+    optional = ("START",) * has_starts + ("RUN", "PREEMPTIBLE") * wide
     output.table(
-        (*_HEADERS, *("RUN", "PREEMPTIBLE") * wide, "NODE", "COMMAND", "WHY"),
-        [_row(entry, view["now_ms"], wide) for entry in items],
+        (*_HEADERS, *optional, "NODE", "COMMAND", "WHY"),
+        [_row(entry, view["now_ms"], wide, has_starts) for entry in items],
         gives_way=() if wide else ("PRIORITY", "AGE", "COMMAND", "NODE"),
     )
     if (more := view["total"] - len(items)) > 0:
@@ -88,6 +97,7 @@ def command(
     """Show what runs and what waits, in the scheduler's order, and why it waits.
 
     POS is the place among all that wait for room, and RESOURCES are those of one task or replica.
+    START is the expected start, which is shown if the running tasks' time limits give one.
     Without a project, it covers all that the token may see.
 
     Examples:

@@ -44,7 +44,7 @@ def of_job(row: Row) -> Record:
         {"Restarts": row.restarts, "ExitCode": row.exit},
         {"RunTime": duration(row.elapsed_secs), "TimeLimit": duration(job.limit_secs)},
         {"SubmitTime": moment(job.run["created_ms"])},
-        {"StartTime": moment(row.started_ms), "EndTime": moment(row.expected_end_ms)},
+        {"StartTime": moment(row.expected_start_ms), "EndTime": moment(row.expected_end_ms)},
         {"Partition": job.partition},
         {"NodeList": row.hostlist},
         {"BatchHost": row.nodes[0] if row.nodes else None},

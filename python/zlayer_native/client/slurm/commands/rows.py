@@ -191,6 +191,15 @@ class Row:
         return self.span.get("started_ms") or self.job.run["started_ms"]
 
     @property
+    def expected_start_ms(self) -> int | None:
+        """When it started, or is expected to. In an array, only the next task has a forecast."""
+        expected_ms = self.job.run.get("expected_start_ms")
+        if self.state != "PENDING" or not expected_ms:
+            return self.started_ms
+        waiting = (span["first"] for span in self.job.view["tasks"] if span["state"] == "pending")
+        return expected_ms if not self.tasks or self.tasks[0] == next(waiting) else None
+
+    @property
     def ended_ms(self) -> int | None:
         """When it ended; None if it has not, or if that is unknown."""
         ended = (self.span.get("ended_ms") if self.span else None) or self.job.run["ended_ms"]
@@ -199,8 +208,8 @@ class Row:
     @property
     def expected_end_ms(self) -> int | None:
         """When it ended, or when it reaches its time limit."""
-        if self.state in UNFINISHED and self.started_ms and self.job.limit_secs:
-            return self.started_ms + self.job.limit_secs * 1000
+        if self.state in UNFINISHED and self.expected_start_ms and self.job.limit_secs:
+            return self.expected_start_ms + self.job.limit_secs * 1000
         return self.ended_ms
 
     @property

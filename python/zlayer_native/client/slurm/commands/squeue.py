@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterator
 
@@ -15,6 +16,7 @@ from zlayer_native.errors import ConfigError
 
 _DEFAULT = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
 _LONG = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R"
+_START = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R"
 
 SYNTAX = Syntax(
     "squeue",
@@ -33,6 +35,7 @@ SYNTAX = Syntax(
         "-r --array $SQUEUE_ARRAY": "one line for each waiting task of an array",
         "-h --noheader": "leave out the header",
         "-l --long": "add the time limit, and spell out the state",
+        "--start": "list the waiting jobs by their expected start",
         "-o --format=FORMAT $SQUEUE_FORMAT": "columns such as '%.10i %20j %T'",
         "-O --Format=FIELDS": "columns such as JobID:.10,Name,State",
         "-S --sort=LETTERS $SQUEUE_SORT": "the order, such as u,-M",
@@ -43,8 +46,10 @@ SYNTAX = Syntax(
 
 def run(line: CommandLine, context: Context) -> Iterator[str]:
     """Yield the table."""
-    table = Table(FIELDS, line, _LONG if "long" in line else _DEFAULT)
-    ids, states = read_ids(line.items("jobs")), read_states(line.items("states")) or UNFINISHED
+    by_start = "start" in line
+    table = Table(FIELDS, line, _START if by_start else _LONG if "long" in line else _DEFAULT)
+    ids = read_ids(line.items("jobs"))
+    states = read_states(line.items("states")) or ({"PENDING"} if by_start else UNFINISHED)
     selection = Selection(context, line, ids)
     rows = selection.rows(states, selection.recently_ms if ids or states - UNFINISHED else None)
     if len(ids) == 1 and selection.missing:
@@ -52,6 +57,8 @@ def run(line: CommandLine, context: Context) -> Iterator[str]:
     if "array" in line:
         rows = [item for row in rows for item in row.split()]
     rows.sort(key=lambda row: (row.job.partition, SHORT[row.state], -row.job.view["priority"]))
+    if by_start:
+        rows.sort(key=lambda row: row.expected_start_ms or math.inf)
     if "long" in line and "noheader" not in line:
         yield time.strftime("%a %b %d %H:%M:%S %Y")
     yield from table.lines(rows)

@@ -83,7 +83,7 @@ FIELDS: tuple[Field[Row], ...] = (
     Field("Q", "PriorityLong", "PRIORITY", lambda row: row.job.view["priority"]),
     Field("p", "Priority", "PRIORITY", lambda row: row.job.view["priority"]),
     Field("V", "SubmitTime", "SUBMIT_TIME", lambda row: moment(row.job.run["created_ms"])),
-    Field("S", "StartTime", "START_TIME", lambda row: moment(row.started_ms, "N/A")),
+    Field("S", "StartTime", "START_TIME", lambda row: moment(row.expected_start_ms, "N/A")),
     Field("e", "EndTime", "END_TIME", lambda row: moment(row.expected_end_ms, "N/A")),
     _duration("M", "TimeUsed", "TIME", lambda row: row.elapsed_secs),
     _duration("l", "TimeLimit", "TIME_LIMIT", lambda row: row.job.limit_secs),

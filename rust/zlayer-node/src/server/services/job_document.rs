@@ -262,6 +262,7 @@ impl<'a> JobDocument<'a> {
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
             created_ms: run.created_ms,
+            expected_start_ms: self.planner.expected_start(self.service, number),
             started_ms: run.started_ms,
             ended_ms: run.ended_ms,
             count: run.count,

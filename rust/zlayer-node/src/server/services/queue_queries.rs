@@ -107,7 +107,8 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
                 Some(format!("waiting for room: {reason}"))
             }),
         };
-        QueueEntry { reason, ..entry }
+        let expected_start_ms = entry.run.and_then(|run| planner.expected_start(&service, run));
+        QueueEntry { expected_start_ms, reason, ..entry }
     });
     let items = items.collect();
     let mut held = Amounts::default();
@@ -155,6 +156,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         running,
         waiting,
         created_ms: run.map_or(version.at_ms, |run| run.created_ms),
+        expected_start_ms: None,
         command: job_title::command(&version.spec.run, COMMAND_MAX),
         nodes: nodes.collect(),
         reason: None,

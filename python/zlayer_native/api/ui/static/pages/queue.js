@@ -29,6 +29,8 @@ const pageOf = (entry) => link([entry.run ? "jobs" : "services", fullName(entry)
 const nameOf = (entry) =>
   entry.title && isGenerated(entry.name) ? jobLink(fullName(entry), entry.title, { run: entry.run }) : html`<a href=${pageOf(entry)}>${entry.name}</a>`;
 
+const expectedStart = ({ expected_start_ms: ms }) => (ms && ms <= now() + 2000 ? "now" : html`<${When} ms=${ms} />`);
+
 const ENTRIES = [
   { name: "Position", kind: "number tight", cell: ({ position }) => number(position) },
   { name: "Name", isName: true, cell: nameOf },
@@ -39,6 +41,7 @@ const ENTRIES = [
   { name: "Running", kind: "number", cell: ({ running }) => number(running) },
   { name: "Waiting", kind: "number", cell: ({ waiting }) => number(waiting) },
   { name: "Submitted", kind: "muted wide", cell: ({ created_ms }) => html`<${When} ms=${created_ms} />` },
+  { name: "Expected start", cell: expectedStart },
   { name: "Why", kind: "text", cell: ({ reason }) => reason && html`<${Sentence} text=${reason} />` },
 ];
 
