@@ -252,7 +252,11 @@ class Server(Requests, Administers):
         return WatchPart._make(part)
 
     async def next_values(self, watch: int, prefix: str, seen: int, mark: int = 0) -> ValuesNews:
-        """As `next_changes`, in the format of the HTTP API. `mark` was returned with `seen`."""
+        """Return a watch's next changes like `next_changes`, but in the HTTP API's format.
+
+        `seen` is the last revision that the client received. `mark` came with that revision and
+        identifies its history, so that a restored cluster that reuses revisions is detected.
+        """
         await self._begin_watch(watch, seen)
         news = await self._call(
             lambda ticket: self._node.next_values(ticket, watch, prefix, seen, mark)
@@ -403,7 +407,11 @@ class Server(Requests, Administers):
         return _document(self._node.token_nodes(jti, after, limit))
 
     def token_origin(self, jti: str) -> tuple[bool, bool]:
-        """Whether release 2d6d296 wrote a token's record, and whether a CA rotation ever began."""
+        """Return two flags that help to validate a join token.
+
+        The first is whether release 2d6d296 wrote the token's record. The second is whether the
+        cluster has ever begun a CA rotation.
+        """
         return self._node.token_origin(jti)
 
     def node_count(self) -> int:

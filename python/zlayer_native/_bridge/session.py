@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 #: The capacity of the session's queue, so that one drain empties it.
 _EVENTS_MAX = 1024
-#: Seconds between two signs that a daemon's event loop runs.
+#: Interval in seconds at which a daemon's event loop feeds the sessions' watchdogs.
 _FEED_SECS = 1.0
 
 _sessions: weakref.WeakSet[Session] = weakref.WeakSet()
@@ -41,10 +41,10 @@ _is_feeding = False
 
 
 async def feed_watchdogs() -> None:
-    """Show the sessions of this process that the event loop runs, until cancelled.
+    """Feed the watchdog of each session in this process, until cancelled.
 
-    After 30 s without that, a session reports its node as stalled. Only daemons call this: a
-    program that embeds a worker may block its loop, or hold the GIL, for any time.
+    A session whose watchdog is not fed for 30 s reports its node as stalled. Only daemons call
+    this: a program that embeds a worker may block its loop, or hold the GIL, for any time.
     """
     global _is_feeding
     _is_feeding = True

@@ -16,7 +16,7 @@ Send: TypeAlias = Callable[[list[tuple[int, ValueWrite]]], Sequence[tuple[int, s
 
 
 class WriteQueue:
-    """Collects the writes of one turn. A lone writer does not wait for the end of the turn."""
+    """Batches the writes of one event loop iteration. A lone write is sent immediately."""
 
     def __init__(self, send: Send, completions: Completions) -> None:
         self._send = send

@@ -11,7 +11,7 @@ from zlayer_native.model.scalars.projects import project_of, qualify
 
 
 def dead_routes(routes: Iterable[RouteView], known: ProxyMiddlewares) -> dict[str, str]:
-    """Return a reason for each service, by its qualified name, whose route lacks a middleware."""
+    """Map each service whose route needs an undefined middleware to an error message."""
     return {
         route["service"]: f"its route answers 503: the ingress does not define {', '.join(missing)}"
         for route in routes

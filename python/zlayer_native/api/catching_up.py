@@ -27,7 +27,7 @@ class CatchUp:
         self._started = self._finished = 0
 
     async def __call__(self) -> None:
-        """Wait, for a limited time, until this server has all writes acknowledged before."""
+        """Wait up to `WAIT_SECS` until this server has applied all acknowledged writes."""
         if self._waiting >= WAITING_MAX:
             return
         already_started = self._started

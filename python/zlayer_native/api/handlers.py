@@ -18,5 +18,5 @@ class Handlers:
         self._options = options
 
     async def _propose(self, request: Request, command: Command) -> None:
-        """Propose a command in the name of the caller."""
+        """Propose a command on behalf of the caller."""
         await self._core.propose(actor.by_caller(request, command))

@@ -1,4 +1,4 @@
-"""The servers that a running ingress polls."""
+"""Determines which server URLs an ingress polls for its routes."""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ _HEADERS = {
 }
 
 
-#: What a page from another server of the cluster may send to this server.
+#: CORS preflight headers for dashboard pages that another server of the cluster has served.
 _PREFLIGHT = {
     "access-control-allow-headers": "authorization, content-type, if-none-match",
     "access-control-allow-methods": "GET, POST, PUT, DELETE",
@@ -143,7 +143,10 @@ class SecurityMiddleware:
             self._on_answer(scope, sender.status, code)
 
     def _server_origin(self, scope: AsgiScope) -> str:
-        """Return the request's origin if it is a server's, for a session or a preflight."""
+        """Return the origin to allow by CORS, or an empty string.
+
+        Only the cluster's own servers are allowed, and only for sessions and preflight requests.
+        """
         headers = Headers(scope=scope)
         origins = headers.getlist("origin")
         is_preflight = scope["method"] == "OPTIONS" and "access-control-request-method" in headers

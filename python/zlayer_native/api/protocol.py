@@ -44,7 +44,7 @@ class TokenIssuer(Protocol):
 
 
 class NextCa(Protocol):
-    """The next CA of a rotation, as the control state has it."""
+    """The new CA of a rotation, as stored in the control state."""
 
     @property
     def previous(self) -> str:

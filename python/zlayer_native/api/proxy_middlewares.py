@@ -42,7 +42,7 @@ class ProxyMiddlewares:
     def note(
         self, address: str, project: str | None, names: str, routes: Iterable[RouteView]
     ) -> None:
-        """Record a poll that listed the comma-separated `names`, and that gets `routes`."""
+        """Record a proxy's poll: its comma-separated middleware `names`, and the routes sent."""
         defined = frozenset(with_provider(name.strip()) for name in names.split(","))
         unservable = (route for route in routes if _lacks(defined, route["middlewares"]))
         broken = frozenset(project_of(route["service"]) for route in unservable)

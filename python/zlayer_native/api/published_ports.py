@@ -1,4 +1,4 @@
-"""The published ports of the services in a list, from this server's copy of their versions."""
+"""Looks up the published ports of listed services in this server's local state."""
 
 from __future__ import annotations
 

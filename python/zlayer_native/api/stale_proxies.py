@@ -23,7 +23,7 @@ _PROXIES_MAX = 8
 
 
 class StaleProxies:
-    """The addresses whose last poll of this server has shown such a fault."""
+    """Tracks the proxies whose last poll had an expired token or listed no current server."""
 
     def __init__(self) -> None:
         self._expired_tokens: dict[str, float] = {}
@@ -47,7 +47,7 @@ class StaleProxies:
                 self._expired_tokens = dict([*self._expired_tokens.items()][-_PROXIES_MAX:])
 
     def added_to(self, health: ClusterHealth) -> ClusterHealth:
-        """Return the cluster's health, with an alarm if there are such proxies."""
+        """Add alarms to `health` for proxies with an expired token or an outdated server list."""
         now = time.monotonic()
         if hosts := ", ".join(sorted(host for host, end in self._stale_files.items() if now < end)):
             health = with_alarm(

@@ -27,7 +27,7 @@ class TraefikConfiguration(TypedDict):
 
 @dataclass(frozen=True)
 class ServedRoute:
-    """A host and path of a service, whose name is qualified, with all versions that serve it."""
+    """A routed host and path of a service, with the versions and endpoints that serve it."""
 
     service: str
     host: str
@@ -41,7 +41,7 @@ class ServedRoute:
 def served(
     routes: Iterable[RouteView], services: Mapping[str, ServiceState], *, by_service: bool = True
 ) -> list[ServedRoute]:
-    """Join the core's routes with their endpoints, merging the variants of an update.
+    """Join routes with their endpoints, merging the versions of a route during an update.
 
     While a release moves a route, two services have it. Without `by_service`, those are merged too.
     """

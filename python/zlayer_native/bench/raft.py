@@ -14,7 +14,8 @@ from zlayer_native.bench.stats import fdatasync_us, quantile
 from zlayer_native.model.generated.views import CommitStages
 from zlayer_native.model.text.text_table import aligned
 
-#: Stages of a commit in their order, and the sum of each in the leader's status.
+#: The stages of a commit in order, each with the field of the leader's status that has its total
+#: time.
 _STAGES: Final[
     dict[str, Literal["engine_us", "log_us", "others_us", "apply_us", "hand_over_us"]]
 ] = {

@@ -1,4 +1,4 @@
-"""The last hour of a few figures, for charts. Each server keeps its own, in memory."""
+"""The last hour of cluster metrics, for the dashboard's charts. Each server keeps its own."""
 
 from __future__ import annotations
 
@@ -64,12 +64,13 @@ _STATUS_COLUMNS = (
     "fsync_p99_us",
 )
 
-#: Two counts by project; None for the whole cluster.
+#: A pair of counts, such as ready and wanted replicas, by project. The key None has the cluster's
+#: totals.
 _Pairs = dict[str | None, tuple[int, int]]
 
 
 class _ProjectHistory:
-    """Two columns that are kept for each project."""
+    """The history of a pair of counts, such as ready and wanted replicas, for each project."""
 
     def __init__(self, *names: str) -> None:
         self._names = names

@@ -23,9 +23,9 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Time limit for a listing, after which the cached list counts as stale.
 LIST_SECS = 5.0
-#: The verdict on cached rows while the leader does not respond.
+#: The health verdict that cached rows get while the leader does not respond.
 _STALE = unknown("no leader answers")
-#: Feature level from which there are jobs.
+#: First feature level that supports jobs.
 _JOBS_LEVEL = 4
 _PAGE = 1000
 
@@ -45,11 +45,11 @@ class LeaderList(Generic[Row]):
     """
 
     kind: ClassVar[Kind]
-    #: Minimum seconds between two listings, and the extra seconds for each row, which limit the
-    #: cost.
+    #: The pause between two listings is `_GAP_SECS` plus `_GAP_SECS_PER_ROW` for each row, so that
+    #: long lists are refreshed less often.
     _GAP_SECS: ClassVar[float]
     _GAP_SECS_PER_ROW: ClassVar[float]
-    #: Further seconds for which the next listing waits for a call of `note`.
+    #: Seconds to wait for a change after that pause, before refreshing anyway.
     _NEWS_SECS: ClassVar[float]
     #: Errors that make the list stale; others are logged.
     _EXPECTED: ClassVar[tuple[type[Exception], ...]]
@@ -116,10 +116,10 @@ class LeaderList(Generic[Row]):
 
 
 class ServiceList(LeaderList[ServiceSummary]):
-    """The services. They are refreshed even without changes, because messages contain deadlines.
+    """The cached services. Refreshed even without changes, as their messages contain deadlines.
 
     Attributes:
-        counts: their sums; None before the first listing.
+        counts: totals by health; None before the first listing.
     """
 
     kind = "services"
@@ -155,7 +155,7 @@ class JobList(LeaderList[JobSummary]):
     async def _read(self) -> list[Any]:
         if self._level < _JOBS_LEVEL:
             self._level = parse(self._core.status())["feature_level"]["level"]
-        # Below that level, the leader may run a release that rejects the request.
+        # Below `_JOBS_LEVEL`, the leader may run a release that rejects the request.
         return await super()._read() if self._level >= _JOBS_LEVEL else []
 
 

@@ -1,4 +1,4 @@
-"""The background work that all open pages share. It runs on demand, and stops when idle."""
+"""Background tasks shared by all open dashboard pages. They start on demand and stop when idle."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _HEALTH_SECS = 1.0
 
 
 class LiveView:
-    """The indexes, and the updates that are made from them, while they are in use.
+    """Keeps the dashboard's indexes current, and publishes their changes, while they are in use.
 
     Attributes:
         core: the running core.
@@ -71,7 +71,7 @@ class LiveView:
         self._used_at = time.monotonic()
 
     async def wait_for_services(self) -> None:
-        """Wait a moment for the first listing of the services, and the first verdict."""
+        """Wait briefly for the first listing of services and the first cluster health report."""
         with contextlib.suppress(TimeoutError):
             async with time_limit(_SERVICES_SECS):
                 await self.services.was_tried.wait()
@@ -179,7 +179,7 @@ class Dashboard:
 
 
 def view_of(request: Request) -> LiveView:
-    """Return the running view of a request's project, or without one of the whole cluster."""
+    """Return the live view of the request's project, or of the cluster if it names no project."""
     dashboard: Dashboard = request.app.state.dashboard
     return dashboard.view(access.named(request))
 

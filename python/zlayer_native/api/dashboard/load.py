@@ -11,7 +11,7 @@ from zlayer_native.model.generated.cluster_load import ClusterLoad, NodeLoad, Re
 
 #: Maximum number of nodes in one request to the leader.
 NODES_MAX = 100
-#: First feature level whose servers know the requests.
+#: First feature level at which servers support load requests.
 _LOAD_LEVEL = 8
 
 

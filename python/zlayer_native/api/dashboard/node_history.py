@@ -1,4 +1,4 @@
-"""The last hour of the load of a bounded number of nodes."""
+"""The last hour of load samples for up to `NODES_SAMPLED_MAX` nodes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class NodeColumns(LoadColumns):
 
 
 class NodeHistory:
-    """Samples of the nodes whose charts were requested last, and then of the first nodes by id."""
+    """Load samples of the most recently viewed nodes. Spare capacity goes to the lowest ids."""
 
     def __init__(self, core: Server, points_max: int) -> None:
         self._core, self._values_max = core, points_max * len(_COLUMNS)

@@ -26,7 +26,7 @@ _SWEEP_SECS = 4.0
 #: Maximum number of cached searches.
 _SEARCHES_MAX = 32
 
-#: The letters of the map, worst first.
+#: The state letters of `FleetMap`, from the worst state to the best.
 _LETTERS = "USDCLR"
 
 _DIGITS = re.compile(r"[0-9]+")
@@ -43,7 +43,7 @@ class FleetMap(TypedDict):
 
 
 class NodeRow(NamedTuple):
-    """What a node is searched and sorted by."""
+    """The fields by which a node is searched and sorted."""
 
     id: int
     state: NodeState
@@ -54,7 +54,7 @@ class NodeRow(NamedTuple):
     labels: dict[str, str]
     name_key: str
     version_key: str
-    #: Position of its letter, worst first.
+    #: Sort key for the node's state: the index of its letter in `_LETTERS`.
     rank: int
 
     @classmethod
@@ -130,7 +130,7 @@ class NodeIndex:
         sort: NodeSort,
         replicas_on: Callable[[int], int],
     ) -> tuple[Sequence[NodeRow], Counter[NodeState]]:
-        """Return the matching nodes in order, and counts that ignore `states`."""
+        """Return the matching nodes in order, and counts by state before the `states` filter."""
         rows = self._in_order("id" if sort == "replicas" else sort)
         if text or selector:
             matching = self._search(text.lower(), selector)

@@ -1,4 +1,4 @@
-"""Pages of lists that can be sorted: by offset, with a total, and of bounded size."""
+"""Offset-based pagination of sortable lists, with a limit on the response size."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Part(Position, Generic[T]):
 
 
 class Window(parsing.Parameters):
-    """Which part of a list."""
+    """Pagination parameters: an offset and a limit."""
 
     #: Number of items to skip.
     offset: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
@@ -45,15 +45,15 @@ class Window(parsing.Parameters):
     limit: Annotated[int, fields.Whole(1, LIMIT_MAX)] = LIMIT_DEFAULT
 
     def of(self, items: Sequence[T]) -> Sequence[T]:
-        """Return this part of a list."""
+        """Return the items that the offset and the limit select."""
         return items[self.offset : self.offset + self.limit]
 
     def page(self, items: Sequence[T]) -> Part[T]:
-        """Return the page that has this part of a list."""
+        """Return the requested page of a complete list."""
         return self.page_with(self.of(items), len(items))
 
     def page_with(self, part: Iterable[T], total: int) -> Part[T]:
-        """Return the page that has as much as fits of `part`, from a list of `total` items."""
+        """Build a page from the selected items, as many as fit. `total` is the list's length."""
         items = fitting(part)
         end = self.offset + len(items)
         return {"total": total, "next_offset": end if end < total else None, "items": items}

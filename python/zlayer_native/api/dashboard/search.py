@@ -64,7 +64,7 @@ class _Found(SearchedCopy, Generic[T]):
 
 
 class Search(paging.Window):
-    """Which part of a list that can be searched and sorted."""
+    """Query parameters for searching, sorting and paging a list."""
 
     #: Only items whose name contains this text (case-insensitive); for jobs, also whose `title`.
     q: paging.Text = ""
@@ -72,11 +72,11 @@ class Search(paging.Window):
     order: Annotated[Literal["asc", "desc"], fields.Expected("asc or desc")] = "asc"
 
     def of(self, items: Sequence[T]) -> Sequence[T]:
-        """Return this part of a list that is in ascending order."""
+        """Return the requested slice in the requested order. `items` must be ascending."""
         return super().of(items if self.order == "asc" else items[::-1])
 
     def is_search(self, *plain: str) -> bool:
-        """Whether a parameter is given besides `after`, `limit` and those that are `plain`.
+        """Whether the query has a parameter other than `after`, `limit` and those in `plain`.
 
         Raises:
             Problem: a search parameter is combined with `after`, which needs the plain order.
@@ -162,7 +162,7 @@ class NodeSearch(Search):
             sort=self.sort,
             replicas_on=lambda node_id: replicas.get(node_id, 0),
         )
-        # A page without nodes, for its revision and its consistency.
+        # Read an empty page, only to get its revision and consistency fields.
         empty = parse(view.core.nodes({"after_id": fields.ID_MAX}))
         nodes = [parse(document) for row in self.of(rows) if (document := view.core.node(row.id))]
         await observe(view.core, nodes)
@@ -182,7 +182,7 @@ class ServiceSearch(Search, parsing.AcrossProjects):
     health: fields.SomeOf[HealthState] = Field(default_factory=list)
 
     async def find(self, request: Request) -> _Found[ServiceSummary]:
-        """Search the services as they were a second or two ago."""
+        """Search the cached list of services, which may be a second or two old."""
         services = lists_of(request, self).services
         return await self._find_in(services, health_of, HEALTHS, self.health, self.sort)
 
@@ -201,7 +201,7 @@ class JobSearch(Search, parsing.AcrossProjects):
     owner: paging.Text = ""
 
     async def find(self, request: Request) -> _Found[JobSummary]:
-        """Search the jobs as they were a second or two ago."""
+        """Search the cached list of jobs, which may be a second or two old."""
         jobs = lists_of(request, self).jobs
         return await self._find_in(
             jobs, job_state, get_args(JobState), self.state, self.sort, self.owner

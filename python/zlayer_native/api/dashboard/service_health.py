@@ -29,7 +29,7 @@ class ServiceCounts(TypedDict):
 
 
 def health_of(service: ServiceSummary) -> HealthState:
-    """Return the health of a service's verdict."""
+    """Return a service's health state."""
     return verdict_of(service)["health"]
 
 

@@ -65,7 +65,7 @@ class DashboardUpdate(TypedDict):
 
 
 class Changes:
-    """Compares the indexes and the event log with the last update."""
+    """Builds dashboard updates from what has changed in the indexes and the event log."""
 
     def __init__(self, core: Server, nodes: NodeIndex, services: ServiceList) -> None:
         self._core, self._nodes, self._services = core, nodes, services

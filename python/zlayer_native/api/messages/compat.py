@@ -1,4 +1,4 @@
-"""Fields and metrics of earlier releases, which responses have besides the current ones.
+"""Deprecated response fields and metrics, kept for clients of earlier releases.
 
 They are never removed. The OpenAPI document and the help texts of metrics mark them as deprecated,
 and the reference pages omit them.

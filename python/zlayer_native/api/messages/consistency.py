@@ -37,7 +37,7 @@ class Reads(enum.Enum):
 
     @property
     def is_always_stale(self) -> bool:
-        """Whether no response of the route is known to be current."""
+        """Whether every response of the route must be marked as stale."""
         return self in (Reads.LOCAL, Reads.CACHED)
 
 

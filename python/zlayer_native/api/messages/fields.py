@@ -44,7 +44,7 @@ class Expected:
         return self.wrapped(handler(source))
 
     def wrapped(self, schema: core_schema.CoreSchema) -> core_schema.CoreSchema:
-        """Return the schema with another message."""
+        """Wrap a schema so that its validation errors use this text."""
         return core_schema.no_info_wrap_validator_function(self._check, schema)
 
     def _check(self, value: object, check: Callable[[object], object]) -> object:
@@ -72,7 +72,7 @@ class Whole:
 
 
 class _OneOf:
-    """Annotation of a `Literal`: the error for any other value lists the valid ones."""
+    """Annotation of a `Literal` whose validation error lists the allowed values."""
 
     def __get_pydantic_core_schema__(
         self, source: Any, handler: GetCoreSchemaHandler
@@ -82,7 +82,7 @@ class _OneOf:
 
 @dataclass(frozen=True)
 class DocumentedAs:
-    """Annotation: the OpenAPI document has this model for the value, with no field required."""
+    """Annotation: document the value in OpenAPI as this model, with all fields optional."""
 
     model: type[BaseModel]
 

@@ -39,7 +39,7 @@ def _split_name(labels: dict[str, str]) -> None:
 
 
 def single(name: str, text: str, number: float | None) -> list[Metric]:
-    """Make a family of one series without labels; none if the number is None."""
+    """Return a list with one unlabelled metric, or an empty list if `number` is None."""
     return [] if number is None else [family(name, text, (), [(number,)])]
 
 

@@ -1,8 +1,9 @@
 """The position at which a stream resumes: a revision and, if the reader asks for it, a mark.
 
-A cluster that is restored from a copy of its data folder reuses revisions, and each node in mode
-`static` counts its own. The mark distinguishes such histories. Ids stay plain numbers for readers
-that do not ask for marks.
+A revision alone can be ambiguous: a cluster that is restored from a copy of its data folder reuses
+revisions, and each node in mode `static` counts its own. A *mark* is a number that identifies the
+history to which a revision belongs. Event ids stay plain numbers for readers that do not ask for
+marks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reads from a request's headers which apply it belongs to."""
+"""Parses the headers that group several requests into one `apply` operation."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ from zlayer_native.model.applications.submission import (
 
 
 def submission_of(request: Request, *, dry_run: bool) -> Submission:
-    """Return the request's apply. Without the headers, that is a new one, submitted now.
+    """Return the `apply` operation that a request belongs to; a new one without the headers.
 
-    A dry run that has an age is the check of a real apply.
+    A dry run with the age header is the preflight check of a real apply, so its submission does not
+    count as a dry run.
     """
     apply_id, age_ms = (_number(request, header) for header in (ID_HEADER, AGE_HEADER))
     submission = Submission(

@@ -14,7 +14,7 @@ from zlayer_native.model.workload.workload import W
 
 
 class NoteParameters(parsing.Parameters):
-    """What to record on a new version."""
+    """Query parameters with the metadata of a new version, such as its message and commit."""
 
     #: A description of the change: one line of at most 200 characters.
     message: str = ""
@@ -66,7 +66,7 @@ def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
 
 
 class Forcing(parsing.Parameters):
-    """Whose runs a change may cancel."""
+    """The query parameter that allows a change to cancel other owners' runs."""
 
     #: Also cancel or delete other owners' runs. Not needed in the project `default` or with the
     #: scope admin.

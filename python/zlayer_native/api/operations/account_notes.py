@@ -1,4 +1,4 @@
-"""Warnings of `apply` about the account that a declaration runs as, and its project's limits."""
+"""Warnings that `apply` prints about a workload's Unix account and its project's limits."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _PORT_MIN = 1024
 
 
 def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterator[str]:
-    """Yield the warnings. `core` is project-scoped, and `of_token` is the caller's account."""
+    """Yield warnings if a workload's account overrides the image's user or can't bind a port.
+
+    `core` is scoped to the project, and `of_token` is the account of the caller's token.
+    """
     # In a private network, any user may bind any port.
     on_node = () if workload.network else workload.ports.values()
     ports = [port for port in on_node if port != "auto" and int(port) < _PORT_MIN]
@@ -44,7 +47,7 @@ def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterat
 
 def stop_notes(core: Any, job: Job) -> Iterator[str]:
     """Yield a warning if the project's time limit shortens a job's `stop.timeout`."""
-    # Otherwise `zlayerd run` would print the note every time.
+    # Skip temporary jobs with default settings, or `zlayerd run` would print the note every time.
     if job.temporary and job.stop == Stop():
         return
     max_time_ms = _settings(core).get("max_time_ms")

@@ -41,7 +41,7 @@ def _declaration(declared: Workload) -> PartDeclaration:
 
 @dataclass(frozen=True)
 class ApplicationOperations:
-    """An `ApplicationBackend` that acts in the name of `actor`, within the scope of `core`."""
+    """An `ApplicationBackend` that acts on behalf of `actor`, within the scope of `core`."""
 
     core: Server
     actor: str
@@ -67,7 +67,7 @@ class ApplicationOperations:
         dry_run: bool = False,
         submission: Submission | None = None,
     ) -> ApplicationChanged:
-        """Create a release of services and jobs, which must be ordered by their needs."""
+        """Create a release of services and jobs, which must be in dependency order."""
         submission = submission or Submission(is_dry_run=dry_run)
         declarations = [*map(_declaration, declared)]
         await all_of(
@@ -97,7 +97,7 @@ class ApplicationOperations:
         return await self.core.admin_request({"sources": {"folder": folder}})
 
     async def _pin(self, declared: Workload, spec: Spec, submission: Submission) -> None:
-        """Put the digests of its image into a part's spec."""
+        """Pin a workload's image to its digests. Errors are prefixed with the workload's name."""
         try:
             await keep_digests(self.core, declared, spec)
             await pin_image(self.core, spec, self.actor, submission)

@@ -68,7 +68,7 @@ class ArtifactOperations:
 
 
 class _Upload:
-    """An empty file `temporary` that becomes the artifact `path`, whose name is its hash."""
+    """Writes an upload to `temporary`, verifies its hash, and renames it to `path`."""
 
     def __init__(self, temporary: Path, path: Path) -> None:
         self._path = path

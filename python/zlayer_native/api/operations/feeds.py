@@ -1,4 +1,4 @@
-"""The core's feeds of events and of services, as async generators of parts."""
+"""Async generators that watch the core's events and services, and yield changes in batches."""
 
 from __future__ import annotations
 

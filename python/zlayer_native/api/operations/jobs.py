@@ -54,7 +54,7 @@ class JobChanged(TypedDict):
 
 @dataclass(frozen=True)
 class JobOperations:
-    """Changes the job `name` in the name of `actor`; the rest is as in `ServiceOperations`."""
+    """Changes the job `name` on behalf of `actor`. `ServiceOperations` describes the fields."""
 
     core: Administers
     actor: str
@@ -68,7 +68,7 @@ class JobOperations:
     async def apply(
         self, job: Job, note: VersionNote | None = None, only: str | None = None
     ) -> JobChanged:
-        """Create or update the job; the result's notes include advice on the declaration.
+        """Create or update the job. The result's notes include warnings about the declaration.
 
         `only` limits the job's run to some of its tasks. It has the format that `only_text`
         returns.

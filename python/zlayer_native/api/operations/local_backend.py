@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 
 class LocalBackend:
-    """A `ClusterBackend`; without a `key` it has no secrets."""
+    """A `ClusterBackend` for the in-process core. Operations on secrets need `key`."""
 
     least_secs = 0.0
 

@@ -11,7 +11,7 @@ from zlayer_native.model.generated.commands import Command, MachineChoice, Remov
 
 @dataclass(frozen=True)
 class NodeOperations:
-    """Changes nodes in the name of `actor`. Every method raises as `Proposes.propose`.
+    """Changes nodes on behalf of `actor`. Methods raise the errors of `Proposes.propose`.
 
     The method `VERB` implements the route `nodes_VERB`, and its arguments are named after the
     fields of that route's body. Both backends of `Connection` rely on that.

@@ -1,6 +1,7 @@
-"""Follows the output of a service or a run as it is written, in parts, through one server.
+"""Follows the output of a service or a run as it is written.
 
-A part is yielded as soon as there is new output, and at least every second, until the reader stops.
+A batch ("part") is yielded as soon as there is new output, and at least every second, until the
+reader stops.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _JOB_MS = 1000
 async def service_parts(
     core: Server, name: str, *, cursors: str = "", tail: int | None = None, **which: Any
 ) -> AsyncGenerator[Output]:
-    """Yield the parts of a service's output; `which` and the errors are those of `read_output`.
+    """Yield a service's output in batches. See `read_output` for the filters and errors.
 
     If the service is removed, its replicas' remaining output is yielded before the error is raised.
     """
@@ -71,7 +72,7 @@ async def service_parts(
 
 
 async def run_parts(core: Server, name: str, position: Position) -> AsyncGenerator[RunOutput]:
-    """Yield the parts of a run's output; raises as `read_run_output`."""
+    """Yield a run's output in batches. Raises the same errors as `read_run_output`."""
     task, cursors = position.get("task"), position.get("cursors", "")
 
     async def poll(previous: JobView) -> JobView:

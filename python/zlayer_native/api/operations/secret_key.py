@@ -59,7 +59,7 @@ class SecretKey:
         }
 
     def name_for(self, project: str, owner: str, value: bytes) -> str:
-        """Return a name that is the same for an owner's equal values, and does not leak them."""
+        """Derive a stable secret name from an owner and a value, without revealing the value."""
         digest = hmac.digest(self._name_key, f"{project}\0{owner}\0".encode() + value, "sha256")
         return f"job-{digest[:_ID_BYTES].hex()}"
 

@@ -74,7 +74,7 @@ class SecretsStored(TypedDict):
 
 @dataclass(frozen=True)
 class SecretOperations:
-    """Changes secrets of the core's project in the name of `actor`."""
+    """Changes secrets of the core's project on behalf of `actor`."""
 
     core: Server
     key: SecretKey
@@ -101,7 +101,7 @@ class SecretOperations:
         return stored
 
     async def put_once(self, value: bytes) -> SecretStored:
-        """Store a value for the actor's jobs, unless they already have it."""
+        """Store a secret for the actor's jobs under a name derived from its value, to reuse it."""
         name = self.key.name_for(self.core.project, self.actor, value)
         return await self.put(name, value, for_job=True)
 

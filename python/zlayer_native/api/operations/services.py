@@ -24,7 +24,7 @@ def noted(spec: Spec, note: VersionNote | None) -> Spec:
 
 
 class Member(NamedTuple):
-    """The attributes of a caller's token that matter within a project, besides its name."""
+    """The account and the privilege of a caller within a project."""
 
     #: The account that its services and jobs run as; None for the project's account.
     user: str | None = None
@@ -37,7 +37,7 @@ NO_MEMBER = Member()
 
 @dataclass(frozen=True)
 class ServiceOperations:
-    """Changes the service `name` in the name of `actor`.
+    """Changes the service `name` on behalf of `actor`.
 
     With `dry_run` nothing changes, and the result says what would. With `if_revision` the service
     must have that revision; 0 means that it must not exist. With `force` the change may cancel the
@@ -62,7 +62,7 @@ class ServiceOperations:
         return {**result, "notes": [*result["notes"], *notes]}
 
     async def scale(self, replicas: int | None, by: int | None = None) -> ServiceChanged:
-        """Set the number of replicas or, without one, change it `by` a difference."""
+        """Set the number of replicas. If `replicas` is None, add `by` to the current number."""
         if replicas is not None:
             return await self.change({"scale": {"replicas": replicas}})
         return await self.change({"scale_by": {"by": by or 0}})

@@ -1,4 +1,8 @@
-"""Adoption: making a copy that a worker has found on its disk the data of a volume."""
+"""Adoption: attaching unreferenced data on a worker's disk to a volume.
+
+A *found copy* is volume data that a worker reports but that no volume record refers to, for example
+after a restore or an interrupted move.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ _CONCURRENCY = 16
 
 
 class VolumeAdopted(TypedDict):
-    """A volume that has adopted found data."""
+    """A volume that now uses data that was found on a worker's disk."""
 
     name: str
     project: str
@@ -31,7 +35,7 @@ class VolumeAdopted(TypedDict):
 
 
 class VolumeSkipped(TypedDict):
-    """A found volume that was not adopted."""
+    """Volume data that was found on a worker's disk, but not adopted."""
 
     name: str
     project: str
@@ -46,7 +50,7 @@ class VolumesAdopted(TypedDict):
 
 
 def found_copies(slot: Slot, node: int | str | None) -> list[FoundCopy]:
-    """Return the found copies of the named volume, on one node or on all."""
+    """Return the unreferenced copies of the slot's volume on `node`, or on all nodes."""
     copies = [
         candidate
         for candidate in slot.view["found"]
@@ -121,7 +125,11 @@ async def adopt(
     *,
     is_named: bool = True,
 ) -> VolumeAdopted:
-    """Adopt the data of one volume. Unless `is_named`, no other copy may exist anywhere."""
+    """Make a volume use an unreferenced copy of its data.
+
+    `is_named` means that the user asked for this specific volume. Otherwise, adoption is refused if
+    a disconnected node may have newer data.
+    """
     slot = Slot(core, actor, project, name)
     await slot.read()
     slot.check_upgraded()
@@ -180,7 +188,7 @@ async def adopt(
 
 
 async def adopt_all(core: Server, actor: str) -> VolumesAdopted:
-    """Adopt every found volume, of any project, whose data is unambiguous."""
+    """Adopt unreferenced volume data in all projects, skipping volumes with ambiguous copies."""
     by_service: dict[str, dict[str, None]] = {}
     for found in (await core.admin_request({"volumes": {}}))["found"]:
         copy = found["copy"]

@@ -1,4 +1,8 @@
-"""The volumes of one slot during an operation: their records, their workers, and the hold."""
+"""Access to the volumes of one replica slot during an export, import, move or adoption.
+
+A *hold* is a lease that keeps the slot's replica stopped. A *switch* is the log entry that points
+the slot's volume records at other copies of the data.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +64,7 @@ def new_id() -> int:
 
 
 def split(name: str) -> tuple[str, int, str]:
-    """Return the service, the slot and the name within the service."""
+    """Split a volume's name into its service, its slot and its name within the service."""
     if _SHARED_NAME.fullmatch(name):
         return shared_key("", name), 0, name
     if not (parts := _NAME.fullmatch(name)) or ".." in name or int(parts[2]) >> 32:
@@ -82,7 +86,7 @@ async def receive(stream: Stream) -> tuple[Head, bytes]:
 
 
 class Slot:
-    """All volumes in the slot of the volume `name`; only that volume if it is shared.
+    """The volume `name` and the other volumes of its replica slot. A shared volume has no others.
 
     Attributes:
         view: the leader's last response about the service's volumes.
@@ -112,7 +116,7 @@ class Slot:
         return volume_name(self.service, self.number, volume)
 
     def tied(self) -> list[Slot]:
-        """Return the other slots that must move along, as of the last `read`. They are unread."""
+        """Return the slots that must move with this one. Call `read` on each before using it."""
         tied = self.view.get("tied", ())
         names = (
             volume_name(tied_slot["service"], tied_slot["slot"], tied_slot["name"])
@@ -122,7 +126,7 @@ class Slot:
 
     @property
     def node_id(self) -> int | None:
-        """The node of its volumes; None if it has none."""
+        """The node that has the slot's volumes; None if the slot has no volumes."""
         return next((record["node_id"] for record in self.records.values()), None)
 
     @property
@@ -141,7 +145,7 @@ class Slot:
         self.records = {record["name"]: record for record in records}
 
     def check_upgraded(self) -> None:
-        """Reject the operation while servers of 0.2.0, which can't read it, may be present."""
+        """Raise unless the feature level rules out 0.2.0 servers, which lack this operation."""
         if not self.view["identifies"]:
             reason = (
                 "this needs feature level 6 on all servers: see `zlayerd raft feature-level show`"
@@ -149,7 +153,7 @@ class Slot:
             raise Refused(reason, code="feature_level_too_low")
 
     def settings(self) -> Mapping[str, Any]:
-        """Return the settings of its project."""
+        """Return the settings of the volume's project."""
         if self.project == DEFAULT:
             return {}
         return parse(self._core.projects(self.project))["items"][0]["settings"]
@@ -187,7 +191,7 @@ class Slot:
 
     @contextlib.contextmanager
     def blaming(self, node_id: int) -> Iterator[None]:
-        """Add the volume and the node to the errors of a worker."""
+        """Prefix errors raised in the block with the names of the volume and the node."""
         try:
             yield
         except (Refused, Unreachable) as error:
@@ -196,7 +200,7 @@ class Slot:
             raise kind(reason, code=code) from None
 
     async def open(self, node_id: int, request: Mapping[str, Any]) -> Stream:
-        """Send a request to a worker, which must track identities, and return its stream."""
+        """Open a stream to a worker and send a request. The worker must support volume ids."""
         with self.blaming(node_id):
             if (node := self.node(node_id)) is None:
                 raise Refused("the node was removed", code="refused")
@@ -229,7 +233,7 @@ class Slot:
         await _with_retries(lambda: self._core.propose(by))
 
     async def switch(self, node_id: int, number: int, others: Sequence[Slot]) -> None:
-        """Atomically switch this slot's and the `others'` volumes to the copies with one id."""
+        """Atomically point this slot's and the others' volumes at the copies with id `number`."""
         if not others:
             ids = dict.fromkeys(self.records, number)
             await self.change({"switch": {"node_id": node_id, "ids": ids}})

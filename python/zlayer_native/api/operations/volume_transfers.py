@@ -116,7 +116,7 @@ async def import_(
 
 
 async def _await_report(slot: Slot, target: int) -> None:
-    """Wait briefly for the worker's report. Until then, the replaced data is listed as found."""
+    """Wait briefly until the worker no longer reports the replaced data as unreferenced."""
     with contextlib.suppress(ZLayerError, TimeoutError):
         async with time_limit(REPORT_SECS):
             while (target, slot.number, slot.volume) in (
@@ -258,7 +258,7 @@ async def _size(slot: Slot, volumes: list[str]) -> int:
 async def _archive(
     slot: Slot, volume: str, progress: _Progress, *, is_held: bool
 ) -> AsyncGenerator[bytes]:
-    """Yield a volume's archive. With `is_held`, the end marker needs the hold to be intact."""
+    """Yield a volume's archive. With `is_held`, renew the hold before the final chunk."""
     record = slot.records[volume]
     # Without a hold, the leader knows whether a "superseded" mark comes from a move that never
     # switched.

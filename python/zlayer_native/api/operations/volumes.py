@@ -54,9 +54,9 @@ class _Located(TypedDict):
     #: Whether it belongs to the project as a whole: all services and jobs that name it get the same
     #: folder.
     shared: bool
-    #: Empty for a shared one.
+    #: Name of its service; empty for a shared volume.
     service: str
-    #: 0 for a shared one.
+    #: Number of its replica slot; 0 for a shared volume.
     slot: int
     #: Its name in the service file.
     volume: str
@@ -95,7 +95,7 @@ class VolumesAnswer(TypedDict):
     """Named volumes, sorted by service, slot and name."""
 
     items: list[VolumeSummary]
-    #: What else the workers have on their disks, by node; at most 5,000.
+    #: Data on the workers' disks that no volume refers to, sorted by node; at most 5,000 entries.
     found: list[FoundVolume]
     #: After a restore, the ids of the nodes that have not reported since, and may have volumes.
     unreported: NotRequired[list[int]]
@@ -139,7 +139,7 @@ def _found(found: FoundCopy) -> FoundVolume:
 
 @dataclass(frozen=True)
 class VolumeOperations:
-    """A `VolumeBackend` that acts in the name of `actor`.
+    """A `VolumeBackend` that acts on behalf of `actor`.
 
     Attributes:
         scope: the project that is listed and acted in. With None all are listed, and names are
@@ -158,7 +158,7 @@ class VolumeOperations:
         return self._slot(volume["name"], volume["project"]).qualified(volume["volume"])
 
     async def listing(self, *, sizes: bool) -> VolumesAnswer:
-        """Return the recorded volumes and the found ones; with `sizes`, ask their workers."""
+        """List volumes and unreferenced data on workers. With `sizes`, also measure them."""
         await self.core.read_barrier()
         missing: set[str] = set()
         found: list[FoundVolume] = []
@@ -329,11 +329,11 @@ class VolumeOperations:
         return {"name": name, "data_deleted": True}
 
     async def adopt(self, name: str, node: int | str | None) -> VolumeAdopted:
-        """Make found data the data of a volume."""
+        """Make a volume use unreferenced data that a worker has on its disk."""
         return await volume_adoption.adopt(self.core, self.actor, self.scope or DEFAULT, name, node)
 
     async def adopt_all(self) -> VolumesAdopted:
-        """Adopt the found data of all projects, where it is unambiguous."""
+        """Adopt unreferenced volume data in all projects, skipping ambiguous copies."""
         return await volume_adoption.adopt_all(self.core, self.actor)
 
     async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
@@ -361,11 +361,11 @@ class VolumeOperations:
         project: str | None = None,
         check: Check | None = None,
     ) -> VolumeCopied:
-        """Move the volumes of a slot, and those that have to be on the same node."""
+        """Move a slot's volumes, and any other volumes that must stay on the same node."""
         return await volume_transfers.move(self._slot(name, project), tell, to=to, check=check)
 
     async def announce(self, users: Sequence[Workload]) -> None:
-        """Reject declarations that can't share their volumes, and place new volumes for all."""
+        """Check that workloads can share their volumes, and tell the scheduler to expect them."""
         announced: list[Announced] = [
             {
                 "name": qualify(self.scope or DEFAULT, user.name),

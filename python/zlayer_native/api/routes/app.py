@@ -58,7 +58,7 @@ from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.stale_proxies import ROUTES_PATH
 from zlayer_native.api.ui.files import PageFiles
 
-#: A plain `ApiRoute` rejects project tokens; these two accept them.
+#: Route constructors that accept project tokens, which a plain `ApiRoute` rejects.
 _in_project = partial(ApiRoute, reach=Reach.PROJECT)
 _shared = partial(ApiRoute, reach=Reach.SHARED)
 

@@ -44,7 +44,7 @@ class NewRelease(parsing.Body):
     commit: str = ""
     #: Remove the application's other services and jobs once the release has succeeded.
     prune: fields.Switch = False
-    #: Also cancel other owners' runs. The project `default` and the scope admin need none.
+    #: Also cancel other owners' runs. Not needed in the project `default` or with the scope admin.
     force: fields.Switch = False
     #: Change nothing; only report what would happen.
     dry_run: fields.Switch = False
@@ -55,7 +55,7 @@ class EarlierRelease(parsing.Body):
 
     #: Defaults to the last release that succeeded, and differs from the present one.
     to: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
-    #: Also cancel other owners' runs. The project `default` and the scope admin need none.
+    #: Also cancel other owners' runs. Not needed in the project `default` or with the scope admin.
     force: fields.Switch = False
 
 
@@ -90,10 +90,10 @@ class Applications:
         return Json({**application, **published})
 
     async def release(self, request: Request, body: NewRelease) -> Json[ApplicationChanged]:
-        """Make a release, and the application if it is new. All of it is applied, or nothing.
+        """Create a release atomically, and create the application if it is new.
 
-        If one of its services fails, all return to what they were before. A release that has not
-        ended is superseded. Upload the artifacts first.
+        If one of its services fails, all of them are rolled back. A release that is still in
+        progress is superseded. Upload the artifacts first.
         """
         if not is_name(name := request.path_params["name"]):
             raise parsing.invalid_field("name", f"expected {NAME_EXPECTED}")

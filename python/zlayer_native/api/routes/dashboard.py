@@ -26,7 +26,7 @@ class DashboardHandlers:
         self._streams = Events(core, stopping)
 
     async def summary(self, request: Request) -> Json[FleetSummary]:
-        """Get the cluster status and the service counts by health; without a project, of all."""
+        """Get the cluster status and service counts by health, for one project or for all."""
         view = view_of(request)
         await view.wait_for_services()
         return Json(view.summary())

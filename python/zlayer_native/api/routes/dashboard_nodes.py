@@ -45,7 +45,7 @@ class NodeReplicas(paging.Position):
 
 
 class LoadedNodes(parsing.Parameters):
-    """Which nodes."""
+    """Query parameters that select the nodes whose load is returned."""
 
     #: Id of a node; repeat it for up to 100 nodes.
     node_id: Annotated[

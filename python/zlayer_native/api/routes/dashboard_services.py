@@ -1,4 +1,4 @@
-"""Handlers of `/api/v1/dashboard/services`: one service of any size, and the list's alias.
+"""Handlers of `/api/v1/dashboard/services`: search services, and page through their replicas.
 
 Responses may be a second or two old.
 """

@@ -24,7 +24,7 @@ _STALE_NOTE = "these endpoints may be stale: the server could not catch up with 
 
 
 class EndpointsParameters(parsing.Parameters):
-    """Which port of a service."""
+    """Query parameters that select a port of a service."""
 
     #: Name of the port; optional if the service has only one.
     port: fields.NameOrEmpty = ""

@@ -53,7 +53,7 @@ _GapReason = Literal["ahead_of_the_log", "other_history", "no_longer_kept"]
 
 
 class EventsParameters(parsing.Page, Consistency, Marks):
-    """Which events, as a page or as a stream."""
+    """Query parameters for listing or streaming events."""
 
     #: Only revisions above this one. For a stream, the `Last-Event-ID` header takes precedence.
     after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
@@ -188,7 +188,7 @@ class Events:
         return self._stopping.is_set()
 
     def _mark_of(self, revision: int, reader: Resumption) -> int:
-        """Return the mark of a revision: its event's time, which tells histories apart; or 0."""
+        """Return the time of a revision's event, which identifies its history; 0 if unavailable."""
         if not (revision and reader.wants_marks):
             return 0
         items = parse(self._core.events(revision - 1, 1))["items"]

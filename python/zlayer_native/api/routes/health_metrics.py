@@ -1,4 +1,4 @@
-"""The core's verdicts in `/metrics`: a series of value 1, with the verdict in its labels."""
+"""Health metrics. Each series has the value 1, and carries the health state in its labels."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from zlayer_native.model.views.verdicts import verdict_of
 def of_each(
     kind: str, label: str, judged: Iterable[Mapping[str, Any]], key: str = "name"
 ) -> prometheus.Metric:
-    """Convert the verdicts of one kind. The label `label` takes its value from the field `key`."""
+    """Build the metric `KIND_health`, with one series per item, labelled with `item[key]`."""
     text = f"1 for the present health of a {kind}"
     series = ((str(item[key]), *_labels(item), 1) for item in judged)
     return prometheus.family(f"{kind}_health", text, [label, "health", "alarm"], series)
 
 
 def of_cluster(health: ClusterHealth | None, *, is_leader: bool) -> Iterator[prometheus.Metric]:
-    """Convert the cluster's health, and on the leader that of its servers and nodes."""
+    """Yield the cluster's health metric, and on the leader those of servers and nodes."""
     text = "1 for the present health of the cluster"
     series = [(*_labels(health), 1)] if health else []
     yield prometheus.family("cluster_health", text, ["health", "alarm"], series)

@@ -16,7 +16,7 @@ from zlayer_native.model.generated.jobs import JobSummary
 #: Maximum number of jobs in one scrape. Each has up to 17 series, and a scrape has 10 s.
 JOBS_MAX = 10_000
 _TASK_STATES = ("pending", "running", "succeeded", "failed")
-#: The times in a job's summary, by their names without the unit.
+#: Help texts of a job's timestamp metrics, by field name without the suffix `_ms`.
 _TIMES = {
     "last_success": "when a run of a job last succeeded, Unix time",
     "last_missed": "when a scheduled run of a job was last missed, Unix time",
@@ -42,7 +42,7 @@ async def read_job_metrics(core: Administers, *, is_leader: bool) -> list[promet
 
 
 def of_jobs(jobs: Sequence[JobSummary], *, is_complete: bool | None) -> Iterator[prometheus.Metric]:
-    """Convert jobs. Temporary jobs get no series, because each name is used only once.
+    """Yield the metrics of jobs. Temporary jobs get no series, since their names never recur.
 
     Args:
         jobs: the jobs.

@@ -70,7 +70,7 @@ class JobsListed(JobsPage, SearchedCopy):
 
 
 class RunParameters(parsing.Parameters):
-    """Which run, and how long to wait for news of it."""
+    """Query parameters that select a run, and set how long to wait for it to change."""
 
     #: Number of the run; defaults to the newest.
     run: Annotated[int | None, fields.Whole(1, fields.ID_MAX)] = None
@@ -83,7 +83,7 @@ class RunParameters(parsing.Parameters):
 
 
 class JobParameters(RunParameters):
-    """What to say of a job."""
+    """Query parameters that select which details of a job to return."""
 
     #: Include, for every node, the reason why no task can be placed on it.
     why: fields.Switch = False
@@ -95,7 +95,7 @@ class JobParameters(RunParameters):
 
 
 class JobLogsParameters(RunParameters):
-    """Which part of the output."""
+    """Query parameters for reading a run's output."""
 
     #: Start time, in Unix milliseconds.
     since_ms: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
@@ -111,7 +111,7 @@ class JobLogsParameters(RunParameters):
 
 
 class JobApplyParameters(Forcing, NoteParameters):
-    """How to declare a job."""
+    """Query parameters for creating or updating a job."""
 
     #: Change nothing; only report what would happen.
     dry_run: fields.Switch = False
@@ -258,7 +258,7 @@ class Jobs:
     async def cancel(self, request: Request, query: Forcing, body: RunToCancel) -> Json[JobChanged]:
         """Cancel the run `run`, or all unfinished runs, and stop their tasks.
 
-        With `tasks`, only these are cancelled, as far as they have not ended.
+        With `tasks`, only those tasks are cancelled, unless they have already ended.
         """
         job = self._as_caller(request, query.force)
         return Json(await job.cancel(body.run, body.now, body.tasks))
@@ -268,7 +268,7 @@ class Jobs:
     ) -> Json[JobChanged]:
         """Stop running tasks of the run `run`, or of the newest, and start them again.
 
-        This uses no retry. A gang starts again as a whole.
+        This does not count as a retry. A gang is restarted as a whole.
         """
         return Json(await self._as_caller(request, query.force).requeue(body.run, body.tasks))
 
@@ -279,7 +279,7 @@ class Jobs:
     async def fetched(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
         """Note that all outputs of the run `run`, or of the newest run, were downloaded.
 
-        They then no longer keep the run for `keep_results_for`.
+        The run is then no longer retained for `keep_results_for` because of its outputs.
         """
         return Json(await self._as_caller(request).fetched(body.run))
 
@@ -307,7 +307,7 @@ async def _check_no_body(request: Request, verb: str) -> None:
 
 
 def job_name(request: Request) -> str:
-    """Return the name in the path."""
+    """Return the validated job name from the URL path."""
     name: str = request.path_params["name"]
     if not is_name(name):
         raise Problem(404, "job_not_found", f"there is no such job: a name must be {NAME_EXPECTED}")

@@ -49,7 +49,7 @@ class Renewal(parsing.Body):
 
 
 class FenceParameters(parsing.Parameters):
-    """What to release."""
+    """Query parameters that identify the lock claim to release."""
 
     #: Fencing token with which the lock is held, or will be held.
     fence: Annotated[int, fields.Whole(1, fields.ID_MAX)]

@@ -33,7 +33,7 @@ _MILLISECONDS = re.compile(r"_ms(?=_|$)")
 
 
 def of_core(metrics: Mapping[str, float]) -> Iterator[prometheus.Metric]:
-    """Convert the core's counters and gauges, by their names."""
+    """Convert the core's metrics to Prometheus families. A metric's name determines its type."""
     parts: dict[re.Pattern[str], dict[str, dict[str, float]]] = {
         pattern: defaultdict(dict) for pattern in (_BY_CLASS, _HISTOGRAM_PART, _BY_REASON)
     }
@@ -80,7 +80,7 @@ def of_status(status: Status) -> Iterator[prometheus.Metric]:
 def of_services(
     services: Sequence[ServiceSummary], *, is_complete: bool | None
 ) -> Iterator[prometheus.Metric]:
-    """Convert each service's health, its replicas, and whether its update is on hold.
+    """Yield each service's metrics: health, replica counts, and whether its update is on hold.
 
     Args:
         services: the services.

@@ -47,8 +47,8 @@ class Checks(Handlers):
     async def show(self, request: Request) -> Json[NodeChecks]:
         """Have a node check its machine, as `zlayerd doctor` does there.
 
-        The node must be connected and run replicas. It repeats an answer for 10 seconds. The checks
-        name its paths and accounts, so a project's token gets none.
+        The node must be connected and run replicas. It caches the result for 10 seconds. The checks
+        reveal the machine's paths and accounts, so a project's token gets an empty list.
         """
         node_id = node_id_of(request)
         if (document := access.core(request).node(node_id)) is None:

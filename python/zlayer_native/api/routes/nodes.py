@@ -112,7 +112,8 @@ class Renamed(TypedDict):
 class MachineWanted(parsing.Body):
     """One of two machines that have claimed a node."""
 
-    #: `current` is the node now; `refused` was refused last.
+    #: `current` is the machine that acts as the node now; `refused` is the last one that was
+    #: refused.
     machine: MachineChoice
 
 
@@ -241,9 +242,10 @@ class Nodes(Handlers):
         return Json({"id": node_id, "draining": draining})
 
     async def preview_drain(self, request: Request, body: PlannedDrain) -> Json[DrainPreview]:
-        """List the replicas that a drain finds no other place for. Nothing is changed.
+        """Preview a drain: list the replicas that fit on no other node. Nothing is changed.
 
-        Each will be down, or holds up the drain. After a drain, this lists what it has left down.
+        Each of these replicas would either go down or block the drain. After a drain, the list has
+        the replicas that are still down.
         """
         query: DrainQuery = {
             "nodes": body.nodes,
@@ -316,7 +318,7 @@ def _labels(values: list[str]) -> dict[str, str]:
 
 
 def node_id_of(request: Request) -> int:
-    """Return the id in the path."""
+    """Return the validated node id from the URL path."""
     text = request.path_params["node_id"]
     if not _ID.fullmatch(text):
         raise Problem(404, "node_not_found", "there is no such node: a node id must be a number")

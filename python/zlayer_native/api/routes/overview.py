@@ -61,7 +61,7 @@ class Readiness(TypedDict):
 
 
 class Metrics(Response):
-    """Prometheus text."""
+    """A response in the Prometheus text format."""
 
     media_type = "text/plain; version=0.0.4; charset=utf-8"
 

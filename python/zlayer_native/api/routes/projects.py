@@ -35,7 +35,7 @@ _Amounts = Annotated[
 
 
 class ProjectSettings(parsing.Body):
-    """Settings of a project. In an update, what is left out stays as it is."""
+    """Settings of a project. In an update, omitted fields keep their values."""
 
     #: Account that its programs run as; null for the worker's own.
     user: fields.Name | None = None
@@ -46,7 +46,7 @@ class ProjectSettings(parsing.Body):
     weight: Annotated[int, fields.Whole(1, 1000)] = 1
     #: Highest priority of its jobs; null for any.
     max_priority: Annotated[int | None, fields.Whole(-(2**31), 2**31 - 1)] = None
-    #: Folders of the hosts that it may name, with all that is below them.
+    #: Host folders that its workloads may use, including their subfolders.
     allow_paths: Annotated[
         list[Annotated[str, Field(pattern="^/")]], fields.Expected("absolute paths")
     ] = Field(default_factory=list)
@@ -54,11 +54,11 @@ class ProjectSettings(parsing.Body):
     select: Annotated[str, Field(max_length=2048), fields.Expected("a selector")] = ""
     #: Whether its programs must run in a sandbox or a container.
     sandbox: fields.Switch = False
-    #: Longest `timeout` of its jobs, which is also that of a job without one; null for no limit.
+    #: Maximum and default `timeout` of its jobs; null for no limit.
     max_time_ms: Annotated[int | None, fields.Whole(1, 10 * 365 * 86_400_000)] = None
-    #: The `cpu` and `memory` that a task or replica reserves unless it names its own. As `quota`.
+    #: Default `cpu` and `memory` reservation of a task or replica, in the format of `quota`.
     defaults: _Amounts = Field(default_factory=dict)
-    #: The most that each of its owners may reserve. As `quota`.
+    #: Quota for each owner within the project, in the format of `quota`.
     owner_quota: _Amounts = Field(default_factory=dict)
     #: Whether it may run only jobs.
     no_services: fields.Switch = False

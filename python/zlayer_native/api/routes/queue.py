@@ -15,7 +15,7 @@ from zlayer_native.model.jobs.queue import PAGE_MAX
 
 
 class QueueParameters(parsing.Parameters):
-    """Which part of the queue."""
+    """Query parameters for filtering and paging the queue."""
 
     #: Only the work of the token with this name.
     owner: Text = ""
@@ -28,14 +28,14 @@ class QueueParameters(parsing.Parameters):
 
 
 class AccountingParameters(parsing.Parameters):
-    """Which time."""
+    """Query parameters that select the period of a usage report."""
 
     #: Start time, in Unix milliseconds; by default, all that is kept.
     since_ms: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
 
 
 async def queue(request: Request, query: QueueParameters) -> Json[QueueView]:
-    """List what runs and what waits, in the scheduler's order, with the totals of each project.
+    """List running and waiting work in the scheduler's order, with each project's totals.
 
     Without a project, it covers all that the token may see.
     """

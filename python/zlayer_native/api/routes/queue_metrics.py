@@ -30,7 +30,7 @@ async def read_queue_metrics(core: Administers, *, is_leader: bool) -> list[prom
 
 
 def of_projects(projects: Sequence[Any], devices: Sequence[str]) -> Iterator[prometheus.Metric]:
-    """Convert the totals of projects. Demand that has ended is reported as 0, for autoscalers."""
+    """Yield each project's queue metrics. Absent demand is reported as 0, for autoscalers."""
     zeros = dict.fromkeys(("gpu", *devices), 0.0)
     for key, (name, text) in _RESOURCES.items():
         known = {} if key == "quota" else zeros

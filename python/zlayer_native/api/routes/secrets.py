@@ -79,7 +79,7 @@ class Secrets(Handlers):
         return Json(await self._operations(request).put(name, value, for_job=body.for_job))
 
     async def put_many(self, request: Request, body: NewSecrets) -> Json[SecretsStored]:
-        """Create or update several secrets, or none. Each of their users gets one new version."""
+        """Create or update several secrets atomically. Each affected workload gets one version."""
         try:
             values = {
                 key: base64.b64decode(text, validate=True) for key, text in body.values.items()

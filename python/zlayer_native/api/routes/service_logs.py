@@ -20,7 +20,7 @@ _SLOT_MAX = (1 << 32) - 1
 
 
 class LogsParameters(parsing.Parameters):
-    """Which part of the output."""
+    """Query parameters for reading a service's output."""
 
     #: Only output of the replica in this slot.
     slot: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None

@@ -120,7 +120,7 @@ class Streams(Handlers):
         await self._watch(socket, parts())
 
     async def _watch(self, socket: Socket, parts: AsyncGenerator[Any]) -> None:
-        """Send the parts. End if no leader is reachable, so that silence means no changes."""
+        """Send a watch's updates. End if no leader is reachable, so silence means no changes."""
 
         async def check_leader() -> None:
             while True:

@@ -60,7 +60,7 @@ class TokensParameters(parsing.Page, Consistency):
 
 
 class TokenNodesParameters(parsing.Page, Consistency):
-    """Which of the nodes that a token admitted."""
+    """Query parameters for paging through the nodes that enrolled with a token."""
 
     #: Only ids above this one; pass the last id of the previous page.
     after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0

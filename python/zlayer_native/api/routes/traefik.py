@@ -30,7 +30,7 @@ _SERVERS_LEVEL = 7
 
 
 class TraefikParameters(parsing.Parameters):
-    """What to add to the routes."""
+    """Query parameters of Traefik's poll for routes."""
 
     #: An entry point on which Traefik's `ping` service answers, once it has loaded this document.
     ping: fields.NameOrEmpty = ""
@@ -47,9 +47,10 @@ class RouteSummary(TypedDict):
     path: str
     #: Name of the port that gets the requests.
     port: str
-    #: Those that the requests pass, in order.
+    #: The middlewares that requests pass through, in order.
     middlewares: list[str]
-    #: Those that an ingress has told this server that it lacks. The route then answers 503.
+    #: The middlewares that an ingress does not define, according to its polls of this server. If
+    #: there are any, the route answers 503.
     missing_middlewares: list[str]
     #: The versions of the service that have this route.
     versions: list[int]
@@ -117,7 +118,10 @@ class Traefik:
         return parse(self._core.status())["feature_level"]["level"]
 
     def _urls_to_poll(self, address: str, header: str) -> list[str]:
-        """Return the URLs to poll. Those in the proxy's file stay: it may reach no others."""
+        """Return the URLs that a proxy should poll.
+
+        The URLs in the proxy's own file are always included, since it may not reach any others.
+        """
         listed = listed_urls(header)
         if not header.endswith("*"):
             return listed

@@ -28,14 +28,14 @@ _METRICS = {
 
 
 class UsageParameters(parsing.Parameters):
-    """Whose usage."""
+    """Query parameters that select the services and jobs to measure."""
 
     #: Only these services and jobs.
     name: list[fields.Name] = Field(default_factory=list)
 
 
 class UsageListed(UsageParameters, parsing.AcrossProjects):
-    """Whose usage, and in which projects."""
+    """Query parameters that select the services, jobs and projects to measure."""
 
 
 class UsageAnswer(TypedDict):

@@ -30,7 +30,7 @@ _VALUE_CHARACTERS_MAX = (VALUE_BYTES_MAX + 2) // 3 * 4
 
 
 class ValuesParameters(Marks):
-    """Which values, as a page or as a stream."""
+    """Query parameters for listing or watching values."""
 
     #: Only keys with this prefix.
     prefix: str = ""
@@ -42,7 +42,7 @@ class ValuesParameters(Marks):
 
 
 class ValueParameters(parsing.Parameters):
-    """A condition on a key."""
+    """Query parameters for a conditional delete."""
 
     #: Delete only if the key has this revision.
     if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
@@ -58,7 +58,7 @@ class NewValue(parsing.Body):
 
 
 class Transaction(parsing.Body):
-    """Writes that are made together, or not at all."""
+    """Writes that are applied atomically."""
 
     #: New values by key, in Base64; null deletes the key. At most 128.
     writes: dict[str, str | None]
@@ -69,7 +69,7 @@ class Transaction(parsing.Body):
 
 
 class Transacted(TypedDict):
-    """A transaction that was made."""
+    """The result of a committed transaction."""
 
     #: The revision of all its writes.
     revision: int
@@ -168,7 +168,7 @@ class Values:
 def _frames(
     news: ValuesNews, reader: Resumption, *, is_listing: bool, own_ids: bool
 ) -> Iterator[bytes]:
-    """Yield the events of one part of a watch. With `own_ids` each change has its own revision."""
+    """Encode a batch of changes as server-sent events. With `own_ids`, each id is its revision."""
     changes, end = news["changes"], {"revision": news["revision"]}
     if news["reset"]:
         yield frame(0, "reset", end)
@@ -179,7 +179,7 @@ def _frames(
             if next_index < len(changes)
             else not news["more"]
         )
-        # Only the end of a part has a mark.
+        # Only the end of a batch has a mark, so a client that wants marks can resume only there.
         is_whole = is_last and not is_listing and not reader.wants_marks
         kind = "deleted" if change["value"] is None else "put"
         yield frame(revision if is_whole or own_ids else 0, kind, change)

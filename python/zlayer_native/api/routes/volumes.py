@@ -33,7 +33,7 @@ _Node = Annotated[
 
 
 class VolumesParameters(parsing.Parameters):
-    """What to find out about volumes."""
+    """Query parameters for listing volumes."""
 
     #: Ask the workers for paths and sizes, for up to 15 seconds.
     sizes: fields.Switch = False
@@ -135,19 +135,19 @@ class Volumes(Handlers):
         return Json({"names": [user.name for user in users]})
 
     async def adopt(self, request: Request, body: VolumeAdoption) -> Json[VolumeAdopted]:
-        """Make data that was found on a node the volume's own. A project's token is refused."""
+        """Make a volume use data that was found on a node's disk. Project tokens are refused."""
         access.check_whole_cluster(request)
         return Json(await self._operations(request).adopt(request.path_params["volume"], body.node))
 
     async def adopt_all(self, request: Request) -> Json[VolumesAdopted]:
-        """Adopt the found volumes of all projects, and say which are in doubt."""
+        """Adopt unreferenced volume data in all projects, and list the volumes that are skipped."""
         return Json(await self._operations(request).adopt_all())
 
     async def move(self, request: Request, body: VolumeMove) -> Json[VolumeCopied]:
         """Move a slot's volumes to another node, and answer when that is done.
 
-        A WebSocket at the same path reports the progress. Others, at `export` and `import` beside
-        it, carry a volume's archive.
+        A WebSocket at the same path reports the progress. The WebSockets at the sibling paths
+        `export` and `import` transfer a volume's archive.
         """
 
         async def ignore(_: Mapping[str, Any]) -> None:

@@ -22,12 +22,12 @@ from zlayer_native.model.scalars.projects import (
     is_project_name,
 )
 
-#: The grants that end with a key or a name.
+#: The kinds of grants that are followed by a key prefix or a lock name.
 _WITH_PREFIX = ("kv:r:", "kv:rw:", "lock:", "elect:")
 
 
 class Reach(enum.Enum):
-    """What a route is about."""
+    """Whether a route acts on the cluster, on one project, or on data that projects share."""
 
     #: The whole cluster. A project's token is refused.
     CLUSTER = enum.auto()
@@ -74,7 +74,7 @@ def project(request: Request) -> str:
 
 
 def core(request: Request) -> Server:
-    """Return the core as the request's project sees it."""
+    """Return a view of the core that is scoped to the request's project."""
     cluster: Server = request.app.state.core
     return cluster.within(named(request))
 

@@ -1,4 +1,4 @@
-"""Keeps project members out of work that runs under a colleague's account. The core decides."""
+"""Denies project members access to replicas and volumes of another member's Unix account."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def member(request: Request) -> Member:
 
 
 async def check_entry(request: Request, replica: str) -> list[int] | None:
-    """Check that the caller may enter `NAME.SLOT.FENCE`, or copy its files.
+    """Check that the caller may exec into the replica `NAME.SLOT.FENCE`, or copy its files.
 
     Returns:
         The fences of the lanes whose leftover files the caller may read; None for all.

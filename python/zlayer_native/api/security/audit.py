@@ -1,4 +1,4 @@
-"""The audit log: writes, reads of what may be secret, and requests without a valid token."""
+"""The audit log of writes, sensitive reads, and requests without a valid token."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _SUMMARY_SECS = 10.0
 
 #: A repeated read is logged once in this many seconds. Following a log polls twice a second.
 _SAME_READ_SECS = 60.0
-#: Maximum number of reads remembered for that, at about 200 bytes each.
+#: Maximum number of reads that are remembered to detect repeats, at about 200 bytes each.
 _READS_MAX = 10_000
 
 _READS = frozenset({"GET", "HEAD", "OPTIONS"})

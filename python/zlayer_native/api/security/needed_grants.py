@@ -11,37 +11,37 @@ NeededGrant = Callable[[Request], str]
 
 
 def read_nodes(request: Request) -> str:
-    """Reading the nodes."""
+    """Return the grant for reading nodes."""
     return "nodes:read"
 
 
 def read_services(request: Request) -> str:
-    """Reading the state of services."""
+    """Return the grant for reading the state of services."""
     return "services:read"
 
 
 def read_events(request: Request) -> str:
-    """Reading events."""
+    """Return the grant for reading events."""
     return "events:read"
 
 
 def read_values(request: Request) -> str:
-    """Reading or watching all values of a prefix."""
+    """Return the grant for reading or watching the requested key prefix."""
     return f"kv:r:{request.query_params.get('prefix', '')}"
 
 
 def read_value(request: Request) -> str:
-    """Reading one value."""
+    """Return the grant for reading the requested key."""
     return f"kv:r:{request.path_params['key']}"
 
 
 def write_value(request: Request) -> str:
-    """Writing or deleting one value."""
+    """Return the grant for writing or deleting the requested key."""
     return f"kv:rw:{request.path_params['key']}"
 
 
 def take_lock(request: Request) -> str:
-    """Acquiring, renewing or releasing a lock."""
+    """Return the grant for acquiring, renewing or releasing the requested lock."""
     return of_lock(request.path_params["lock"])
 
 

@@ -59,7 +59,7 @@ class OpenStreams:
 
 
 async def watch_token(check_token: Callable[[], object]) -> NoReturn:
-    """Raise the problem of a token once it is revoked or has expired, even on a silent stream."""
+    """Recheck a stream's token periodically, and raise once it is revoked or has expired."""
     while True:
         check_token()
         await asyncio.sleep(CHECK_SECS)

@@ -150,7 +150,7 @@ def open_sqlite(folder: Path) -> OpenSqlite:
 
 @pytest.fixture
 def values(servers: Servers, folder: Path) -> Iterator[KV]:
-    """The values of a whole embedded server, as a program has them."""
+    """The key-value store of an embedded server, accessed through the public API."""
     run, stack = servers.loop.run_until_complete, contextlib.AsyncExitStack()
     cluster = run(stack.enter_async_context(Cluster.open(Config(data_dir=folder))))
     run(cluster.values.transact({KEYS[0]: DATA}))  # It waits for the feature level.

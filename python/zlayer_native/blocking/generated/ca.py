@@ -29,7 +29,7 @@ class ClusterCa(ProcessBound):
         return self._loop.run(self._inner.status())
 
     def rotate(self, *, spread: Duration = "10m") -> CaStatus:
-        """Start replacing the CA. In each stage, workers renew at a random time within `spread`."""
+        """Start replacing the CA."""
         return self._loop.run(self._inner.rotate(spread=spread))
 
     def wait(self, timeout: float | None = None) -> CaStatus:

@@ -25,7 +25,7 @@ class ClusterVolumes(ProcessBound):
         return self._inner._describe()
 
     def list(self, *, sizes: bool = False, all_projects: bool = False) -> list[Volume]:
-        """Return the volumes, and then the data that was found; `sizes` asks their workers."""
+        """List the volumes, followed by data on the workers' disks that no volume refers to."""
         return self._loop.run(self._inner.list(sizes=sizes, all_projects=all_projects))
 
     def get(self, name: str) -> Volume:

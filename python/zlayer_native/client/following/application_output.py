@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class ApplicationOutput:
-    """Reads the members that an application has now.
+    """Reads the output of an application's current services and jobs.
 
     Attributes:
         readers: the name and the reader of each member.

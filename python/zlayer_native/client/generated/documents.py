@@ -995,7 +995,7 @@ class ProjectRemoved(TypedDict):
 
 
 class ProjectSettings(TypedDict):
-    """Settings of a project. In an update, what is left out stays as it is."""
+    """Settings of a project. In an update, omitted fields keep their values."""
 
     user: NotRequired[str | None]
     quota: NotRequired[dict[str, float | str | None]]
@@ -1610,13 +1610,13 @@ class TokensPage(TypedDict):
 
 
 class Transacted(TypedDict):
-    """A transaction that was made."""
+    """The result of a committed transaction."""
 
     revision: int
 
 
 class Transaction(TypedDict):
-    """Writes that are made together, or not at all."""
+    """Writes that are applied atomically."""
 
     writes: dict[str, str | None]
     if_revisions: NotRequired[dict[str, int]]
@@ -1708,7 +1708,7 @@ class Volume(TypedDict):
 
 
 class VolumeAdopted(TypedDict):
-    """A volume that has adopted found data."""
+    """A volume that now uses data that was found on a worker's disk."""
 
     name: str
     project: str
@@ -1746,7 +1746,7 @@ class VolumeRemoved(TypedDict):
 
 
 class VolumeSkipped(TypedDict):
-    """A found volume that was not adopted."""
+    """Volume data that was found on a worker's disk, but not adopted."""
 
     name: str
     project: str

@@ -102,7 +102,7 @@ class Operations(JsonRequests):
         return cast("documents.NodeDraining", self.put(paths.node_drain_path(node_id), body))
 
     def nodes_preview_drain(self, body: documents.PlannedDrain) -> documents.DrainPreview:
-        "List the replicas that a drain finds no other place for. Nothing is changed."
+        "Preview a drain: list the replicas that fit on no other node. Nothing is changed."
         return cast("documents.DrainPreview", self.post(paths.DRAIN_PREVIEW, body))
 
     def nodes_cordon(self, node_id: int | str, body: documents.Cordoned) -> documents.NodeCordoned:
@@ -769,7 +769,7 @@ class Operations(JsonRequests):
     def applications_release(
         self, name: str, body: documents.NewRelease
     ) -> documents.ApplicationChanged:
-        "Make a release, and the application if it is new. All of it is applied, or nothing."
+        "Create a release atomically, and create the application if it is new."
         return cast(
             "documents.ApplicationChanged", self.post(paths.application_releases_path(name), body)
         )
@@ -794,7 +794,7 @@ class Operations(JsonRequests):
         offset: int | None = None,
         limit: int | None = None,
     ) -> documents.QueueView:
-        "List what runs and what waits, in the scheduler's order, with the totals of each project."
+        "List running and waiting work in the scheduler's order, with each project's totals."
         return cast(
             "documents.QueueView",
             self.get(
@@ -866,7 +866,7 @@ class Operations(JsonRequests):
         return cast("documents.VolumeCopied", self.post(paths.volume_move_path(volume), body))
 
     def volumes_adopt(self, volume: str, body: documents.VolumeAdoption) -> documents.VolumeAdopted:
-        "Make data that was found on a node the volume's own. A project's token is refused."
+        "Make a volume use data that was found on a node's disk. Project tokens are refused."
         return cast("documents.VolumeAdopted", self.post(paths.volume_adopt_path(volume), body))
 
     def volumes_check(self, body: documents.VolumeUsers) -> documents.VolumeUsersChecked:
@@ -874,7 +874,7 @@ class Operations(JsonRequests):
         return cast("documents.VolumeUsersChecked", self.post(paths.VOLUME_CHECKS, body))
 
     def volumes_adopt_all(self) -> documents.VolumesAdopted:
-        "Adopt the found volumes of all projects, and say which are in doubt."
+        "Adopt unreferenced volume data in all projects, and list the volumes that are skipped."
         return cast("documents.VolumesAdopted", self.post(paths.VOLUMES_ADOPT, {}))
 
     def secrets_index(self, *, all_projects: bool | None = None) -> documents.SecretsAnswer:
@@ -885,7 +885,7 @@ class Operations(JsonRequests):
         )
 
     def secrets_put_many(self, body: documents.NewSecrets) -> documents.SecretsStored:
-        "Create or update several secrets, or none. Each of their users gets one new version."
+        "Create or update several secrets atomically. Each affected workload gets one version."
         return cast("documents.SecretsStored", self.post(paths.SECRETS, body))
 
     def secrets_put(self, name: str, body: documents.NewSecret) -> documents.SecretStored:

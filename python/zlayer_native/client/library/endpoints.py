@@ -81,9 +81,9 @@ def chosen_port(service: ServiceState, port: str | None) -> str | None:
 
 
 async def read_services(parts: AsyncGenerator[ServicesNews]) -> list[ServiceState]:
-    """Return the services from the start of a watch, and close the watch.
+    """Read the initial listing of services from a watch, then close the watch.
 
-    A stale listing without any endpoint is of no use, so that waits for the server to catch up.
+    If the listing is stale and has no endpoints, wait for the server to catch up.
 
     Raises:
         NoLeader: no leader sent the services in time.

@@ -115,9 +115,10 @@ class ClusterVolumes(ProcessBound):
         return self._backend.state
 
     async def list(self, *, sizes: bool = False, all_projects: bool = False) -> list[Volume]:
-        """Return the volumes, and then the data that was found; `sizes` asks their workers.
+        """List the volumes, followed by data on the workers' disks that no volume refers to.
 
-        Without a project, or with `all_projects`, it covers all that the caller may see.
+        With `sizes`, the workers are asked to measure each one. Without a project, or with
+        `all_projects`, the list covers all projects that the caller may see.
         """
         backend = self._backend.everywhere() if all_projects else self._backend
         response = await backend.volumes.listing(sizes=sizes)

@@ -77,7 +77,11 @@ class ClusterCa(Group):
         return _status(await self._request(Api.ca_show, consistency="linearizable"))
 
     async def rotate(self, *, spread: Duration = "10m") -> CaStatus:
-        """Start replacing the CA. In each stage, workers renew at a random time within `spread`."""
+        """Start replacing the CA.
+
+        First all members learn to trust the new CA, and then it starts signing. In both stages,
+        each worker renews its certificate at a random time within `spread`.
+        """
         wanted: Spread = {"spread_secs": whole_seconds(spread, "spread")}
         return _status(await self._request(Api.ca_rotate, wanted))
 

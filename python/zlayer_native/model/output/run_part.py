@@ -22,7 +22,7 @@ class RunOutput(Output):
 
 
 class Position(TypedDict, total=False):
-    """Where the next part begins, and how long the server waits for it."""
+    """A request for a run's output: where to continue, and how long to wait for more."""
 
     run: int
     task: int

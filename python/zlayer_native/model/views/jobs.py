@@ -130,7 +130,9 @@ class JobRun:
 @public
 @dataclass(frozen=True)
 class TaskFailure:
-    """The tasks of a run that failed for one cause; of a gang, the task that failed first.
+    """The tasks of a run that failed for the same cause.
+
+    For a gang, only the task that failed first is included.
 
     Attributes:
         text: the cause, such as `exit code 1`.

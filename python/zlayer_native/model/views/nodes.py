@@ -1,4 +1,4 @@
-"""Values that a cluster returns: plain and frozen."""
+"""Immutable views of a cluster's nodes and its leader."""
 
 from __future__ import annotations
 

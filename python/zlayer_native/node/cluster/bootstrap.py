@@ -24,8 +24,7 @@ _SINGLE_SECS = 10.0
 _RETRY_SECS = 0.05
 #: Seconds between retries of an address announcement, which needs other servers to be up.
 _ANNOUNCE_RETRY_SECS = 1.0
-#: The core is configured by its heartbeat timeout, and starts an election after at most this many
-#: of them.
+#: Ratio of the election timeout to the heartbeat timeout, which is the setting that the core takes.
 _HEARTBEATS_PER_ELECTION_TIMEOUT = 7
 
 _log = get_logger("zlayer_native.cluster.bootstrap")

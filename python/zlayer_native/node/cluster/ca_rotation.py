@@ -21,7 +21,8 @@ from zlayer_native.system.supervision import restarted
 
 #: Seconds between polls of the rotation's state.
 _LOOK_SECS = 1.0
-#: The leader checks who is still behind only once in this many polls, since it scans all nodes.
+#: Number of polls between the leader's checks for members that have not applied the current stage.
+#: Each check scans all nodes.
 _POLLS_PER_ADVANCE = 3
 
 _log = get_logger("zlayer_native.cluster.ca_rotation")

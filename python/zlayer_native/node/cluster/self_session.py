@@ -1,4 +1,4 @@
-"""The session that a server without workers keeps with its own port, so that it is a node itself.
+"""Makes a server act as a node, by keeping a worker session with its own worker port.
 
 The session uses a worker certificate for the server's own id. The node is alive as long as its
 heartbeats reach the leader.

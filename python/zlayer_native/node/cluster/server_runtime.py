@@ -69,7 +69,7 @@ async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
     authority = Authority.open_or_create(folder, passphrase=passphrase)
     if authority.seal(folder):
         _log.info("encrypted the CA's keys; older copies of the folder hold them in plaintext")
-    # Its start of validity is fixed, so only the expiry shows when it was created.
+    # All CAs have the same `not_before`, so derive the creation time from the expiry.
     created = authority.certificates[0].not_valid_after_utc - CA_LIFE
     if created - datetime.now(UTC) > BACKDATE:
         _log.warning(
@@ -132,7 +132,7 @@ def core_options(
     return {
         "cluster_id": authority.cluster_id,
         "node_id": node_id,
-        # Only a name that was set: servers that share a host would all have the default one.
+        # Omit the default name, which would be the same for all servers on one host.
         "name": config.name if "name" in config.model_fields_set else "",
         "commit": COMMIT,
         "listen": listen,

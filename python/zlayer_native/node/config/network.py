@@ -12,7 +12,7 @@ from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.validation.fields import Takes, whole
 from zlayer_native.model.validation.model import Model
 
-#: Any other range would hide hosts of the internet from the node, or could not be routed.
+#: Only private ranges are allowed. Other ranges would shadow internet hosts, or be unroutable.
 _PRIVATE = ("10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15")
 _RANGE_PATTERN = re.compile(r"[0-9.]{7,15}/16")
 _EXPECTED = "a private IPv4 /16, such as 10.199.0.0/16"

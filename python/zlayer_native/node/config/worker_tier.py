@@ -51,7 +51,7 @@ _SERVERS = Items(1, 7)  # 3-7 servers, or a single one for development.
 _SERVERS_MIN = 3
 #: Number of server addresses in a worker's configuration. Several may name the same server.
 _ADDRESSES = Items(1, 64)
-#: In seconds; the same limit as in the core.
+#: Maximum lifetime of a join token in seconds. The core has the same limit.
 _TOKEN_TTL_MAX = 365 * 86_400
 #: Ten years, in seconds. To keep nodes for longer, turn retention off.
 _RETENTION_MAX = 3650 * 86_400

@@ -1,4 +1,4 @@
-"""The local operator's API secret, made at the first start, mode 0600.
+"""The local operator's API secret, which the server creates with mode 0600 at its first start.
 
 <data_dir>/admin.token      the secret itself, which the CLI on this machine uses
 <data_dir>/api-tokens.json  its hash; taking it out revokes it

@@ -136,7 +136,7 @@ class ApiPorts:
         return self.placement.extra or self.listener.address
 
     def issue_certificate(self, server: CoreCluster) -> IssuedTls | None:
-        """Return TLS with a certificate from the cluster's CA, or None if that is not needed."""
+        """Issue the API's TLS certificate from the cluster's CA; return None if none is needed."""
         config = self.config
         if config.http.cert_file or not (self.placement.is_open or self.placement.shared):
             return None

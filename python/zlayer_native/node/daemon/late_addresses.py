@@ -27,8 +27,8 @@ _log = get_logger("zlayer.server")
 async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
     """Wait until the machine has the addresses to listen at; return False if stopped before.
 
-    An address that the server has never used may be a mistake. Without `cluster_id` it is not
-    waited for, so that the start fails.
+    An address that the server has never used may be a typo. Unless `cluster_id` is configured, the
+    server does not wait for such an address, and fails to start instead.
 
     Raises:
         ServerCopied: the address is missing because this machine is a clone of a running server.

@@ -20,7 +20,7 @@ from zlayer_native.system.log import get_logger
 
 #: Maximum characters that wait to be written: about 5,000 lines.
 _QUEUED_MAX = 1 << 20
-#: Seconds that the end of a daemon waits for its last lines.
+#: Seconds that an exiting daemon waits for its queued log lines to be written.
 _DRAIN_SECS = 5.0
 
 _log = get_logger("zlayer.daemon")
@@ -114,7 +114,8 @@ class QueuedStream(io.TextIOBase):
 def queued_stderr() -> Iterator[None]:
     """Put `sys.stderr` behind a queue, with the log, warnings and tracebacks that go there.
 
-    If nothing reads it at the end of the block, the queue stays, so that the process can exit.
+    If standard error is still blocked when the block ends, the queue stays in place, so that later
+    writes can't keep the process from exiting.
     """
     original = sys.stderr
     try:
@@ -131,5 +132,5 @@ def queued_stderr() -> Iterator[None]:
 
 
 def lines_dropped() -> int:
-    """Return the number of lines that standard error has not taken."""
+    """Return the number of log lines that were dropped because standard error was blocked."""
     return sys.stderr.dropped if isinstance(sys.stderr, QueuedStream) else 0

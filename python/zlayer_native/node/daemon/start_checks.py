@@ -24,7 +24,7 @@ from zlayer_native.replicas.account import account_of
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.token_file import read_token_file
 
-#: A key of the document, and a check of what it names.
+#: A configuration key, and a function that checks the file or account that the key names.
 _Check = tuple[KeyPath, Callable[[], Any]]
 _SINGLE_NODE_ID = 1
 

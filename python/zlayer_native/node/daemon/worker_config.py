@@ -99,7 +99,8 @@ def _run_subprocess(arguments: Sequence[str], *, is_start: bool) -> Any:
     try:
         with open(reader, "rb") as pipe:  # noqa: PTH123 - a descriptor
             if is_parsed := bool(pipe.read(len(_PARSED))):
-                # Needed next, so load it while the subprocess works, possibly on another CPU.
+                # The daemon needs this module next. Import it while the subprocess is still
+                # working.
                 import zlayer_native.node.worker.agent  # noqa: F401
 
             content = pipe.read()

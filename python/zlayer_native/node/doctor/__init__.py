@@ -1,1 +1,1 @@
-"""`zlayerd doctor`: the checks of a node, and those that need the daemon's unit and its keys."""
+"""`zlayerd doctor`: checks this machine, and its daemons' systemd units, keys and network."""

@@ -71,12 +71,13 @@ def examine_unit(role: str) -> list[Check]:
     checks = [*_unit_checks(daemon), *_check_proxy(daemon)]
     if not (shared := _check_shared_folder(daemon)):
         return checks
-    # Replace the check of that name: its `chown` would take the files from the other daemon.
+    # Replace the ordinary `data-folder` check, whose suggested `chown` would take the files away
+    # from the other daemon.
     return [*(check for check in checks if check["name"] != shared["name"]), shared]
 
 
 def obstacles(checks: Iterable[Check]) -> list[Check]:
-    """Return the failed checks that keep other machines from using a daemon that runs."""
+    """Return the failed checks that make a running daemon unusable for the rest of the cluster."""
     return [
         check
         for check in checks

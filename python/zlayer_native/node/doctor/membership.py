@@ -166,7 +166,7 @@ def _skews(config: Config) -> Iterator[str]:
 
 
 def _date_checks(certificates: list[tuple[Path, str]], skews: list[str]) -> Iterator[Check]:
-    """Yield the checks `certificate` and `clock`, given each file and its renewal command."""
+    """Check certificate expiry and the clock. Each certificate comes with its renewal command."""
     now = datetime.now(UTC)
     expiries = []
     for file, fix in certificates:

@@ -1,4 +1,4 @@
-"""Whether other machines can use this daemon's addresses, and whether it can use theirs."""
+"""Checks the network connectivity between this daemon and the other machines of its cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _SEVERITIES = ("ok", "warning", "failed")
 async def check_addresses(
     subject: Subject, config: Config, own_peer: RaftPeer | None
 ) -> list[Check]:
-    """Return the check `addresses`; nothing for a daemon that advertises none."""
+    """Check that the daemon's advertised addresses are usable. Returns at most one result."""
     ports = _ports(config, own_peer) if own_peer else {}
     checks = await asyncio.gather(*(_check_port(subject, *pair) for pair in ports.items()))
     if config.advertise and is_own(config.advertise):
@@ -96,7 +96,7 @@ def _move_advice(subject: Subject) -> str:
 
 
 def has_no_address(checks: Sequence[Check]) -> bool:
-    """Whether `addresses` has failed, which is then the cause of all trouble with other servers."""
+    """Whether the `addresses` check failed, which would explain any failure to reach peers."""
     return any(check["name"] == "addresses" and check["status"] == "failed" for check in checks)
 
 
@@ -112,7 +112,7 @@ def advice_for_worker(problems: Sequence[str]) -> str:
 
 
 async def check_peers(own_id: int, members: Sequence[Member]) -> list[Check]:
-    """Return the check `peers`; nothing for a server that is alone."""
+    """Check connectivity with the other servers. Returns no result for a single server."""
     others = [member for member in members if member["id"] != own_id]
     checks = await asyncio.gather(*map(_check_peer, others))
     for member in members:
@@ -147,7 +147,7 @@ async def _check_peer(member: Member) -> Check:
 
 
 async def check_packets(servers: Sequence[str], trust: Trust) -> list[Check]:
-    """Return the check `packets` for worker ports that can be reached; nothing without any."""
+    """Check that the paths to these reachable servers carry large packets (no MTU black hole)."""
     results = await asyncio.gather(*(drops_large_packets(server, trust) for server in servers))
     if lossy := [server for server, drops in zip(servers, results, strict=True) if drops]:
         reason = f"the path to {', '.join(lossy)} drops large packets, so work would hang"

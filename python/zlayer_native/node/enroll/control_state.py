@@ -28,7 +28,7 @@ class ControlState(Proposes, Protocol):
         """Return a node's record, which may be stale; None if there is none or it was removed."""
 
     def client(self, client_id: int) -> dict[str, Any] | None:
-        """As `node`, for a client."""
+        """Return a client's record, which may be stale; None if there is none."""
 
     def feature_level(self) -> int:
         """Return the cluster's feature level, which may be stale."""

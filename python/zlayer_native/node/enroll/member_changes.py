@@ -18,7 +18,7 @@ from zlayer_native.node.identity import proof
 
 @dataclass(frozen=True)
 class SignedBy:
-    """The proof that comes with a change, not yet checked. The certificate is DER."""
+    """The unverified signature of a change request, with its nonce and DER certificate."""
 
     certificate: bytes
     nonce: bytes

@@ -1,7 +1,7 @@
 """Authentication of workers' requests by a signature with their certificate's key.
 
-The join name requests no client certificate, so the proof is in the message: the certificate, and a
-signature by its key over the whole request with a nonce of this server.
+The enrolment endpoint requests no TLS client certificate, so the proof is in the message: the
+certificate, and a signature by its key over the whole request and a nonce from this server.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Stable reason codes for refusals, sent in the trailer `zlayer-reason` on both server names.
+"""Stable reason codes for refused calls and sessions, sent in the gRPC trailer `zlayer-reason`.
 
 They match the enum `zlayer.cluster.v1.Reason`. `join.<cluster>` is served by `rpc_status`,
 `server.<cluster>` by `zlayer_node::refusal`. A name never changes and is never used again for
@@ -13,7 +13,7 @@ from enum import StrEnum
 class Reason(StrEnum):
     """Why a call or a session was refused."""
 
-    # Used on both server names.
+    # Used by both the Enrollment service and sessions.
     MALFORMED = "malformed"
     NO_LEADER = "no_leader"
     NODE_REMOVED = "node_removed"

@@ -38,7 +38,7 @@ _RPCS_MAX = 1024
 
 #: Limits of messages, headers, streams, handshake, idle time and age; no compression.
 _OPTIONS = (
-    # Above the service's own limit: what grpcio refuses has no reason in its trailers.
+    # Higher than the service's own limit, because a refusal by grpcio would lack a reason code.
     ("grpc.max_receive_message_length", 4 * MESSAGE_BYTES_MAX),
     ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
     # Little of a message is read before its length is checked. An oversized message then gets an

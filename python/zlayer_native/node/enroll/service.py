@@ -1,4 +1,4 @@
-"""The calls of the join name: Register, JoinServer, Challenge, Renew, ChangeLabels, ChangeName.
+"""The gRPC handlers for enrolment, certificate renewal, and changes of a node's labels or name.
 
 Every call passes the same checks: TLS version, concurrency, rate, parsing. An error becomes one of
 the statuses of `rpc_status`. Text of a request is logged only after `printable`.
@@ -322,7 +322,7 @@ def _parse(kind: type[_Request], content: bytes) -> _Request:
         )
     try:
         return kind.FromString(content)
-    # Pure-Python protobuf raises the last.
+    # The pure-Python protobuf parser raises UnicodeDecodeError for invalid strings.
     except (DecodeError, RecursionError, UnicodeDecodeError):
         # The parser's text may quote the message, and with it a token.
         raise InvalidRequest("the request can't be parsed", code=Reason.MALFORMED) from None

@@ -1,4 +1,4 @@
-"""Checks of a token before its redemption is proposed: the line, then the record."""
+"""Validates a join token's signature and stored record, before it is redeemed through Raft."""
 
 from __future__ import annotations
 

@@ -383,7 +383,7 @@ class Authority:
         return self._now()
 
     def use_cluster_clock(self, now: Callable[[], datetime]) -> None:
-        """Issue by the cluster's time from now on, in place of this machine's clock.
+        """Use the cluster's time instead of this machine's clock for issuing certificates.
 
         Cluster time only goes back if a majority of the servers' clocks does, so timestamps from
         this machine's possibly wrong clock are forgotten.

@@ -97,5 +97,5 @@ def public_der(key: ec.EllipticCurvePublicKey) -> bytes:
 
 
 def key_hash(key: ec.EllipticCurvePublicKey) -> str:
-    """Return the SHA-256 of the SubjectPublicKeyInfo, lower-case hex: the key's name in the log."""
+    """Return the hex SHA-256 of the SubjectPublicKeyInfo, which identifies a key in the log."""
     return hashlib.sha256(public_der(key)).hexdigest()

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from zlayer_native.errors import ProofRefused
 
-#: Domain tags: no signature made for anything else is valid for one of them.
+#: Domain separation tags, so that a signature for one kind of request is invalid for the others.
 RENEWAL = b"zlayer-renew-v1"
 LABELS = b"zlayer-labels-v1"
 NAME = b"zlayer-name-v1"

@@ -41,7 +41,7 @@ class ServerCertificates:
         self._lock = threading.Lock()
 
     def server(self) -> KeyPair:
-        """Return the pair for `server.<cluster>`, reissuing it after half its lifetime.
+        """Return the key and certificate for `server.<cluster>`, renewed at half their lifetime.
 
         A certificate that is not valid yet was issued under a wrong clock, and is replaced
         immediately.
@@ -53,11 +53,11 @@ class ServerCertificates:
         return self._get("server", name, self._authority.issue_server)
 
     def join(self) -> KeyPair:
-        """Return the pair for `join.<cluster>`; otherwise as `server`."""
+        """Return the key and certificate for `join.<cluster>`, renewed as in `server`."""
         return self._get("join", join_name(self._authority.cluster_id), self._authority.issue_join)
 
     def in_use(self) -> dict[Kind, KeyPair]:
-        """Return the pairs that were handed out last, by kind."""
+        """Return the keys and certificates that the server currently presents, by kind."""
         return self._current.copy()
 
     def client_context(self) -> ssl.SSLContext:
@@ -106,7 +106,7 @@ class ServerCertificates:
         return pair
 
     def _read(self, path: Path, dns_name: str) -> KeyPair | None:
-        """Read the stored pair; None where another CA or another cluster made it."""
+        """Read a stored key and certificate; None if they belong to another CA or cluster."""
         pair, certificate = KeyPair.load(path)
         issuer = self._authority.certificates[0]
         if not is_issued_by(certificate, issuer) or _dns_names(certificate) != [dns_name]:

@@ -40,7 +40,7 @@ class TokenSigner:
         self._verified = {}
 
     def issue(self, claims: Claims) -> str:
-        """Return the line of a token with a new id: a secret, returned once and stored nowhere.
+        """Create a token with a new id. The returned string is secret, and is stored nowhere.
 
         Raises:
             InvalidRequest: the claims are out of their ranges, or do not fit into a line.
@@ -52,7 +52,7 @@ class TokenSigner:
         return decode(line).claims.jti
 
     def verify(self, line: str, now_s: float) -> SignedClaims:
-        """Verify a presented line; see `zlayer_native.node.identity.token.verify`."""
+        """Verify a token string; see `zlayer_native.node.identity.token.verify`."""
         return self.verify_with_format(line, now_s)[0]
 
     def verify_with_format(self, line: str, now_s: float) -> tuple[SignedClaims, bool]:

@@ -74,7 +74,7 @@ class Identity:
         )
 
     def to_json(self) -> dict[str, Any]:
-        """Return the fields as JSON data, including the private key, for a trusting process."""
+        """Return the fields as JSON data. The result includes the private key."""
         times = {"not_before": str(self.not_before), "not_after": str(self.not_after)}
         return {**asdict(self), **times}
 
@@ -125,7 +125,7 @@ class IdentityStore:
         return None if files.exists(self.folder / _NEXT_CERT) else self._read_if_present()
 
     def holds(self, identity: Identity) -> bool:
-        """Whether `load` would return this identity, which was checked before.
+        """Whether the files on disk still match an identity that was validated earlier.
 
         Raises:
             IdentityError: a file is missing, or open to others.

@@ -1,4 +1,4 @@
-"""Bootstrap tokens: one line with which a machine finds the right cluster and enrols.
+"""Bootstrap tokens: single-line strings with which a machine verifies its cluster and enrols.
 
     line    = URL-safe base64, no padding, of
     bytes   = magic and version (3) | claims | CA certificates | secret (32) | signature (32)
@@ -58,7 +58,7 @@ _REFUSED = "the token is not valid"
 
 @dataclass(frozen=True)
 class UnverifiedToken:
-    """A token line as read without a check of its signature; `cas` are the CAs to trust."""
+    """A parsed token whose signature has not been checked. `cas` are the CAs to trust."""
 
     claims: SignedClaims
     cas: tuple[x509.Certificate, ...]
@@ -71,7 +71,7 @@ class UnverifiedToken:
 def encode(
     claims: Claims, cluster_id: str, signer: ed25519.Ed25519PrivateKey, ca_ders: Sequence[bytes]
 ) -> str:
-    """Return the line of a token with a new id. It is a secret: show it once, store it nowhere.
+    """Create a token string with a new id. It is a secret: show it once, store it nowhere.
 
     Raises:
         InvalidRequest: the claims are out of their ranges, or too many labels for a line.
@@ -92,7 +92,7 @@ def encode(
 
 
 def decode(line: str) -> UnverifiedToken:
-    """Read a line without checking its signature, on the machine that was given it.
+    """Parse a token without checking its signature, which a joining machine can't do.
 
     Raises:
         TokenInvalid: the line is not a complete token; the message says why.
@@ -111,9 +111,10 @@ def verify(
     ca_ders: Sequence[bytes],
     now_s: float,
 ) -> tuple[SignedClaims, bool]:
-    """Verify a presented line: form, signature, id, cluster, CA, time.
+    """Verify a token's format, signature, id, cluster, CA and validity period.
 
-    Returns its claims, and whether it `has_first_format`: then its id can't be verified here.
+    Returns the claims, and whether the token has the format of release 2d6d296, whose ids can't be
+    verified here.
 
     Args:
         line: the token as received.
@@ -166,7 +167,7 @@ def has_first_format(line: str) -> bool:
 
 
 def refused() -> TokenInvalid:
-    """Return the error for a line that is not genuine. Its text is the same for every cause."""
+    """Return the error for a forged or malformed token. Its text never reveals the cause."""
     return TokenInvalid(_REFUSED, code="token_invalid")
 
 

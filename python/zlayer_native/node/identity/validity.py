@@ -1,4 +1,4 @@
-"""Validity periods of certificates; a worker plans renewals by them without `cryptography`."""
+"""Validity periods of certificates. Workers use this module, so it avoids `cryptography`."""
 
 from __future__ import annotations
 

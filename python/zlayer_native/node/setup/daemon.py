@@ -1,4 +1,4 @@
-"""A daemon as its systemd unit starts it: its command, account and variables."""
+"""Reads a daemon's command line, account and environment from its systemd unit."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _VARIABLES = ("Environment", "EnvironmentFile")
 
 @dataclass(frozen=True, kw_only=True)
 class Daemon:
-    """A server or a worker.
+    """The start-up settings of a server or worker daemon.
 
     Attributes:
         role: `server` or `worker`.
@@ -64,24 +64,24 @@ class Daemon:
 
     @property
     def unit(self) -> str:
-        """The name of its unit."""
+        """The name of the daemon's systemd unit."""
         return UNIT_NAMES[self.role]
 
     @property
     def config_file(self) -> Path | None:
-        """The configuration file that it reads."""
+        """The daemon's configuration file, if it has one."""
         named = self.option("--config") or self.env.get("ZLAYER_CONFIG")
         return Path("/", named) if named else None
 
     def option(self, name: str) -> str | None:
-        """Return the value of an option that is given once."""
+        """Return the last value of a command-line option, or None if it is absent."""
         return next(reversed(self._values(name)), None)
 
     def _values(self, name: str) -> list[str]:
         return [value for option, value in self.options if option == name]
 
     def resolve(self, changes: Mapping[str, Any] | None = None) -> Resolved:
-        """Load its configuration as its start does, with these values by dotted key on top.
+        """Load the configuration as the daemon would, overridden by `changes` (by dotted key).
 
         Raises:
             ConfigError: with a line for each problem.

@@ -56,7 +56,7 @@ def _has_live_token(api: Api) -> bool:
 
 
 def invitation(api: Api, config: Config) -> Iterator[str]:
-    """Yield the lines that say how other machines join. They hold no secret."""
+    """Yield instructions for connecting other machines to the cluster. They contain no secret."""
     cluster = config.cluster
     access = api.get("/api/v1/discovery/servers")
     variables = {"ZLAYER_TOKEN_FILE": str(config.data_dir / "admin.token")}

@@ -62,7 +62,7 @@ def _trust_from_token(line: str) -> Trust:
 
 
 async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | None]:
-    """Return for each address why it is not a server of this cluster, or None if it is."""
+    """Probe each server with a TLS handshake; return an error or None for each."""
 
     async def reach_one(server: str) -> EnrollmentError | None:
         try:
@@ -114,7 +114,8 @@ async def join_here(fields: dict[str, Any], line: str, servers: list[str]) -> An
 async def _enrol(daemon: Daemon, line: str) -> None:
     settings = settings_of(daemon.resolve().config)
     if (store := IdentityStore(settings.identity_dir)).is_empty():
-        # A new node can't adopt them, and the daemon will not know that its identity is new.
+        # Stop leftover replicas now. A new node can't adopt them, and the daemon will not know that
+        # its identity is new.
         await GuardFolder(settings.data_dir).end_former_replicas()
     enroller = Enroller(
         store,

@@ -1,4 +1,4 @@
-"""Paths that root reads or changes, although another account may own some of their components.
+"""Symlink-safe file operations for root, on paths that other accounts may partly own.
 
 Links owned by root are resolved once. The result is opened through a `Folder`, which follows no
 links, so a link planted in the meantime is rejected too.

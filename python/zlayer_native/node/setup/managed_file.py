@@ -1,4 +1,4 @@
-"""Files that a set-up writes. A checksum in the first line shows whether one was edited since."""
+"""Files that `zlayerd setup` writes. A checksum in the first line detects manual edits."""
 
 from __future__ import annotations
 
@@ -52,19 +52,19 @@ class ManagedFile:
 
     @property
     def _parts(self) -> tuple[str, str]:
-        """The checksum of what was written last, if any, and the text below it."""
+        """The checksum in the file's header (empty if it has none), and the file's body."""
         text = self.text or ""
         match = _STAMPED.match(text)
         return (match[1], text[match.end() :]) if match else ("", text)
 
     @property
     def is_edited(self) -> bool:
-        """Whether the file has contents that a set-up did not write."""
+        """Whether the file has contents that `zlayerd setup` did not write."""
         checksum, body = self._parts
         return self.text is not None and checksum != _checksum(body)
 
     def is_based_on(self, body: str) -> bool:
-        """Whether it has this text, or had it before somebody edited it."""
+        """Whether the file contains `body`, or did before it was edited by hand."""
         return self._parts[0] == _checksum(body) or self._parts[1] == body
 
     def difference(self, body: str) -> str:
@@ -96,7 +96,7 @@ class ManagedFile:
 
     def _keep_edits(self) -> None:
         if self.text is not None and self.is_edited:
-            # AppArmor would load a second profile from any other name.
+            # AppArmor ignores `.dpkg-old` files, but would load an `.old` file as a second profile.
             suffix = ".dpkg-old" if self.path.parent.name == "apparmor.d" else ".old"
             numbers = (f".{number}" if number else "" for number in itertools.count())
             copies = (self.path.with_name(self.path.name + number + suffix) for number in numbers)

@@ -30,7 +30,7 @@ def missing_mount(folder: Path) -> Path | None:
 
 
 def late_mount_units(folders: Iterable[Path]) -> list[str]:
-    """Return the units of the mounts above some folders that a boot does not wait for."""
+    """Return the systemd mount units of these folders that the boot does not wait for."""
     above = (mount for folder in folders for mount in _mounts_above(folder, FSTAB))
     return [*dict.fromkeys(_unit_name(point) for point, options in above if options & _LATE)]
 

@@ -1,4 +1,4 @@
-"""What a set-up checks before it changes anything."""
+"""The checks that `zlayerd setup` runs before it changes anything."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _LOCK = Path("/run/zlayerd-setup.lock")
 
 @contextlib.contextmanager
 def machine_for_setup() -> Iterator[None]:
-    """Check for root and systemd, and keep another set-up from running meanwhile.
+    """Require root and systemd, and hold a lock against a concurrent `zlayerd setup`.
 
     Raises:
         NotSupported: root or systemd is missing.
@@ -53,7 +53,7 @@ def machine_for_setup() -> Iterator[None]:
 
 
 def check(request: Request, target: Target, *, is_running: bool) -> str | None:
-    """Check that the daemon can be set up; return the token's line if it needs one.
+    """Check that the daemon can be set up; return the join token if one is needed.
 
     Args:
         request: the options.
@@ -98,7 +98,8 @@ def _check_folder(target: Target) -> None:
     if folders.is_unused(folder):
         without_links(folder)
         return
-    # Many folders have a `run` or a `services`; only a daemon's has nothing else.
+    # Generic names such as `run` and `services` do not show that a folder is a daemon's, so ignore
+    # them.
     names = {path.name for path in folder.iterdir() if not path.name.startswith(SET_ASIDE)}
     names -= {"services", "run", "lost+found", "server-package", "worker-package"}
     if names and not names & {"worker", "cluster", "control"}:
@@ -158,7 +159,8 @@ def _check_not_run_by_hand(identity_dir: Path) -> None:
 def _token(request: Request, target: Target) -> str | None:
     role, state, cluster = request.role, target.state, target.config.cluster
     if not target.must_join:
-        # The same command works again after the token was used up, has expired or was deleted.
+        # Ignore token errors, so that the same command can be rerun after its token was used up,
+        # has expired or was deleted.
         with contextlib.suppress(IdentityError):
             if request.token is not None:
                 _check_cluster(request.token, target)

@@ -21,7 +21,7 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for a TCP connection, which allows for three lost packets, and for an echo.
 _CONNECT_SECS, _ECHO_SECS = 8, 15
-#: More than a jumbo frame, and less than the Enrollment service's largest response.
+#: Size of the MTU probe: above a jumbo frame, and below the Enrollment service's response limit.
 _LARGE_BYTES = 10_000
 LOWER_MTU = (
     "lower the MTU of this machine's interface to that of the path (try `ip link set DEVICE mtu"
@@ -62,7 +62,7 @@ async def drops_large_packets(server: str, trust: Trust) -> bool:
         return False
 
     with contextlib.suppress(EnrollmentError):  # Other checks report a server that is down.
-        # Twice, because a server that has stalled for a moment looks the same.
+        # Probe twice, because a briefly stalled server also causes a timeout.
         return (
             await times_out(_LARGE_BYTES)
             and not await times_out(0)

@@ -1,4 +1,4 @@
-"""Whether a daemon is part of its cluster, and the wait until it is."""
+"""Checks whether a daemon has joined its cluster, and waits until it has."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def local_ca(config: Config, url: str) -> Path | None:
 
 
 def _admin_secret(config: Config) -> str:
-    """Read the secret, following no link of the server's account, which could point at any file."""
+    """Read the admin secret without following symlinks that the server's account owns."""
     path = config.data_dir / ADMIN_FILE
     try:
         resolved = without_links(path)

@@ -39,7 +39,7 @@ class Request:
 
     @functools.cached_property
     def token(self) -> str | None:
-        """The line in `token_file`, which may be a pipe that can be read only once.
+        """The token in `token_file`. Cached, because a pipe can be read only once.
 
         Raises:
             IdentityError: the file can't be read.

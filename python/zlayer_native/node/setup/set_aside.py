@@ -1,4 +1,4 @@
-"""Moves a former member's files aside, within their folder, which may be a mount point."""
+"""Moves a former member's files into a subfolder, since the folder may be a mount point."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.modes import SET_ASIDE
 from zlayer_native.system.files.private_files import sync_dir
 
-#: The files that make a machine a member move first. The files that move last reveal an interrupted
-#: move.
+#: Sort keys for the move. Identity files go first, so that the machine stops being a member.
+#: `control` and `key.pem` go last, so that their presence reveals an interrupted move.
 _ORDER = {"cluster": -1, "worker": -1, "cert.pem": -1, "control": 1, "key.pem": 1}
 
 

@@ -28,7 +28,7 @@ _EXIT_SECS = 15
 def rejoin_of(
     request: Request, target: Target, failure: ZLayerError | None = None
 ) -> Rejoin | None:
-    """Return how the machine becomes a new member, or None if it keeps its identity.
+    """Decide whether the machine rejoins empty or with its volumes; None keeps its identity.
 
     Args:
         request: the options.

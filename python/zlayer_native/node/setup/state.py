@@ -1,4 +1,4 @@
-"""The state of a data folder, as root reads it from any account's files."""
+"""Reads a daemon's cluster membership from its data folder, whichever account owns it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from zlayer_native.node.identity.store import Identity
 
 @dataclass(frozen=True, kw_only=True)
 class State:
-    """The keys that a daemon has on disk.
+    """A daemon's cluster membership, according to the keys on its disk.
 
     Attributes:
         folder: a worker's identity folder, or a server's CA folder.

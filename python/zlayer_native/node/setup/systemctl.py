@@ -40,12 +40,12 @@ class UnitState:
 
     @property
     def is_refused(self) -> bool:
-        """Whether it has ended because the cluster does not admit this machine."""
+        """Whether the daemon has exited because the cluster does not admit this machine."""
         return not self.pid and self.exit_code == exits.NOT_ALLOWED
 
     @property
     def is_active(self) -> bool:
-        """Whether its process runs, and has reported that it is ready."""
+        """Whether the daemon is running, and has reported that it is ready."""
         return self.state in ("active", "reloading")
 
 

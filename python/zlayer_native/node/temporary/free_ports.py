@@ -1,4 +1,4 @@
-"""Free ports of this machine, for servers whose address others have to know."""
+"""Finds free ports for servers whose addresses must be known before they start."""
 
 from __future__ import annotations
 

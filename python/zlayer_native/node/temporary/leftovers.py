@@ -1,4 +1,4 @@
-"""The folder of a temporary cluster, and the clean-up after an owner that was killed."""
+"""Owns a temporary cluster's folder, and cleans up even if the owning process is killed."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ _PREFIX = "zlayer-"
 _OWNER = "owner.pid"
 #: Seconds for a killed process to exit, and for a guard to stop its replicas.
 _END_SECS = 30.0
-#: The cleaner's program. It imports nothing until EOF on its input, which means that its owner
-#: died.
+#: Source of the clean-up subprocess. It waits for EOF on its input, which means that its parent
+#: died, and imports the package only then.
 _CLEANER = """\
 import sys
 started = sys.stdin.readlines()
@@ -57,8 +57,8 @@ class OwnedFolder:
             # It gets no `_OWNER` file, so `remove_leftovers` skips it whatever its name is.
             self.path = kept.resolve()
             self._owner = kept_folder.claim(self.path)
-        # The cleaner keeps none of our output open, and signals to our process group do not reach
-        # it.
+        # Detach the clean-up process, so that it holds none of our output pipes open and gets no
+        # signals for our process group.
         self._cleaner = subprocess.Popen(  # noqa: S603 - our own program
             [sys.executable, "-c", _CLEANER, str(self.path), "keep" if self.is_kept else "delete"],
             stdin=subprocess.PIPE,

@@ -83,7 +83,8 @@ class LocalCluster:
 
     def _start(self) -> None:
         self._start_server(_FIRST)
-        # Until it has recorded itself, a server that joins could be given its id.
+        # Wait until the first server has registered itself, or a joining server could get the same
+        # id.
         wait_settled([self.server], [], self._start_secs)
         if self._count > 1:
             token = self.write_token("servers", self.new_token(self._count - 1, role="server"))
@@ -146,7 +147,7 @@ class LocalCluster:
         return [server.workers for server in self.servers.values()]
 
     def new_token(self, uses: int, *, role: str = "worker", grants: Sequence[str] = ()) -> str:
-        """Create a bootstrap token; return its line."""
+        """Create a bootstrap token, and return the token string."""
         document = {"uses": uses, "ttl_secs": 3600, "role": role, "grants": list(grants)}
         return str(self._request("POST", "/api/v1/cluster/tokens", json=document).json()["token"])
 

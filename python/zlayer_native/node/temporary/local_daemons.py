@@ -51,7 +51,7 @@ class Daemon:
 
     @property
     def is_up(self) -> bool:
-        """Whether it has a process, which may be paused."""
+        """Whether the daemon's process exists. It may be paused."""
         return self.process is not None and self.process.is_running
 
     @property
@@ -126,7 +126,7 @@ class LocalWorker(Daemon):
         self.former = 0
 
     def is_settled(self, nodes: Iterable[dict[str, Any]]) -> bool:
-        """Whether these nodes of the API show its latest process as Ready, with its inventory."""
+        """Whether `nodes` lists this worker's current process as ready, with its inventory."""
         return any(
             node["state"] in ("Ready", "Draining")
             and int(node["incarnation"]) not in (0, self.former)
@@ -167,7 +167,7 @@ class LocalServer(Daemon):
 
     @property
     def client(self) -> httpx.Client:
-        """A client that lasts until `forget_client`, also through restarts."""
+        """A cached HTTP client, which is kept across restarts until `forget_client`."""
         if self._client is None:
             self._client = self.new_client(self.request_secs)
         return self._client
@@ -194,7 +194,7 @@ class LocalServer(Daemon):
         )
 
     def transport(self) -> httpx.BaseTransport | None:
-        """Make a client's transport, for a server whose loopback is not this process's."""
+        """Return a custom HTTP transport. Overridden for servers in another network namespace."""
         return None
 
     def answers(self) -> bool:

@@ -43,7 +43,9 @@ def wait_settled(
     timeout: float,
     level: int = LEVEL_MAX,
 ) -> None:
-    """Wait until the servers agree on a leader, vote, have the level and know the workers.
+    """Wait until the cluster is ready for use.
+
+    All servers must agree on a leader, be voters, have feature level `level`, and list the workers.
 
     Args:
         servers: the servers that have to answer; a majority of the cluster.
@@ -78,7 +80,7 @@ def _missing(
     statuses = {server: _get(server, _STATUS) for server in servers}
     if (leader := _leader(statuses)) is None:
         return "a leader"
-    # Nobody votes in mode `static`, and nobody is a learner.
+    # Count all non-learners as voters, so that this also works in mode `static`, which has neither.
     members = _get(leader, "/api/v1/raft/peers")["items"] if len(servers) > 1 else []
     voters = {member["id"] for member in members if member["role"] != "learner"}
     for server, status in statuses.items():

@@ -68,7 +68,7 @@ if TYPE_CHECKING:
 
 #: Time limit of one renewal call, in seconds. Later retries are scheduled separately.
 _RENEW_SECS = 60.0
-#: Seconds to wait for the acknowledgement of a goodbye while the session is disconnected.
+#: Seconds to wait for the acknowledgement of a leave message while the session is disconnected.
 _LEAVE_DISCONNECTED_SECS = 1.0
 
 #: Phase after an error that ended the membership.
@@ -92,7 +92,7 @@ class Settings:
         token: bootstrap token, used while there is no identity, or one that expired long ago.
         enrol_secs: how long to retry an enrolment while servers can't be reached; None retries for
             ever.
-        leave_secs: how long to wait for the cluster to acknowledge the goodbye.
+        leave_secs: how long to wait for the cluster to acknowledge the departure.
         services: how this worker runs services; None runs none.
     """
 
@@ -314,7 +314,7 @@ class Agent:
     def keep_replicas(self) -> None:
         """Keep the replicas running when this worker stops, for a process that follows soon.
 
-        No goodbye is sent: the node is briefly disconnected, and the next process adopts its
+        No leave message is sent: the node is briefly disconnected, and the next process adopts its
         replicas.
         """
         self._keeps_replicas = True
@@ -337,7 +337,8 @@ class Agent:
                 await self._runner.announce_restart()
             else:
                 await self._runner.stop(secs)
-                # A goodbye would make the cluster believe that the remaining replicas have stopped.
+                # A leave message would make the cluster believe that the remaining replicas have
+                # stopped.
                 self._keeps_replicas = self._runner.has_replicas
         finally:
             await self._runner.close()
@@ -398,7 +399,9 @@ class Agent:
             _log_goodbye(await session.leave(self._leave_secs(session)))
 
     def leave_blocking(self, secs: float) -> None:
-        """Say goodbye from another thread, also when the event loop has ended; then cancel `run`.
+        """Leave the cluster from another thread. The caller must then cancel `run`.
+
+        This works even if the event loop has ended.
 
         Args:
             secs: maximum wait for the acknowledgement.

@@ -82,7 +82,7 @@ class WorkerCoordination(ProcessBound, ABC):
 
     @abstractmethod
     def _new_access(self) -> ClusterAccess:
-        """Return access for the running loop.
+        """Create a `ClusterAccess` for the running event loop.
 
         Raises:
             ZLayerError: the worker does not run.

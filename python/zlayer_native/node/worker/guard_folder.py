@@ -1,4 +1,4 @@
-"""The folder of a worker's guard, which belongs to one daemon and one node at a time."""
+"""The folder of a worker's guard (its process supervisor), used by one daemon at a time."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ class GuardFolder:
     def claim(self) -> bool:
         """Lock the folder against other workers until `release`; return whether replicas may run.
 
-        Workers may share a data folder in which no replica has ever run. Only the first runs any.
+        Workers may share a data folder in which no replica has ever run. Only the first worker to
+        lock it can then run replicas.
 
         Raises:
             FolderInUse: another worker runs its replicas there.
@@ -53,7 +54,8 @@ class GuardFolder:
         """
         if (self.path / "guard.sock").exists():
             _log.info("stopping any replicas of this machine's former identity")
-            # Any that remain are not assigned, so the runner stops them.
+            # Errors are harmless: remaining replicas are not assigned to the new node, so the
+            # runner stops them.
             with contextlib.suppress(ZLayerError, OSError):
                 await empty_guard(self.path)
         # The records of finished tasks don't apply to another cluster's tasks.

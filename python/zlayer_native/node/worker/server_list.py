@@ -16,7 +16,7 @@ from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 
 _FILE = "servers.json"
-#: The maximum that a session accepts.
+#: Maximum number of server addresses that a session accepts.
 _SERVERS_MAX = 64
 
 _log = get_logger("zlayer_native.worker.server_list")

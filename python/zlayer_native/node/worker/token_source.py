@@ -13,13 +13,13 @@ from zlayer_native.system.files.token_file import bare_token, read_token_file
 
 @dataclass(frozen=True, kw_only=True)
 class TokenSource:
-    """A token file (`-` is standard input) or the line itself. Nothing is read before `read`."""
+    """A token file (`-` is standard input) or a token string. The file is read on demand."""
 
     file: Path | None = None
     line: str | None = field(default=None, repr=False)
 
     def read(self, identity_dir: Path) -> str:
-        """Return the token's line.
+        """Return the token string.
 
         Args:
             identity_dir: named in the error.

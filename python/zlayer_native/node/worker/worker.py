@@ -25,9 +25,9 @@ from zlayer_native.replicas.settings import ServiceSettings
 from zlayer_native.system.process_bound import check_process
 from zlayer_native.system.supervision import spawn, start
 
-#: Seconds to wait for the worker's thread to end after the goodbye.
+#: Seconds to wait for the worker's thread to end after it has left the cluster.
 _JOIN_SECS = 5.0
-#: Seconds to wait for the goodbye at interpreter exit, if the worker was not stopped.
+#: Seconds allowed for leaving the cluster at interpreter exit, if the worker was not stopped.
 _EXIT_SECS = 2.0
 
 _Handler = TypeVar("_Handler", bound=Handler)

@@ -25,7 +25,10 @@ _UFW_RULE = re.compile(
 
 
 def check_networks(subject: Subject) -> list[Check]:
-    """Check `networks`, and as root also `resolver` and, with other nodes, `tunnel`. Blocks."""
+    """Check that this machine supports private networks. This function blocks.
+
+    The DNS resolver is checked only as root, and the tunnel only if there are also other nodes.
+    """
     state = support.support_of(NetworkSettings(range=subject.network_range))
     if state == "not_root":
         reason = "`network` needs a daemon that runs as root, with CAP_NET_ADMIN and CAP_SYS_ADMIN"

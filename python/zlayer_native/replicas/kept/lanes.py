@@ -91,7 +91,10 @@ class KeptFiles:
         self._is_adopted = False
 
     async def adopt(self, live: Callable[[], Mapping[int, str]]) -> None:
-        """Resume from an earlier process's records, given the lanes that have not ended."""
+        """Load the records that the previous daemon process left on disk.
+
+        `live` returns the lanes that still run, by fence. All other lanes are marked as lost.
+        """
         if self._is_adopted:
             return
         for record in await self.store.load():

@@ -295,11 +295,12 @@ class Folder:
             raise
 
     def give(self, uid: int, gid: int, *, only_owners_files: bool = False) -> None:
-        """Give this folder, with all that is in it, to an account. Mounts in it are left out.
+        """Recursively change the owner of this folder, skipping mount points.
 
-        A file with several names may have one outside. It is given only if it belongs to the
-        folder's present owner; with `only_owners_files`, that holds for everything. The folder
-        comes last, so that an interrupted change is noticed.
+        A file with several hard links may also be linked from outside the folder, so it is changed
+        only if it belongs to the folder's current owner. With `only_owners_files`, that rule
+        applies to all files. The folder itself is changed last, so that an interrupted call can be
+        detected.
         """
         if sys.platform == "win32":
             raise NotImplementedError

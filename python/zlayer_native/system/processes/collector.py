@@ -25,5 +25,5 @@ def started() -> None:
 
 
 def exiting() -> None:
-    """Spare the interpreter its last collections; exit handlers still run."""
+    """Freeze the garbage collector, so that the process exits faster. Exit handlers still run."""
     gc.freeze()

@@ -5,20 +5,21 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-#: Streams whose pieces may end inside a character.
+#: The output streams, whose chunks may end in the middle of a UTF-8 character.
 STREAMS = ("stdout", "stderr")
 
 _BYTES = "(?:[0-9a-f]{2}){0,3}"
 _SHOWN = "_[0-9]{1,9}_[0-9]{1,10}"
 _ONE = f"[0-9]{{1,19}}:[0-9]{{1,19}}(?::end|:{_BYTES}-{_BYTES})?(?:{_SHOWN})?"
 
-#: Cursors as text, such as `17:4096,18:0`: fence, position, and maybe `end` or unfinished bytes.
-#: After a brief part, `Shown` may follow.
+#: Comma-separated cursors, such as `17:4096,18:0`. Each is `FENCE:POSITION`, optionally followed by
+#: `:end` if the log is finished, or by `:HEX-HEX` with the incomplete UTF-8 bytes of stdout and
+#: stderr. The suffix `_CHARACTERS_CHECKSUM` records that a read was only partly delivered.
 PATTERN = f"^(?:{_ONE}(?:,{_ONE})*)?$"
 
 
 class Shown(NamedTuple):
-    """The start of a log read's text, which the reader has already received.
+    """The prefix of a log read that the client has already received.
 
     A log position can only point between two reads, so progress within a read is recorded here.
     """
@@ -55,7 +56,7 @@ class Cursor:
 
 @dataclass
 class Cursors:
-    """The cursors of a reader.
+    """A client's read positions in the logs of all replicas.
 
     Attributes:
         by_fence: the cursor of each replica that is being read.

@@ -1,4 +1,4 @@
-"""Splits the pieces of one read, so that a part can end in the middle of it."""
+"""Splits the text of one log read across responses that have a size limit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The output of one replica within a part: its pieces, its gaps, and how far it has been read."""
+"""Reads one replica's log for a response, and tracks its cursor and any gaps."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class ReplicaOutput:
         self.pieces: list[Piece] = []
         #: Why the log can't be read now; empty if it can.
         self.error = ""
-        #: Whether the last read did not fit into the part.
+        #: Whether the last read was truncated to fit the response.
         self.is_cut = False
         self._end = cursor.position if cursor.is_done else None
         self._has_ended = cursor.is_done
@@ -92,11 +92,11 @@ class ReplicaOutput:
 
     @property
     def has_more(self) -> bool:
-        """Whether the cursor is still before where the log ended when this part was started."""
+        """Whether output remains, up to where the log ended when this response was started."""
         return not self.error and (self._end is None or self.cursor.position < self._end)
 
     def progress(self) -> Progress:
-        """Return how far it has been read."""
+        """Return how far the replica's log has been read."""
         return {
             "fence": self.replica["fence"],
             "slot": self.replica["slot"],

@@ -1,4 +1,4 @@
-"""Output of a run's tasks: the next part of all its lanes, merged by time."""
+"""Reads the output of a run's tasks from all of its lanes (replicas), merged by time."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _REMEMBERED_MAX = 1_000
 
 
 async def read_run_output(core: Administers, name: str, position: Position) -> RunOutput:
-    """Read the next part of what the tasks of a run write.
+    """Read the next batch of output from a run's tasks.
 
     With `wait_ms` it waits that long for output, or for a revision above `after_revision`.
 

@@ -1,4 +1,4 @@
-"""Output of a service's replicas: the next part of all of them, merged by time."""
+"""Reads the output of all replicas of a service, merged by time."""
 
 from __future__ import annotations
 
@@ -23,25 +23,25 @@ if TYPE_CHECKING:
 #: Maximum number of replicas whose output is read together: somewhat more than a person can follow.
 _REPLICAS_MAX = 100
 
-#: Number of characters at which a part is full. Even escaped as JSON, it stays below 16 MiB.
+#: Number of characters at which a response is full. Even escaped as JSON, it stays below 16 MiB.
 _PART_CHARACTERS = 2 << 20
 
-#: The same for a brief part.
+#: Number of characters at which a `brief` response is full.
 _BRIEF_CHARACTERS = 16 << 10
 
-#: Maximum and minimum size of a brief part's items as JSON. With its other fields, such as the run
-#: of a job, the response stays below 256 KiB.
+#: Upper and lower bound of the JSON size limit for the items of a `brief` response. With its other
+#: fields, such as the run of a job, the response stays below 256 KiB.
 _BRIEF_BYTES_MAX, _BRIEF_BYTES_MIN = 240 << 10, 16 << 10
 
-#: Bytes of that size reserved for each replica's progress, cursor and error, besides its node's
-#: name.
+#: Bytes of a `brief` response reserved for each replica's progress, cursor and error, not counting
+#: its node's name.
 _REPLICA_BYTES = 640
 
-#: The size that a piece counts as, besides its text.
+#: Overhead in characters that is counted for the metadata of each log record.
 _PIECE_CHARACTERS = 64
 
-#: Maximum number of reads in flight for one part: in total, and for one node. Little is then read
-#: in vain when the part fills up, and a slow link still completes each read in time.
+#: Maximum number of concurrent reads for one response: in total, and per node. Low limits waste few
+#: reads when the response fills up, and let a slow link complete each read in time.
 _READS_MAX, _READS_PER_NODE_MAX = 12, 4
 
 
@@ -57,9 +57,9 @@ async def read_output(
     brief: bool = False,
     found: ServiceView | None = None,
 ) -> Output:
-    """Read the next part of what a service's replicas write.
+    """Read the next batch of output from a service's replicas.
 
-    Every replica that has existed at any time since the first part is read to its end.
+    Every replica that has existed since the client's first request is read to its end.
 
     Args:
         core: a server's core.
@@ -131,7 +131,7 @@ async def read_last_output(
 async def read_part(
     outputs: Sequence[ReplicaOutput], cursors: Cursors, *, brief: bool = False
 ) -> Output:
-    """Read from each replica until the part is full; `cursors` has the cursors of `outputs`."""
+    """Read from each replica until the response is full. `cursors` belong to `outputs`."""
     if brief:
         overhead = sum(_REPLICA_BYTES + 2 * len(output.replica["node_name"]) for output in outputs)
         reader = _PartReader(_BRIEF_CHARACTERS, max(_BRIEF_BYTES_MAX - overhead, _BRIEF_BYTES_MIN))
@@ -142,7 +142,7 @@ async def read_part(
 
 
 def _is_read(former: FormerReplica, cursors: Cursors) -> bool:
-    """Whether a former replica has existed at some time since the first part."""
+    """Whether an ended replica has existed at any time since the client's first request."""
     is_new = cursors.newest is not None and former["fence"] > cursors.newest
     return is_new or former["fence"] in cursors.by_fence
 
@@ -157,7 +157,7 @@ def _check_count(name: str, slots: int) -> None:
 
 
 class _PartReader:
-    """Reads replicas in turns until each is at its end or the part is full.
+    """Reads the replicas' logs concurrently, until all are exhausted or the response is full.
 
     Args:
         room: number of characters after which no further read is accepted.
@@ -175,7 +175,7 @@ class _PartReader:
         self._silent: dict[int, str] = {}
 
     async def read(self, outputs: Sequence[ReplicaOutput]) -> None:
-        # In random order, so that the same replicas do not fill every part.
+        # Use a random order, so that the same replicas do not fill every response.
         await asyncio.gather(*map(self._read_one, random.sample(outputs, len(outputs))))
 
     async def _read_one(self, output: ReplicaOutput) -> None:

@@ -1,4 +1,4 @@
-"""Reads the logs of workers over streams: one to each worker, for one reader."""
+"""Reads logs for one client, over a dedicated stream to each worker."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 _RESPONSE_SECS, _WAIT_SECS = 10.0, 10.0
 #: Seconds before a failed stream is reopened, and between polls of a worker without a stream.
 _REOPEN_SECS, _POLL_SECS = 3.0, 0.25
-#: Number of reads that are prefetched: as many as fill a part.
+#: Number of log reads to prefetch: enough to fill one response.
 _AHEAD = 4
 
 
@@ -77,7 +77,7 @@ class _Worker:
 
 
 class StreamedLogs:
-    """Serves `read_logs` requests like a core, over streams. Workers without them are polled.
+    """Handles `read_logs` requests over streams, or through the core if a worker has no stream.
 
     Args:
         core: a server's core.
@@ -102,7 +102,7 @@ class StreamedLogs:
         self._waits: dict[int, tuple[int, asyncio.Task[None]]] = {}
 
     async def admin_request(self, request: Any) -> Any:
-        """Read a part of a log."""
+        """Handle a `read_logs` request, with the same interface as the core."""
         query: LogsQuery = request["read_logs"]
         cursor, wait = self._waits.get(query["fence"], (None, None))
         if wait and cursor == query["cursor"] and not wait.done():
@@ -133,7 +133,7 @@ class StreamedLogs:
         await asyncio.wait([other, *waits], return_when=asyncio.FIRST_COMPLETED)
 
     def forget_waits(self, but: dict[int, int] | None = None) -> None:
-        """Cancel the waits, except at these positions, so that reads go to the workers again."""
+        """Cancel the long polls, except those still pending at the positions in `but`."""
         for fence, (position, wait) in [*self._waits.items()]:
             if wait.done() or (but or {}).get(fence) != position:
                 self._waits.pop(fence)[1].cancel()

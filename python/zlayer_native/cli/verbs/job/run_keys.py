@@ -159,7 +159,8 @@ def requirements_of(file: str, artifact: Path | None) -> str | list[str]:
     if artifact is None:
         return _packages(file)
     path = Path(file)
-    # ValueError: it is outside the artifact. The worker reports a file that it can't find.
+    # `relative_to` raises ValueError for a file outside the artifact. The path is then passed on as
+    # given, and the worker reports an error if it can't find the file.
     with contextlib.suppress(OSError, ValueError):
         if path.is_file() and (path.is_absolute() or not (artifact / path).exists()):
             return (path.parent.resolve().relative_to(artifact.resolve()) / path.name).as_posix()

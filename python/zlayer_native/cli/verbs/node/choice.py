@@ -201,7 +201,7 @@ def change_each(
     """Change the nodes one at a time, and print each result.
 
     Args:
-        selection: the nodes. Errors of the search stay with the result.
+        selection: the nodes to change. Errors from looking them up are copied to the result.
         output_format: the wanted format.
         change: changes a node; returns the API's response and a message.
         verb: what is done, for the remark that there is no node.

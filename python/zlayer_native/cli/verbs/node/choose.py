@@ -15,7 +15,7 @@ from zlayer_native.client.http.node_lookup import Directory
 
 
 class Machine(StrEnum):
-    """One of the two machines."""
+    """Which of two machines that claim the same node identity may keep it."""
 
     CURRENT = "current"
     REFUSED = "refused"

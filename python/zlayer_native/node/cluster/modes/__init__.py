@@ -1,1 +1,1 @@
-"""The start of a cluster, one file for each mode."""
+"""Starts a cluster. Each cluster mode has its own module."""

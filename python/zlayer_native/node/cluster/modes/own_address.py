@@ -1,4 +1,7 @@
-"""Finds the address of a server that is also a node, whose session comes from loopback."""
+"""Finds the address that a server advertises for its own replicas.
+
+A worker's address is taken from its connection, but a server connects to itself over loopback.
+"""
 
 from __future__ import annotations
 

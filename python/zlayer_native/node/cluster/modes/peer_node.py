@@ -30,8 +30,9 @@ _STOP_SECS = 5.0
 #: Only this process connects to the worker port, for its own session.
 _OWN_PORT = "127.0.0.1:0"
 
-#: Lease times of a server's node. There are few servers, each with a session to itself, so short
-#: times are cheap. A new leader also notices its predecessor's death within them.
+#: Lease times for a server that is also a node. There are few servers, each with a session to
+#: itself, so frequent heartbeats are cheap. They also bound how long a new leader takes to notice
+#: that its predecessor has died.
 _TTL = AdaptiveTtlConfig(min_ttl_secs=5, max_ttl_secs=5, grace_secs=5, failover_ttl_secs=10)
 
 

@@ -1,4 +1,4 @@
-"""Accepts HTTP connections ahead of uvicorn: the gate admits them, and uvicorn serves them."""
+"""Accepts TCP connections, applies the limits of `HttpGate`, and passes them on to uvicorn."""
 
 from __future__ import annotations
 

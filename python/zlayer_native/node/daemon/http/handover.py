@@ -16,7 +16,7 @@ from zlayer_native.errors import ConfigError
 class Handover:
     """A Unix datagram socket that is used like a listening one: each message is a connection.
 
-    It is made before the core starts, so that early connections wait as they do in a backlog.
+    The socket is created before the core starts, so early connections queue up as in a backlog.
 
     Args:
         folder: holds the socket; private to the server's user.
@@ -26,7 +26,8 @@ class Handover:
     """
 
     def __init__(self, folder: Path) -> None:
-        # A unique name: another server may still be using the folder, and this one be refused.
+        # Use a unique name, because the folder is not locked yet and may belong to a running
+        # server.
         self._file = folder / f"api-{secrets.token_hex(4)}.sock"
         self._folder = os.open(folder, os.O_PATH | os.O_DIRECTORY)
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

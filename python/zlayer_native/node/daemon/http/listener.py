@@ -32,12 +32,12 @@ from zlayer_native.system.time_limits import time_limit
 _TOTAL_MIN = 16
 #: Seconds between checks of the connections' deadlines.
 _SWEEP_SECS = 0.25
-#: Resolution of the header `Date`.
+#: Seconds between updates of the cached `Date` header.
 _DATE_SECS = 1.0
 _KEEP_ALIVE_SECS = 15
-#: Time for requests in flight when the server stops.
+#: Seconds that requests in flight get to finish when the server stops.
 _GRACE_SECS = 2
-#: Bytes of a request's line and headers.
+#: Maximum size of a request's line and headers, in bytes.
 _HEAD_BYTES_MAX = 32 * 1024
 
 
@@ -63,7 +63,7 @@ class _Uvicorn(Server):
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Leave signals to the process."""
+        """Install no signal handlers, because the daemon handles signals itself."""
         yield
 
 

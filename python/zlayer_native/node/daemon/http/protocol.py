@@ -1,4 +1,4 @@
-"""uvicorn's HTTP/1.1 protocol on a connection that the gate watches."""
+"""uvicorn's HTTP/1.1 protocol, extended to report each connection's state to `HttpGate`."""
 
 from __future__ import annotations
 

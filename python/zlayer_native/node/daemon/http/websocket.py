@@ -1,4 +1,4 @@
-"""uvicorn's WebSocket protocol on a connection that the gate watches."""
+"""uvicorn's WebSocket protocol, extended to report each connection's state to `HttpGate`."""
 
 from __future__ import annotations
 
