@@ -31,7 +31,7 @@ from benches.peers.provenance import commit, machine, require_optimised_core  # 
 from benches.peers.raft_etcd import EtcdTrio  # noqa: E402
 from benches.peers.turns import attempt, ratios, shown  # noqa: E402
 from benches.peers.waiting import wait_quiet  # noqa: E402
-from zlayer_native.bench.watches import changes_of  # noqa: E402
+from zlayer_native.bench.watches import change_load_options  # noqa: E402
 
 
 def ours(args: argparse.Namespace, flags: Sequence[str] = ()) -> dict[str, Any]:
@@ -56,7 +56,7 @@ def etcd(program: Path, args: argparse.Namespace) -> dict[str, Any]:
                 "server_pid": pids[0],
                 "timeout_seconds": max(120.0, args.watchers / 20),
             }
-            changes = {**changes_of(args.rate, args.seconds), "server_pids": pids}
+            changes = {**change_load_options(args.rate, args.seconds), "server_pids": pids}
             return run_peer_load({"kind": "etcd_watches", "peer": peer, "changes": changes})
 
 

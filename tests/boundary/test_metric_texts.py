@@ -5,16 +5,16 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.boundary.real_core import real_core
-from zlayer_native.api.routes.metric_families import of_core
+from zlayer_native.api.routes.metric_families import core_families
 
 
 async def test_every_metric_of_the_core_has_a_text_of_its_own(tmp_path: Path) -> None:
     async with real_core(tmp_path) as core:
-        families = list(of_core(core.server.metrics()))
+        families = list(core_families(core.server.metrics()))
 
     def words(name: str) -> str:
-        of_core = name.removeprefix("zlayer_").removesuffix("_by_reason")
-        return of_core.replace("_seconds", "_ms").replace("_", " ")
+        core_name = name.removeprefix("zlayer_").removesuffix("_by_reason")
+        return core_name.replace("_seconds", "_ms").replace("_", " ")
 
     assert len(families) > 50
     told = {family.name: family.documentation.removesuffix(", by reason") for family in families}

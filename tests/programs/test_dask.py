@@ -186,8 +186,10 @@ async def test_a_node_that_can_not_install_the_packages_is_reported(api, tmp_pat
 
 
 def test_packages_have_the_callers_versions_unless_they_name_one(notebook):
-    notebook("from zlayer_native.dask.packages import like_here")
-    found = notebook("print(*like_here(['scikit-learn', 'NumPy<9', 'not-here']))").split()
+    notebook("from zlayer_native.dask.packages import pin_to_local_versions")
+    found = notebook(
+        "print(*pin_to_local_versions(['scikit-learn', 'NumPy<9', 'not-here']))"
+    ).split()
     pinned = [f"{name}=={metadata.version(name)}" for name in ("scikit-learn", "dask")]
     assert found[:4] == [pinned[0], "NumPy<9", "not-here", pinned[1]]
     assert not [one for one in found if one.startswith("numpy")]

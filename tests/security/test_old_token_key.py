@@ -12,7 +12,7 @@ import pytest
 
 from tests.unit.node.enroll.cluster import RunningCluster
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.node.cluster.ca_rotation import take_stage
+from zlayer_native.node.cluster.ca_rotation import apply_stage
 from zlayer_native.node.enroll.token_validator import TokenValidator
 from zlayer_native.node.identity import token as token_module
 from zlayer_native.node.identity.authority import Authority
@@ -31,7 +31,7 @@ class Rotation:
             only = {"ended": self._ca.next, "cancelled": self._ca.previous}.get(stage, "")
             under_way = None if only else {"stage": stage, **asdict(self._ca)}
             view: Any = {"certificate": only, "rotation": under_way}
-            assert take_stage(self._cluster.authority, self._folder, view)
+            assert apply_stage(self._cluster.authority, self._folder, view)
 
     def servers(self) -> list[TokenValidator]:
         """Return the checks of the running server, of one that starts now and of one that joins."""

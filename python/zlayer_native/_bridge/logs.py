@@ -115,16 +115,16 @@ def lines_dropped() -> int:
     return 0 if _reader is None else _reader.dropped
 
 
-def _end() -> None:
+def _stop_reader() -> None:
     if _reader is not None:
         _reader.stop()
 
 
-def _forget() -> None:
+def _reset_after_fork() -> None:
     """Forget the parent's thread in a forked child; `start` creates a new one."""
     global _reader, _starting
     _reader, _starting = None, threading.Lock()
 
 
-atexit.register(_end)
-os.register_at_fork(after_in_child=_forget)
+atexit.register(_stop_reader)
+os.register_at_fork(after_in_child=_reset_after_fork)

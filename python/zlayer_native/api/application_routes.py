@@ -10,7 +10,7 @@ from zlayer_native.model.generated.views import RouteView
 from zlayer_native.model.scalars.projects import project_of, qualify
 
 
-def dead_routes(routes: Iterable[RouteView], known: ProxyMiddlewares) -> dict[str, str]:
+def find_broken_routes(routes: Iterable[RouteView], known: ProxyMiddlewares) -> dict[str, str]:
     """Map each service whose route needs an undefined middleware to an error message."""
     return {
         route["service"]: f"its route answers 503: the ingress does not define {', '.join(missing)}"
@@ -19,7 +19,7 @@ def dead_routes(routes: Iterable[RouteView], known: ProxyMiddlewares) -> dict[st
     }
 
 
-def mark_dead_routes(app: ApplicationView, project: str, dead: Mapping[str, str]) -> None:
+def mark_broken_routes(app: ApplicationView, project: str, dead: Mapping[str, str]) -> None:
     """Lower the health of the members in `dead`, and of their application, to `degraded`."""
     for member in app["members"]:
         if cause := dead.get(qualify(project, member["name"])):

@@ -120,7 +120,7 @@ class SecurityMiddleware:
             await self._app(scope, receive, send)
             return
         if scope["type"] == "websocket":
-            _as_request(scope)
+            _normalize_websocket_scope(scope)
         sender = _ResponseSender(send, lambda: self._check_token(Headers(scope=scope)))
         scope.setdefault("state", {})["check_token"] = sender.check
         started = time.monotonic()
@@ -132,7 +132,7 @@ class SecurityMiddleware:
                 return
             await self._admit(scope, is_from_server=bool(sender.origin))
             sender.now = self._now if "token" in scope["state"] else None
-            await self._app(scope, _limited(scope, receive), sender.send)
+            await self._app(scope, _with_body_limit(scope, receive), sender.send)
         except Problem as problem:
             code = problem.code
             if sender.status == 0:
@@ -178,8 +178,8 @@ class SecurityMiddleware:
         is_write = scope["method"] not in _READS or scope["type"] == "websocket"
         if is_write and not (is_from_server and "token" in scope["state"]):
             self._check_site(headers)
-        if _length(headers) > _body_limit(scope):
-            raise _too_large(scope)
+        if _content_length(headers) > _body_limit(scope):
+            raise _body_too_large_problem(scope)
 
     def _check_host(self, scope: AsgiScope, headers: Headers) -> None:
         hosts = headers.getlist("host")
@@ -280,7 +280,7 @@ class _ResponseSender:
         await self._send(message)
 
 
-def _as_request(scope: AsgiScope) -> None:
+def _normalize_websocket_scope(scope: AsgiScope) -> None:
     """Make a WebSocket handshake look like a request. Browsers send the token as a subprotocol."""
     scope["method"] = "GET"
     scope["headers"] = [(name.lower(), value) for name, value in scope["headers"]]
@@ -291,7 +291,7 @@ def _as_request(scope: AsgiScope) -> None:
             )
 
 
-def _limited(scope: AsgiScope, receive: Receive) -> Receive:
+def _with_body_limit(scope: AsgiScope, receive: Receive) -> Receive:
     """Wrap `receive` to refuse a body above the limit, also without a Content-Length."""
     total = 0
 
@@ -301,7 +301,7 @@ def _limited(scope: AsgiScope, receive: Receive) -> Receive:
         if message["type"] == "http.request":
             total += len(message.get("body", b""))
             if total > _body_limit(scope):
-                raise _too_large(scope)
+                raise _body_too_large_problem(scope)
         return message
 
     return limited
@@ -314,11 +314,11 @@ def _body_limit(scope: AsgiScope) -> int:
     return next(larger, BODY_BYTES_MAX)
 
 
-def _too_large(scope: AsgiScope) -> Problem:
+def _body_too_large_problem(scope: AsgiScope) -> Problem:
     return Problem(413, "body_too_large", f"a body may have at most {_body_limit(scope)} bytes")
 
 
-def _length(headers: Headers) -> int:
+def _content_length(headers: Headers) -> int:
     value = headers.get("content-length", "0")
     return int(value) if value.isascii() and value.isdigit() and len(value) < 20 else 1 << 62
 

@@ -70,7 +70,7 @@ class Authority(Protocol):
         """Create a successor of this CA, without changing any state."""
 
 
-def _no_levels(level: str) -> None:
+def _reject_log_level(level: str) -> None:
     raise ValueError("this server's log level can't be changed")
 
 
@@ -99,7 +99,7 @@ class ApiOptions:
     #: Further metrics by name, besides the core's.
     metrics: Callable[[], Mapping[str, float]] = dict
     #: Changes the log level; raises ValueError if the text is no level.
-    set_log_level: Callable[[str], None] = _no_levels
+    set_log_level: Callable[[str], None] = _reject_log_level
     #: Returns the certificates that the servers present.
     certificates: Callable[[], Awaitable[Sequence[ShownCertificate]]] = _no_certificates
     #: The CA, if this API may rotate it.

@@ -44,7 +44,7 @@ class ProxyMiddlewares:
     ) -> None:
         """Record a proxy's poll: its comma-separated middleware `names`, and the routes sent."""
         defined = frozenset(with_provider(name.strip()) for name in names.split(","))
-        unservable = (route for route in routes if _lacks(defined, route["middlewares"]))
+        unservable = (route for route in routes if _lacks_middleware(defined, route["middlewares"]))
         broken = frozenset(project_of(route["service"]) for route in unservable)
         self._polls.pop((address, project), None)
         self._polls[address, project] = _Poll(time.monotonic() + _KEPT_SECS, defined, broken)
@@ -54,7 +54,11 @@ class ProxyMiddlewares:
     def missing(self, project: str, middlewares: Sequence[str]) -> list[str]:
         """Return those of a route's middlewares that a proxy of its project lacks."""
         polls = self._polls_of(project)
-        return [name for name in middlewares if any(_lacks(poll.defined, [name]) for poll in polls)]
+        return [
+            name
+            for name in middlewares
+            if any(_lacks_middleware(poll.defined, [name]) for poll in polls)
+        ]
 
     def warnings(self, project: str, middlewares: Sequence[str]) -> list[str]:
         """Return the warnings that `apply` prints about a route's middlewares."""
@@ -87,7 +91,7 @@ class ProxyMiddlewares:
         ]
 
 
-def _lacks(defined: frozenset[str], middlewares: Iterable[str]) -> bool:
+def _lacks_middleware(defined: frozenset[str], middlewares: Iterable[str]) -> bool:
     """Whether a middleware of the file provider is missing. Other providers can't be checked."""
     names = map(with_provider, middlewares)
     return any(name.endswith(f"@{FILE_PROVIDER}") and name not in defined for name in names)

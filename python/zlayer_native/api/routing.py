@@ -14,7 +14,7 @@ from starlette.routing import Route
 
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.consistency import STALE, Reads
-from zlayer_native.api.messages.etag import unless_known
+from zlayer_native.api.messages.etag import conditional_response
 from zlayer_native.api.messages.parsing import Body, Parameters, read_body, read_object, read_query
 from zlayer_native.api.messages.problem import Problem, problem_of, unexpected_problem
 from zlayer_native.api.middleware import OPEN_PATHS, SIGN_IN_PATH
@@ -119,7 +119,7 @@ class ApiRoute(Route):
         ):
             if self.reach is Reach.PROJECT:
                 response.headers.update(access.other_projects(request))
-            return unless_known(request, response)
+            return conditional_response(request, response)
         return response
 
 

@@ -38,7 +38,7 @@ class ServedRoute:
     urls: list[str]
 
 
-def served(
+def routes_with_endpoints(
     routes: Iterable[RouteView], services: Mapping[str, ServiceState], *, by_service: bool = True
 ) -> list[ServedRoute]:
     """Join routes with their endpoints, merging the versions of a route during an update.
@@ -49,10 +49,12 @@ def served(
     for route in routes:
         service = route["service"] if by_service else ""
         variants.setdefault((service, route["host"], route["path"]), []).append(route)
-    return [_joined(group, services) for group in variants.values()]
+    return [_merge_route_variants(group, services) for group in variants.values()]
 
 
-def _joined(variants: list[RouteView], services: Mapping[str, ServiceState]) -> ServedRoute:
+def _merge_route_variants(
+    variants: list[RouteView], services: Mapping[str, ServiceState]
+) -> ServedRoute:
     urls: set[str] = set()
     serving = []
     for route in variants:

@@ -91,14 +91,16 @@ def measure_processes(scales: int, replicas: int) -> dict[str, Any]:
         cluster.start_workers([_WORKER])
         worker = OneWorker(cluster, first_bytes, pool)
         worker.declare()
-        scale = _one_at_a_time(worker, first_bytes, scales)
+        scale = _measure_single_starts(worker, first_bytes, scales)
         worker.scale(replicas=0)
         worker.wait_ready(0)
-        guard = _guard(cluster.folder / _WORKER / "worker" / "services")
-        return {"scale": scale, "replicas": _all_at_once(worker, guard, replicas)}
+        guard = _find_guard_process(cluster.folder / _WORKER / "worker" / "services")
+        return {"scale": scale, "replicas": _measure_bulk_start(worker, guard, replicas)}
 
 
-def _one_at_a_time(worker: OneWorker, first_bytes: FirstBytes, scales: int) -> dict[str, Any]:
+def _measure_single_starts(
+    worker: OneWorker, first_bytes: FirstBytes, scales: int
+) -> dict[str, Any]:
     """Time two things in turn: adding one replica, and starting its program without a cluster."""
     scaled, spawned = [], []
     for number in range(scales):
@@ -115,7 +117,7 @@ def _one_at_a_time(worker: OneWorker, first_bytes: FirstBytes, scales: int) -> d
     }
 
 
-def _all_at_once(worker: OneWorker, guard: psutil.Process, replicas: int) -> dict[str, Any]:
+def _measure_bulk_start(worker: OneWorker, guard: psutil.Process, replicas: int) -> dict[str, Any]:
     rss_before = guard.memory_info().rss
     began_ns = time.monotonic_ns()
     running_ms = worker.scale(replicas, replicas=replicas)
@@ -143,7 +145,7 @@ def _all_at_once(worker: OneWorker, guard: psutil.Process, replicas: int) -> dic
     }
 
 
-def _guard(folder: Path) -> psutil.Process:
+def _find_guard_process(folder: Path) -> psutil.Process:
     """Find the process of the guard that listens in a folder."""
 
     async def pid() -> int:

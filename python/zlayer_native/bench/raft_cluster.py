@@ -101,16 +101,16 @@ class RaftCluster:
         Raises:
             CoreError: the servers don't agree in time.
         """
-        leader = _wait(self._agreed, what="the servers to agree on a leader")
+        leader = _wait(self._agreed_leader, what="the servers to agree on a leader")
         committed = leader.request("status")["log"]["commit_index"]
-        _wait(lambda: self._all_have(committed), what="all servers to catch up")
+        _wait(lambda: self._all_have_log_index(committed), what="all servers to catch up")
         return leader
 
-    def _agreed(self) -> RaftServer | None:
+    def _agreed_leader(self) -> RaftServer | None:
         leaders = {server.request("status")["leader"] for server in self.servers}
         return next((server for server in self.servers if leaders == {server.node_id}), None)
 
-    def _all_have(self, index: int) -> bool:
+    def _all_have_log_index(self, index: int) -> bool:
         views = (server.request("status") for server in self.servers)
         return all(view["log"]["last_index"] >= index for view in views)
 

@@ -29,7 +29,7 @@ def measure(
         CoreError: a server does not start, or does not accept grants in time.
         LoadError: the workers can't enrol, connect or watch, or a change fails.
     """
-    changes = changes_of(rate, seconds)
+    changes = change_load_options(rate, seconds)
     joining = int(changes["nodes_per_second"] * seconds)
     with LocalCluster({"log.level": "warning"}, servers=_SERVERS) as cluster:
         pids = [server.pid for server in (cluster.server, *cluster.joined)]
@@ -61,7 +61,7 @@ def measure(
     }
 
 
-def changes_of(rate: float, seconds: float) -> dict[str, float]:
+def change_load_options(rate: float, seconds: float) -> dict[str, float]:
     """Return the rates of change in the load generator's format."""
     nodes_per_second = rate * _NODES_PER_VALUE
     return {"values_per_second": rate, "nodes_per_second": nodes_per_second, "seconds": seconds}

@@ -60,12 +60,12 @@ class ClusterOpening(ProcessBound):
         self._loop = EventLoopThread("open a cluster there, with a data_dir of its own")
         try:
             self._loop.start()
-            return Cluster(self._loop.run(self._begin()), self._loop)
+            return Cluster(self._loop.run(self._open_cluster()), self._loop)
         except BaseException:
             self._loop.end()
             raise
 
-    async def _begin(self) -> AsyncCluster:
+    async def _open_cluster(self) -> AsyncCluster:
         opened = asyncio.get_running_loop().create_future()
         self._tasks.append(start(_run_until_closed(self._config, opened, self._closing), "cluster"))
         cluster: AsyncCluster = await opened
@@ -80,11 +80,11 @@ class ClusterOpening(ProcessBound):
         if self._loop is None or self._loop.is_inherited:
             return
         try:
-            self._loop.run(self._finish())
+            self._loop.run(self._close_cluster())
         finally:
             self._loop.end()
 
-    async def _finish(self) -> None:
+    async def _close_cluster(self) -> None:
         self._closing.set()
         await asyncio.wait(self._tasks)
         self._tasks[0].result()

@@ -25,10 +25,10 @@ def main() -> None:
         utf8_mode.enter()
     # A worker imports little, so it keeps the garbage collector on to save memory.
     if sys.argv[1:2] != ["worker"]:
-        collector.starting()
+        collector.throttle_for_startup()
     from zlayer_native.cli.run import run
 
     try:
         run()
     finally:
-        collector.exiting()
+        collector.freeze_before_exit()

@@ -43,7 +43,7 @@ def leaves(command: Command, *names: str) -> Iterator[tuple[tuple[str, ...], Typ
     if not isinstance(command, TyperGroup):
         yield names, command
         return
-    for name, below in _below(command).items():
+    for name, below in _subcommands(command).items():
         yield from leaves(below, *names, name)
 
 
@@ -84,7 +84,7 @@ def check_repeats(command: Command, args: Sequence[str], parent: Any) -> None:
     while isinstance(command, TyperGroup):
         if not args or args[0] not in command.commands:
             return
-        command, args = _below(command)[args[0]], args[1:]
+        command, args = _subcommands(command)[args[0]], args[1:]
     context = command.context_class(command, parent=parent, resilient_parsing=True)
     *_, given = command.make_parser(context).parse_args(list(args))
     for option, count in Counter(given).items():
@@ -112,9 +112,9 @@ def _prepare_help(command: Command) -> None:
         first, *_ = command.help.split("\n\n")
         command.short_help = _SENTENCE_END.split(" ".join(first.split()))[0]
     if isinstance(command, TyperGroup):
-        for below in _below(command).values():
+        for below in _subcommands(command).values():
             _prepare_help(below)
 
 
-def _below(group: TyperGroup) -> dict[str, Command]:
+def _subcommands(group: TyperGroup) -> dict[str, Command]:
     return cast("dict[str, Command]", group.commands)

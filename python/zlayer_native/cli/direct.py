@@ -31,7 +31,7 @@ _IN_ORDER = {"allow_interspersed_args": False}
 _NUMBERS = {int: r"0|[1-9][0-9]{0,17}", float: r"(0|[1-9][0-9]{0,17})(\.[0-9]+)?"}
 
 
-class _Unusual(Exception):
+class _NeedsTyper(Exception):
     """The command line must be parsed by typer."""
 
 
@@ -61,13 +61,13 @@ def read(words: Sequence[str]) -> Call | None:
     try:
         function, settings, rest = _command(App.of_verb(module), [*words[1:]])
         return _call(function, rest, in_order=settings.get("context_settings") == _IN_ORDER)
-    except _Unusual:
+    except _NeedsTyper:
         return None
 
 
 def _require(condition: object) -> None:
     if not condition:
-        raise _Unusual
+        raise _NeedsTyper
 
 
 def _command(app: App, words: list[str]) -> tuple[Function, dict[str, Any], list[str]]:
@@ -160,24 +160,28 @@ class _Parameter:
             given = [variable]
         if given:
             _require(self.is_list or len(given) == 1)
-            return [*map(self._converted, given)] if self.is_list else self._converted(given[0])
+            return (
+                [*map(self._convert_argument, given)]
+                if self.is_list
+                else self._convert_argument(given[0])
+            )
         _require(self._default is None or type(self._default) is self.kind or self._is_choice)
         _require(self._default is not inspect.Parameter.empty)
         if self._default is not None and (self._info.parser or self._is_choice):
-            return self._converted(self._default)
+            return self._convert_argument(self._default)
         return self._default
 
     @property
     def _is_choice(self) -> bool:
         return get_origin(self.kind) is Literal
 
-    def _converted(self, word: Any) -> Any:
+    def _convert_argument(self, word: Any) -> Any:
         kind, info = self.kind, self._info
         if info.parser is not None or isinstance(kind, enum.EnumType):
             try:
                 return (info.parser or kind)(word)
             except (ValueError, typer.BadParameter):
-                raise _Unusual from None
+                raise _NeedsTyper from None
         if kind is bool:
             _require(self.flags and self._default is False)
             return True

@@ -39,7 +39,9 @@ def file_keys(model: type[BaseModel], above: str = "") -> Iterator[FileKey]:
         if isinstance(default, BaseModel):
             yield FileKey(f"{above}{key}", "", "")
         elif key in meanings:
-            yield FileKey(f"{above}{key}", _written(default), meanings[key].removesuffix("."))
+            yield FileKey(
+                f"{above}{key}", _format_default(default), meanings[key].removesuffix(".")
+            )
         else:
             raise LookupError(f"{model.__name__}: describe `{key}` below `Attributes:`")
         if block := model_at(model, (key,), {}):
@@ -74,7 +76,7 @@ def _type_of(schema: dict[str, Any]) -> str:
     return {"boolean": "`true` or `false`", "object": "{KEY: VALUE, ...}"}.get(kind, kind)
 
 
-def _written(default: object) -> str:
+def _format_default(default: object) -> str:
     if isinstance(default, str):
         return default
     return json.dumps(default) if isinstance(default, int | float | dict) else ""

@@ -13,7 +13,7 @@ from distributed.core import Status
 from distributed.deploy import Cluster, SpecCluster
 
 from zlayer_native.dask.jobs import DaskJobs, SchedulerJob, WorkerJob
-from zlayer_native.dask.packages import like_here
+from zlayer_native.dask.packages import pin_to_local_versions
 from zlayer_native.errors import ConfigError
 from zlayer_native.system.supervision import spawn, start
 
@@ -87,7 +87,7 @@ class ZlayerCluster(SpecCluster):
         if not isinstance(cores, int) or cores < 1:
             raise ConfigError(f"cores: expected a whole number of threads, got {cores!r}")
         if requirements is not None and not isinstance(requirements, str):
-            requirements = like_here(requirements)
+            requirements = pin_to_local_versions(requirements)
         limit = parse_bytes(memory)
         keys = {
             "artifact": artifact and os.fspath(artifact),

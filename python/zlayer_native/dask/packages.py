@@ -13,7 +13,7 @@ _IF_INSTALLED = ("lz4", "numpy", "pandas", "pyarrow", "joblib", "bokeh")
 _NAME = re.compile(r"([\w.-]*)(\[.*\])?")
 
 
-def like_here(requirements: Sequence[str]) -> list[str]:
+def pin_to_local_versions(requirements: Sequence[str]) -> list[str]:
     """Add Dask's packages, and pin each unversioned name to this process's version."""
     named = {_name(line) for line in requirements}
     added = [

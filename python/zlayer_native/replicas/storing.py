@@ -72,15 +72,17 @@ class Storing:
         """Return the changes to the outcome. `arguments` are passed to the step `collect`."""
         try:
             async with time_limit(STORE_SECS):
-                return await first_of(self._until_stored(session, arguments), self._after_stop())
+                return await first_of(
+                    self._store_with_retries(session, arguments), self._time_out_after_stop()
+                )
         except TimeoutError:
-            return await self._failed(
+            return await self._report_failure(
                 f"not stored in {STORE_SECS // 3600} hours: {self._last_error}"
             )
         finally:
             self._file.unlink(missing_ok=True)
 
-    async def _until_stored(
+    async def _store_with_retries(
         self, session: Session | None, arguments: Mapping[str, Any]
     ) -> dict[str, Any]:
         began = time.monotonic()
@@ -102,7 +104,7 @@ class Storing:
                     raise
                 kind = _error_kind(error)
                 if kind in ("version", "too_large"):
-                    return await self._failed(str(error))
+                    return await self._report_failure(str(error))
                 if not packed or kind == "corrupt":
                     packed = None
                     self._file.unlink(missing_ok=True)
@@ -119,7 +121,7 @@ class Storing:
             pause = min(2 * pause, _RETRY_SECS_MAX)
         for line in packed["left_out"]:
             await self._log_line(line)
-        failure = await self._failed(packed["problem"]) if packed["problem"] else {}
+        failure = await self._report_failure(packed["problem"]) if packed["problem"] else {}
         return {self._field: output} | failure
 
     async def _pack(self, arguments: Mapping[str, Any]) -> Any:
@@ -155,7 +157,7 @@ class Storing:
     def _secs_after_stop(self) -> float:
         return STOPPED_SECS
 
-    async def _after_stop(self) -> dict[str, Any]:
+    async def _time_out_after_stop(self) -> dict[str, Any]:
         async def after(event: asyncio.Event, secs: float) -> None:
             await event.wait()
             await asyncio.sleep(secs)
@@ -173,7 +175,7 @@ class Storing:
         await self._log_line(f"not stored, and left on this node: {self._last_error}")
         return {"end": "interrupted"} if self._has_succeeded else {}
 
-    async def _failed(self, reason: str) -> dict[str, Any]:
+    async def _report_failure(self, reason: str) -> dict[str, Any]:
         reason = printable(reason)
         await self._log_line(reason)
         return {"end": {"no_output": reason[:200]}} if self._has_succeeded else {}

@@ -45,7 +45,7 @@ def spawn(work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]:
 def start(work: Coroutine[Any, Any, _T], name: str | None = None) -> asyncio.Task[_T]:
     """Start a task that the caller will await; its error is left to the caller."""
     task = asyncio.get_running_loop().create_task(work, name=name)
-    task.add_done_callback(_retrieve)
+    task.add_done_callback(_mark_error_retrieved)
     return task
 
 
@@ -107,7 +107,7 @@ def _log_failure(task: asyncio.Task[Any]) -> None:
         _log.error("a background task has failed", exc_info=error, task=task.get_name())
 
 
-def _retrieve(task: asyncio.Task[Any]) -> None:
+def _mark_error_retrieved(task: asyncio.Task[Any]) -> None:
     """Mark a task's error as retrieved, so that asyncio doesn't log it if the caller is gone."""
     if not task.cancelled():
         task.exception()

@@ -98,7 +98,7 @@ async def test_a_client_saves_the_server_list_that_it_receives(
 async def test_a_client_does_not_delete_a_certificate_that_another_process_is_renewing(
     client: Callable[..., Options], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zlayer_native.node.worker.client._FOLLOW_SECS", 0.01)
+    monkeypatch.setattr("zlayer_native.node.worker.client._IDENTITY_POLL_SECS", 0.01)
     options = client()
     folder = Path(str(options["data_dir"])) / "client" / "identity"
     async with zl.Client(**options):

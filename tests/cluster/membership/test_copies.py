@@ -126,7 +126,9 @@ async def test_a_copy_of_a_server_ends_before_it_opens_its_log(three, tmp_path, 
     assert not (copy.data / "control").exists()
 
     # A clone lacks the original's address, and does not wait for it.
-    monkeypatch.setattr(late_addresses, "_lack", lambda _: "this machine does not have it")
+    monkeypatch.setattr(
+        late_addresses, "_why_address_is_missing", lambda _: "this machine does not have it"
+    )
     config |= {"cluster_id": "known", "http": {"bind": "192.0.2.1:3669"}}
     stopping = asyncio.Event()
     stopping.set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.unit.api.api import EVENTS, Api, problem
-from zlayer_native.api.routes.events import lost
+from zlayer_native.api.routes.events import find_lost_events
 
 
 async def test_pages_lead_to_the_end_without_gap_or_repeat(api: Api) -> None:
@@ -130,5 +130,5 @@ async def test_a_reader_of_another_log_is_told_to_begin_again(api: Api) -> None:
 def test_gaps_are_detected_with_their_reason(
     after: int, newest: int, first_kept: int, why: str | None
 ) -> None:
-    gap = lost({"revision": newest, "first_kept": first_kept}, after)
+    gap = find_lost_events({"revision": newest, "first_kept": first_kept}, after)
     assert (gap or {}).get("why") == why

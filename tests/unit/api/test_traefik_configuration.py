@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from zlayer_native.api.ingress_servers import current_urls
-from zlayer_native.api.traefik_configuration import configuration, served
+from zlayer_native.api.traefik_configuration import configuration, routes_with_endpoints
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ def test_requests_pass_the_middlewares_of_all_that_serve(
     facts = {"address": "10.0.0.1", "name": "web.0", "node": "w", "node_id": 1, "is_endpoint": True}
     replicas = [SimpleNamespace(**facts, version=one, ports={"http": one}) for one in serving]
     services: Any = {"web": SimpleNamespace(replicas=replicas, stale=False)}
-    (joined,) = served(routes, services)
+    (joined,) = routes_with_endpoints(routes, services)
     assert joined.urls == [f"http://10.0.0.1:{one}" for one in serving]
     http = configuration([joined], "")["http"]
     router, fallback = http["routers"].values()
@@ -47,7 +47,7 @@ def test_a_route_that_moves_has_one_router_with_the_replicas_of_both_services() 
     for name, serving in (("old", ["old"]), ("new", ["new", "old"])):
         replica = SimpleNamespace(**facts, address=name, ports={"http": 1})
         services[name] = SimpleNamespace(replicas=[replica], stale=False)
-        (joined,) = served(routes, services, by_service=False)
+        (joined,) = routes_with_endpoints(routes, services, by_service=False)
         assert (joined.middlewares, joined.urls) == (serving, [f"http://{at}:1" for at in serving])
 
 

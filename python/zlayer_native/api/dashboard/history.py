@@ -66,7 +66,7 @@ _STATUS_COLUMNS = (
 
 #: A pair of counts, such as ready and wanted replicas, by project. The key None has the cluster's
 #: totals.
-_Pairs = dict[str | None, tuple[int, int]]
+_CountsByProject = dict[str | None, tuple[int, int]]
 
 
 class _ProjectHistory:
@@ -74,9 +74,9 @@ class _ProjectHistory:
 
     def __init__(self, *names: str) -> None:
         self._names = names
-        self._samples: deque[_Pairs | None] = deque(maxlen=POINTS_MAX)
+        self._samples: deque[_CountsByProject | None] = deque(maxlen=POINTS_MAX)
 
-    def add(self, sample: _Pairs | None) -> None:
+    def add(self, sample: _CountsByProject | None) -> None:
         # Equal consecutive samples share their memory, because there may be 1,000 projects.
         is_same = self._samples and self._samples[-1] == sample
         self._samples.append(self._samples[-1] if is_same else sample)
@@ -115,9 +115,9 @@ class History:
     async def sample(self) -> None:
         """Take one sample."""
         node_ids = self.nodes.choose_nodes()
-        replicas = await _or_gap(self._count_replicas())
-        load = await _or_gap(cluster_load(self._core))
-        loads_of_nodes = await _or_gap(node_loads(self._core, node_ids)) if load else None
+        replicas = await _read_or_none(self._count_replicas())
+        load = await _read_or_none(cluster_load(self._core))
+        loads_of_nodes = await _read_or_none(node_loads(self._core, node_ids)) if load else None
         status, at_ms = shown_status(self._core), int(self._core.cluster_time_s() * 1000)
         nodes, log = status["workers"], status["log"]
         point = {
@@ -136,11 +136,13 @@ class History:
         self._tasks.add(_count_tasks(load) if load else None)
         self.nodes.add(at_ms, node_ids, loads_of_nodes or ())
 
-    async def _count_replicas(self) -> _Pairs:
-        totals: _Pairs = {}
+    async def _count_replicas(self) -> _CountsByProject:
+        totals: _CountsByProject = {}
         async for page in pages_of(self._core, "services", all_projects=True):
             for service in (service for service in page["items"] if service["intent"] == "run"):
-                _add(totals, project_of(service["name"]), ready_of(service), service["wanted"])
+                _add_to_totals(
+                    totals, project_of(service["name"]), ready_of(service), service["wanted"]
+                )
         return totals
 
     def columns(self, project: str | None = None) -> HistoryColumns:
@@ -153,7 +155,7 @@ class History:
         return cast("HistoryColumns", {"step_ms": STEP_SECS * 1000, **columns})
 
 
-async def _or_gap(read: Awaitable[T]) -> T | None:
+async def _read_or_none(read: Awaitable[T]) -> T | None:
     """Return the leader's response, or None if no leader responds in time."""
     with contextlib.suppress(ZLayerError, TimeoutError):
         async with time_limit(LIST_SECS):
@@ -161,14 +163,14 @@ async def _or_gap(read: Awaitable[T]) -> T | None:
     return None
 
 
-def _count_tasks(load: ClusterLoad) -> _Pairs:
-    totals: _Pairs = {}
+def _count_tasks(load: ClusterLoad) -> _CountsByProject:
+    totals: _CountsByProject = {}
     for project, tasks in load["tasks"].items():
-        _add(totals, project, tasks["running"], tasks["waiting"])
+        _add_to_totals(totals, project, tasks["running"], tasks["waiting"])
     return totals
 
 
-def _add(totals: _Pairs, project: str, first: int, second: int) -> None:
+def _add_to_totals(totals: _CountsByProject, project: str, first: int, second: int) -> None:
     for scope in (None, project):
         before = totals.get(scope, (0, 0))
         totals[scope] = before[0] + first, before[1] + second

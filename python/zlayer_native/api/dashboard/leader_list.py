@@ -60,7 +60,7 @@ class LeaderList(Generic[Row]):
         self.revision = self.listings = 0
         self.is_stale = False
         self.was_tried = asyncio.Event()
-        self._has_news = asyncio.Event()
+        self._has_changes = asyncio.Event()
         #: Names of the changed rows: `_noted` since the last listing started, and `_changed` before
         #: that.
         self._noted: set[str] = set()
@@ -70,7 +70,7 @@ class LeaderList(Generic[Row]):
         """Refresh the list soon, because these rows have changed."""
         self._noted.update(names)
         if self._noted:
-            self._has_news.set()
+            self._has_changes.set()
 
     def take_changed(self) -> set[str]:
         """Return the names that have changed since the last call; `rows` has the changes."""
@@ -81,34 +81,36 @@ class LeaderList(Generic[Row]):
     async def list_forever(self) -> None:
         """Refresh the list whenever it may have changed, at a limited rate."""
         while True:
-            self._has_news.clear()
-            await self._list()
+            self._has_changes.clear()
+            await self._refresh_rows()
             self.was_tried.set()
             await asyncio.sleep(self._GAP_SECS + self._GAP_SECS_PER_ROW * len(self.rows))
             if not self.is_stale:
-                await wait_for(self._has_news, self._NEWS_SECS)
+                await wait_for(self._has_changes, self._NEWS_SECS)
 
-    async def _list(self) -> None:
+    async def _refresh_rows(self) -> None:
         noted, self._noted = self._noted, set()
         try:
             async with time_limit(LIST_SECS):
-                pages = await self._read()
+                pages = await self._fetch_pages()
         except self._EXPECTED:
             self._noted |= noted
             self.is_stale = True
             if self.listings:
-                self._put(cast("Row", {**row, "verdict": _STALE}) for row in self.rows.values())
+                self._replace_rows(
+                    cast("Row", {**row, "verdict": _STALE}) for row in self.rows.values()
+                )
             return
         self._changed |= noted
-        self._put(row for page in pages for row in page["items"])
+        self._replace_rows(row for page in pages for row in page["items"])
         self.revision = pages[0]["revision"] if pages else 0
         self.is_stale = False
         self.listings += 1
 
-    async def _read(self) -> list[Any]:
+    async def _fetch_pages(self) -> list[Any]:
         return [page async for page in pages_of(self._core, self.kind, all_projects=True)]
 
-    def _put(self, listed: Iterable[Row]) -> None:
+    def _replace_rows(self, listed: Iterable[Row]) -> None:
         rows = {row["name"]: row for row in listed}
         self._changed |= self.rows.keys() - rows.keys()
         self._changed.update(name for name, row in rows.items() if self.rows.get(name) != row)
@@ -137,8 +139,8 @@ class ServiceList(LeaderList[ServiceSummary]):
             self.note(self.rows if part["reset"] else changed)
             await asyncio.sleep(self._GAP_SECS)
 
-    def _put(self, listed: Iterable[ServiceSummary]) -> None:
-        super()._put(listed)
+    def _replace_rows(self, listed: Iterable[ServiceSummary]) -> None:
+        super()._replace_rows(listed)
         self.counts = counts_of(self.rows.values())
 
 
@@ -152,11 +154,11 @@ class JobList(LeaderList[JobSummary]):
     _EXPECTED = (ZLayerError, TimeoutError)
     _level = 0
 
-    async def _read(self) -> list[Any]:
+    async def _fetch_pages(self) -> list[Any]:
         if self._level < _JOBS_LEVEL:
             self._level = parse(self._core.status())["feature_level"]["level"]
         # Below `_JOBS_LEVEL`, the leader may run a release that rejects the request.
-        return await super()._read() if self._level >= _JOBS_LEVEL else []
+        return await super()._fetch_pages() if self._level >= _JOBS_LEVEL else []
 
 
 async def pages_of(
@@ -186,6 +188,6 @@ async def wait_for(event: asyncio.Event, secs: float) -> bool:
     return event.is_set()
 
 
-def not_listed(what: str) -> Problem:
+def no_listing_problem(what: str) -> Problem:
     """Build the problem for a list that no leader has returned yet."""
     return Problem(503, "no_leader", f"no leader answered, so {what} can't be listed", "try again")

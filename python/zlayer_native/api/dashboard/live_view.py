@@ -15,7 +15,12 @@ from zlayer_native.api.dashboard.history import History
 from zlayer_native.api.dashboard.leader_list import JobList, ServiceList, wait_for
 from zlayer_native.api.dashboard.node_index import NodeIndex
 from zlayer_native.api.dashboard.shared_reads import SharedReads
-from zlayer_native.api.dashboard.updates import Changes, DashboardUpdate, FleetSummary, is_news
+from zlayer_native.api.dashboard.updates import (
+    Changes,
+    DashboardUpdate,
+    FleetSummary,
+    contains_changes,
+)
 from zlayer_native.api.messages.parsing import AcrossProjects
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.security import access
@@ -144,7 +149,7 @@ class LiveView:
         while not stopping.is_set() and time.monotonic() - self._used_at < IDLE_SECS:
             await self.nodes.refresh()
             update = self._changes.take(self.summary(), jobs=bool(self.jobs.take_changed()))
-            if is_news(update) or time.monotonic() - sent_at >= _QUIET_SECS:
+            if contains_changes(update) or time.monotonic() - sent_at >= _QUIET_SECS:
                 self._update, sent_at = to_json(update), time.monotonic()
                 self._number += 1
                 waiting, self._next = self._next, asyncio.Event()
@@ -170,21 +175,21 @@ class Dashboard:
         if view is None or view.is_over:
             core = self._core.within(project)
             view = self._views[project] = LiveView(core, self._options, self._origins)
-            view.task.add_done_callback(self._forget)
+            view.task.add_done_callback(self._drop_stopped_views)
         view.keep()
         return view
 
-    def _forget(self, _: object) -> None:
+    def _drop_stopped_views(self, _: object) -> None:
         self._views = {name: view for name, view in self._views.items() if not view.is_over}
 
 
 def view_of(request: Request) -> LiveView:
     """Return the live view of the request's project, or of the cluster if it names no project."""
     dashboard: Dashboard = request.app.state.dashboard
-    return dashboard.view(access.named(request))
+    return dashboard.view(access.explicit_project(request))
 
 
-def lists_of(request: Request, query: AcrossProjects) -> LiveView:
+def view_for_listing(request: Request, query: AcrossProjects) -> LiveView:
     """Return the view for a list of services or jobs, which by default covers only `default`."""
     dashboard: Dashboard = request.app.state.dashboard
     if access.lists_all(request, query) or access.core(request).project_count() == 1:

@@ -63,14 +63,14 @@ class NodeRow(NamedTuple):
         state, cordoned, name = node["state"], node["cordoned"], node["name"]
         letter = "C" if state == "Ready" and cordoned else state[0]
         version = node["profile"].get("version", "")
-        keys = _natural(name), _natural(version), _LETTERS.index(letter)
+        keys = _natural_sort_key(name), _natural_sort_key(version), _LETTERS.index(letter)
         since_ms, drain = node["since_ms"], node["drain"]
         if drain and state == "Draining":
             since_ms = max(since_ms, drain["since_ms"])
         return cls(node["id"], state, letter, since_ms, cordoned, name, node["labels"], *keys)
 
 
-def _natural(name: str) -> str:
+def _natural_sort_key(name: str) -> str:
     """Return a sort key that puts `w2` before `w10`."""
     return _DIGITS.sub(lambda digits: digits[0].zfill(20), name.lower())
 
@@ -103,14 +103,14 @@ class NodeIndex:
     async def refresh(self) -> None:
         """Catch up with the control state."""
         async with self._lock:
-            while not await self._follow():
+            while not await self._apply_new_events():
                 await self._load()
             if time.monotonic() - self._swept_at >= _SWEEP_SECS:
                 self._swept_id, self._swept_at = self._read_batch(self._swept_id), time.monotonic()
 
     def letters(self) -> dict[int, str]:
         """Return the letter of each node, in order of id."""
-        return {row.id: row.letter for row in self._in_order("id")}
+        return {row.id: row.letter for row in self._rows_sorted_by("id")}
 
     def take_changed(self) -> dict[int, str | None]:
         """Return the letter of each node that changed since the last call; None if it is gone."""
@@ -131,7 +131,7 @@ class NodeIndex:
         replicas_on: Callable[[int], int],
     ) -> tuple[Sequence[NodeRow], Counter[NodeState]]:
         """Return the matching nodes in order, and counts by state before the `states` filter."""
-        rows = self._in_order("id" if sort == "replicas" else sort)
+        rows = self._rows_sorted_by("id" if sort == "replicas" else sort)
         if text or selector:
             matching = self._search(text.lower(), selector)
             rows = [row for row in rows if row.id in matching]
@@ -147,7 +147,7 @@ class NodeIndex:
             rows = sorted(rows, key=lambda row: replicas_on(row.id))
         return rows, counts
 
-    async def _follow(self) -> bool:
+    async def _apply_new_events(self) -> bool:
         """Re-read the nodes that new events name; return False if a full reload is needed."""
         while (after := self._revision) is not None:
             page = parse(self._core.events(after, _BATCH))
@@ -156,7 +156,7 @@ class NodeIndex:
             events = page["items"]
             for node_id in {event["node_id"] for event in events} - {0}:
                 document = self._core.node(node_id)
-                self._put(node_id, None if document is None else NodeRow.of(parse(document)))
+                self._update_row(node_id, None if document is None else NodeRow.of(parse(document)))
             if len(events) < _BATCH:
                 self._revision = page["revision"]
                 return True
@@ -182,10 +182,10 @@ class NodeIndex:
             node_id for node_id in self._rows if after < node_id and (node_id <= last or not last)
         )
         for node_id in {*indexed, *rows}:
-            self._put(node_id, rows.get(node_id))
+            self._update_row(node_id, rows.get(node_id))
         return last
 
-    def _put(self, node_id: int, row: NodeRow | None) -> None:
+    def _update_row(self, node_id: int, row: NodeRow | None) -> None:
         before = self._rows.get(node_id)
         if row == before:
             return
@@ -203,7 +203,7 @@ class NodeIndex:
         self._sorted_rows.clear()
         self.changes += 1
 
-    def _in_order(self, sort: NodeSort) -> list[NodeRow]:
+    def _rows_sorted_by(self, sort: NodeSort) -> list[NodeRow]:
         if sort not in self._sorted_rows:
             self._sorted_rows[sort] = self._sort(sort)
         return self._sorted_rows[sort]
@@ -211,9 +211,9 @@ class NodeIndex:
     def _sort(self, sort: NodeSort) -> list[NodeRow]:
         """Sort the nodes; equal ones stay in order of id, so that pages do not overlap."""
         if sort == "state":
-            return sorted(self._in_order("id"), key=attrgetter("rank"))
+            return sorted(self._rows_sorted_by("id"), key=attrgetter("rank"))
         if sort == "since":
-            return sorted(self._in_order("id"), key=attrgetter("since_ms"))
+            return sorted(self._rows_sorted_by("id"), key=attrgetter("since_ms"))
         if sort not in self._orders:
             key = attrgetter("id") if sort == "id" else attrgetter(f"{sort}_key", "id")
             self._orders[sort] = [row.id for row in sorted(self._rows.values(), key=key)]

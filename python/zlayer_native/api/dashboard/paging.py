@@ -54,12 +54,12 @@ class Window(parsing.Parameters):
 
     def page_with(self, part: Iterable[T], total: int) -> Part[T]:
         """Build a page from the selected items, as many as fit. `total` is the list's length."""
-        items = fitting(part)
+        items = truncate_to_size_limit(part)
         end = self.offset + len(items)
         return {"total": total, "next_offset": end if end < total else None, "items": items}
 
 
-def fitting(items: Iterable[T]) -> list[T]:
+def truncate_to_size_limit(items: Iterable[T]) -> list[T]:
     """Return as many of the first items as fit in a response, and at least one."""
     page: list[T] = []
     budget = _ITEMS_BYTES_MAX

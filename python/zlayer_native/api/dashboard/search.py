@@ -15,8 +15,14 @@ from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native.api.dashboard import paging
-from zlayer_native.api.dashboard.leader_list import LIST_SECS, LeaderList, Row, not_listed, wait_for
-from zlayer_native.api.dashboard.live_view import LiveView, lists_of, view_of
+from zlayer_native.api.dashboard.leader_list import (
+    LIST_SECS,
+    LeaderList,
+    Row,
+    no_listing_problem,
+    wait_for,
+)
+from zlayer_native.api.dashboard.live_view import LiveView, view_for_listing, view_of
 from zlayer_native.api.dashboard.node_index import STATES, NodeSort
 from zlayer_native.api.dashboard.service_health import HEALTHS, health_of
 from zlayer_native.api.messages import fields, parsing
@@ -58,7 +64,7 @@ class NodesListed(NodesPage, Searched):
     """A page of nodes, sorted by id unless `sort` says otherwise."""
 
 
-class _Found(SearchedCopy, Generic[T]):
+class _SearchResult(SearchedCopy, Generic[T]):
     items: list[T]
     revision: int
 
@@ -95,11 +101,11 @@ class Search(paging.Window):
         wanted: Collection[str],
         sort: str,
         owner: str = "",
-    ) -> _Found[Row]:
+    ) -> _SearchResult[Row]:
         """Search services or jobs. `states` lists all possible states, the worst first."""
         await wait_for(listed.was_tried, LIST_SECS)
         if not listed.listings:
-            raise not_listed(listed.kind)
+            raise no_listing_problem(listed.kind)
         text = self.q.lower()
         in_name = text.replace("/", SEPARATOR)  # Users type `vision/web`.
         rows = [
@@ -115,7 +121,7 @@ class Search(paging.Window):
         if sort in ("health", "state"):
             rows.sort(key=lambda row: states.index(state_of(row)))
         else:
-            rows.sort(key=_activity if sort == "activity" else itemgetter(sort))
+            rows.sort(key=_activity_sort_key if sort == "activity" else itemgetter(sort))
         return {
             **self.page(rows),
             "revision": listed.revision,
@@ -181,9 +187,9 @@ class ServiceSearch(Search, parsing.AcrossProjects):
     #: Only services with one of these health values.
     health: fields.SomeOf[HealthState] = Field(default_factory=list)
 
-    async def find(self, request: Request) -> _Found[ServiceSummary]:
+    async def find(self, request: Request) -> _SearchResult[ServiceSummary]:
         """Search the cached list of services, which may be a second or two old."""
-        services = lists_of(request, self).services
+        services = view_for_listing(request, self).services
         return await self._find_in(services, health_of, HEALTHS, self.health, self.sort)
 
 
@@ -200,9 +206,9 @@ class JobSearch(Search, parsing.AcrossProjects):
     #: Only jobs whose `owner` is the token with this name.
     owner: paging.Text = ""
 
-    async def find(self, request: Request) -> _Found[JobSummary]:
+    async def find(self, request: Request) -> _SearchResult[JobSummary]:
         """Search the cached list of jobs, which may be a second or two old."""
-        jobs = lists_of(request, self).jobs
+        jobs = view_for_listing(request, self).jobs
         return await self._find_in(
             jobs, job_state, get_args(JobState), self.state, self.sort, self.owner
         )
@@ -213,7 +219,7 @@ def job_state(job: JobSummary) -> JobState:
     return job["run"]["state"] if job["run"] else "scheduled"
 
 
-def _activity(job: Any) -> tuple[int, int]:
+def _activity_sort_key(job: Any) -> tuple[int, int]:
     run = job["run"]
     if run is None:
         return 3, 0

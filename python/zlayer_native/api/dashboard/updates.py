@@ -135,7 +135,7 @@ class Changes:
         return self._map
 
 
-def is_news(update: DashboardUpdate) -> bool:
+def contains_changes(update: DashboardUpdate) -> bool:
     """Return whether an update contains any change besides its summary."""
     has_changes = update["nodes_changed"] or update["jobs"] or update["services"] != []
     return has_changes or bool(update["events"])

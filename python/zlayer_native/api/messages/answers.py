@@ -41,6 +41,6 @@ class Unavailable(Json[T]):
     status = 503
 
 
-def narrowed(kind: type[T], document: Mapping[str, Any]) -> T:
+def pick_fields(kind: type[T], document: Mapping[str, Any]) -> T:
     """Return those fields of a document that the `TypedDict` `kind` has."""
     return cast("T", {key: value for key, value in document.items() if key in kind.__annotations__})

@@ -8,7 +8,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 
-def unless_known(request: Request, response: Response) -> Response:
+def conditional_response(request: Request, response: Response) -> Response:
     """Add an `ETag` to a response, and return 304 instead if `If-None-Match` matches it."""
     tag = f'"{hashlib.blake2b(response.body, digest_size=12).hexdigest()}"'
     response.headers["etag"] = tag

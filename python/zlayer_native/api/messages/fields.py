@@ -108,7 +108,7 @@ def expected(text: str, prefix: str = "") -> PydanticCustomError:
     )
 
 
-def _only(is_valid: Callable[[str], bool]) -> AfterValidator:
+def _validator_from(is_valid: Callable[[str], bool]) -> AfterValidator:
     def check(text: str) -> str:
         if not is_valid(text):
             raise ValueError
@@ -117,13 +117,13 @@ def _only(is_valid: Callable[[str], bool]) -> AfterValidator:
     return AfterValidator(check)
 
 
-def _unique(keys: list[str]) -> list[str]:
+def _check_unique(keys: list[str]) -> list[str]:
     if len(set(keys)) != len(keys):
         raise ValueError
     return keys
 
 
-def _address(text: str) -> str:
+def _parse_dial_address(text: str) -> str:
     try:
         return addresses.parse_dial(text)
     except ValueError as error:
@@ -135,25 +135,25 @@ SomeOf = list[Annotated[_Words, _OneOf()]]
 Switch = Annotated[bool, Strict(), Expected("true or false")]
 Name = Annotated[
     str,
-    _only(labels.is_name),
+    _validator_from(labels.is_name),
     Field(json_schema_extra={"pattern": f"^{labels.NAME_PATTERN}$"}),
     Expected(labels.NAME_EXPECTED),
 ]
 ProjectName = Annotated[
     str,
-    _only(projects.is_project_name),
+    _validator_from(projects.is_project_name),
     Field(json_schema_extra={"pattern": f"^{projects.PROJECT_PATTERN}$"}),
     Expected(projects.PROJECT_EXPECTED),
 ]
 NameOrEmpty = Annotated[
     str,
-    _only(lambda text: not text or labels.is_name(text)),
+    _validator_from(lambda text: not text or labels.is_name(text)),
     Field(json_schema_extra={"pattern": f"^({labels.NAME_PATTERN})?$"}),
     Expected(labels.NAME_EXPECTED),
 ]
 QualifiedOrEmpty = Annotated[
     str,
-    _only(lambda text: not text or projects.is_qualified(text)),
+    _validator_from(lambda text: not text or projects.is_qualified(text)),
     Field(
         json_schema_extra={
             "pattern": rf"^(({projects.PROJECT_PATTERN}\.\.)?{labels.NAME_PATTERN})?$"
@@ -161,8 +161,8 @@ QualifiedOrEmpty = Annotated[
     ),
     Expected(labels.NAME_EXPECTED),
 ]
-LabelKey = Annotated[str, _only(labels.is_label_key), Expected(labels.KEY_EXPECTED)]
-LabelValue = Annotated[str, _only(labels.is_label_value), Expected(labels.VALUE_EXPECTED)]
+LabelKey = Annotated[str, _validator_from(labels.is_label_key), Expected(labels.KEY_EXPECTED)]
+LabelValue = Annotated[str, _validator_from(labels.is_label_value), Expected(labels.VALUE_EXPECTED)]
 Labels = Annotated[
     dict[LabelKey, LabelValue],
     Field(max_length=labels.LABELS_MAX),
@@ -171,13 +171,15 @@ Labels = Annotated[
 LabelKeys = Annotated[
     list[LabelKey],
     Field(max_length=labels.LABELS_MAX, json_schema_extra={"uniqueItems": True}),
-    AfterValidator(_unique),
+    AfterValidator(_check_unique),
     Expected(f"a list of at most {labels.LABELS_MAX} label keys, each once"),
 ]
 Grants = Annotated[
-    list[Annotated[str, _only(grants.is_grant), Expected(grants.GRANT_EXPECTED)]],
+    list[Annotated[str, _validator_from(grants.is_grant), Expected(grants.GRANT_EXPECTED)]],
     Field(max_length=grants.GRANTS_MAX, json_schema_extra={"uniqueItems": True}),
-    AfterValidator(_unique),
+    AfterValidator(_check_unique),
     Expected(f"a list of at most {grants.GRANTS_MAX} grants, each once"),
 ]
-DialAddress = Annotated[Annotated[str, Expected(addresses.EXPECTED_DIAL)], AfterValidator(_address)]
+DialAddress = Annotated[
+    Annotated[str, Expected(addresses.EXPECTED_DIAL)], AfterValidator(_parse_dial_address)
+]

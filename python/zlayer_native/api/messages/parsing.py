@@ -74,15 +74,15 @@ def read_query(request: Request, model: type[M]) -> M:
         kind = fields[name].annotation
         if get_origin(kind) is list:
             (item,) = get_args(kind)
-            values.setdefault(name, []).append(_value(text, (item, *get_args(item))))
+            values.setdefault(name, []).append(_convert_query_value(text, (item, *get_args(item))))
         elif name in values:
             raise invalid_field(name, "given twice")
         else:
-            values[name] = _value(text, (kind, *get_args(kind)))
-    return _checked(model, values)
+            values[name] = _convert_query_value(text, (kind, *get_args(kind)))
+    return _validate_model(model, values)
 
 
-def _value(text: str, kinds: tuple[Any, ...]) -> object:
+def _convert_query_value(text: str, kinds: tuple[Any, ...]) -> object:
     """Convert the text to one of these types if possible; otherwise return it unchanged."""
     if bool in kinds:
         return _SWITCH.get(text, text)
@@ -97,10 +97,10 @@ async def read_body(request: Request, model: type[M]) -> M:
     check_fields(document, *fields)
     # A missing field is validated as null, so that its error says what was expected.
     missing = {name: None for name, field in fields.items() if field.is_required()}
-    return _checked(model, missing | document)
+    return _validate_model(model, missing | document)
 
 
-def _checked(model: type[M], document: dict[str, Any]) -> M:
+def _validate_model(model: type[M], document: dict[str, Any]) -> M:
     try:
         return model.model_validate(document)
     except ValidationError as error:
@@ -124,7 +124,9 @@ async def read_object(request: Request) -> dict[str, Any]:
     try:
         # Decode first: given bytes, the parser would also accept UTF-16 and byte order marks.
         text = content.decode() or "{}"
-        document = json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
+        document = json.loads(
+            text, object_pairs_hook=_dict_without_duplicates, parse_constant=_reject_constant
+        )
     except (ValueError, RecursionError):
         raise invalid_field("body", "expected a JSON object without duplicate keys") from None
     if not isinstance(document, dict):
@@ -141,12 +143,12 @@ def check_fields(document: dict[str, Any], *known: str) -> None:
             raise invalid_field(str(key)[:64], f"unknown field; valid fields: {', '.join(known)}")
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _dict_without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     document = dict(pairs)
     if len(document) != len(pairs):
         raise ValueError("a JSON key is given twice")
     return document
 
 
-def _no_constant(text: str) -> Any:
+def _reject_constant(text: str) -> Any:
     raise ValueError(text)

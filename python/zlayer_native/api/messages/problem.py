@@ -54,7 +54,7 @@ class Problem(Exception):
         super().__init__(detail)
         self.status = status
         self.code = code
-        self.detail = shown(detail, _DETAIL_CHARACTERS_MAX)
+        self.detail = sanitize_text(detail, _DETAIL_CHARACTERS_MAX)
         self.hint = hint
         self.revision: int | None = None
         self.field = ""
@@ -78,13 +78,13 @@ class Problem(Exception):
         if self.revision is not None:
             document["revision"] = self.revision
         if self.field:
-            document["field"] = shown(self.field, _DETAIL_CHARACTERS_MAX)
+            document["field"] = sanitize_text(self.field, _DETAIL_CHARACTERS_MAX)
         if advice := advice_in(self.detail):
             document["advice"] = advice
         return ProblemResponse(document, status_code=self.status, headers=headers)
 
 
-def shown(text: str, characters_max: int) -> str:
+def sanitize_text(text: str, characters_max: int) -> str:
     """Truncate untrusted text and escape unprintable characters, for logs and terminals.
 
     That includes lone surrogates, which JSON can contain but UTF-8 can't encode.

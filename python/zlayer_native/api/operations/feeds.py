@@ -20,7 +20,7 @@ _WAIT_SECS = 60.0
 _RETRY_SECS = 0.2
 
 
-async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]:
+async def watch_core_events(core: Server, after: int) -> AsyncGenerator[EventsPart]:
     """Yield the events above the revision `after`, for as long as the core runs.
 
     Raises:

@@ -85,7 +85,7 @@ async def pin_image(core: Server, spec: Any, actor: str, submission: Submission)
         )
         raise InvalidRequest(f"image_secret: {reason}", code="invalid")
     if not (nodes := _eligible_nodes(core, spec["place"])):
-        raise _unresolved(
+        raise _unresolved_image_error(
             f"no ready node that could run {name} has Podman and crun: install both and restart the"
             " daemon, whose log says what it lacks"
         )
@@ -96,7 +96,7 @@ async def pin_image(core: Server, spec: Any, actor: str, submission: Submission)
                 lookup.digests = await _ask_nodes(core, nodes, actor, name, login)
     except TimeoutError:
         reason = f"the registry of {name} did not answer within {IMAGE_LOOKUP_SECS} s"
-        raise _unresolved(reason) from None
+        raise _unresolved_image_error(reason) from None
     image["digests"] = {**lookup.digests}
     _check_architectures(core, image, spec["place"])
 
@@ -115,17 +115,17 @@ async def _ask_nodes(
             if error.code == "invalid":
                 raise InvalidRequest(f"image: {error}", code="invalid") from None
             reason = f"node {node['name']} can't look the tag up: {error}"
-    raise _unresolved(reason)
+    raise _unresolved_image_error(reason)
 
 
-def _unresolved(reason: str) -> Refused:
+def _unresolved_image_error(reason: str) -> Refused:
     return Refused(f"image: {reason}; {_ADVICE}", code="image_unresolved")
 
 
 def _check_architectures(core: Server, image: Any, place: Any) -> None:
     """Reject an image that no node can run, unless `arch` says to wait for such a node."""
     seen = set()
-    for page in _pages(core):
+    for page in _node_pages(core):
         seen |= {node["inventory"]["arch"] for node in page if node["inventory"]}
         if place["arch"] or seen & image["digests"].keys():
             return
@@ -137,7 +137,7 @@ def _check_architectures(core: Server, image: Any, place: Any) -> None:
     )
 
 
-def _pages(core: Server, **query: Any) -> Iterator[list[Any]]:
+def _node_pages(core: Server, **query: Any) -> Iterator[list[Any]]:
     after = 0
     while page := parse(core.nodes(cast("Any", query | {"after_id": after})))["items"]:
         yield page
@@ -147,7 +147,7 @@ def _pages(core: Server, **query: Any) -> Iterator[list[Any]]:
 def _eligible_nodes(core: Server, place: Any) -> list[Any]:
     """Return some nodes that could run the service. No other node may see its registry login."""
     selector = ",".join(filter(None, (place["selector"], _project_selector(core))))
-    for page in _pages(core, states=["Ready"], selector=selector):
+    for page in _node_pages(core, states=["Ready"], selector=selector):
         eligible = [
             node
             for node in page

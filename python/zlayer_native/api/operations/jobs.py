@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.account_notes import account_notes, stop_notes
 from zlayer_native.api.operations.images import keep_digests
-from zlayer_native.api.operations.services import NO_MEMBER, Member, ServiceOperations, noted
+from zlayer_native.api.operations.services import (
+    NO_MEMBER,
+    Member,
+    ServiceOperations,
+    with_version_note,
+)
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.generated.jobs import JobsQuery, JobSummary, JobView
 from zlayer_native.model.generated.services import ReasonCount, RevivedRun, Verb
@@ -73,7 +78,7 @@ class JobOperations:
         `only` limits the job's run to some of its tasks. It has the format that `only_text`
         returns.
         """
-        spec = noted(job_to_spec(job), note)
+        spec = with_version_note(job_to_spec(job), note)
         await keep_digests(cast("Server", self.core), job, spec)
         if only is not None and (job_spec := spec.get("job")):
             job_spec["only"] = only_to_spec(only)
@@ -100,7 +105,7 @@ class JobOperations:
         With `tasks`, such as `3,5-7`, cancel only these, of that run or the newest.
         """
         if tasks is not None:
-            ranges = task_ranges.parsed(tasks)
+            ranges = task_ranges.parse_ranges(tasks)
             return await self._change(
                 {"job": {"cancel_tasks": {"run": run, "tasks": ranges, "now": now}}}
             )
@@ -110,7 +115,7 @@ class JobOperations:
 
     async def requeue(self, run: int | None, tasks: str | None = None) -> JobChanged:
         """Interrupt the running tasks of a run, or of the newest; with `tasks`, only these."""
-        ranges = None if tasks is None else task_ranges.parsed(tasks)
+        ranges = None if tasks is None else task_ranges.parse_ranges(tasks)
         return await self._change({"job": {"requeue": {"run": run, "tasks": ranges}}})
 
     async def retry(self, run: int | None) -> JobChanged:

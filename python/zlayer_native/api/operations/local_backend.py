@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, cast
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.applications import ApplicationOperations
 from zlayer_native.api.operations.artifacts import ArtifactOperations
-from zlayer_native.api.operations.feeds import events_of_core, services_of_core
+from zlayer_native.api.operations.feeds import services_of_core, watch_core_events
 from zlayer_native.api.operations.jobs import JobOperations, read_job
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.nodes import NodeOperations
@@ -238,7 +238,7 @@ class LocalBackend:
         return dict(json.loads(self._core.events(after, limit)))
 
     def event_news(self, after: int) -> AsyncGenerator[EventsPart]:
-        return events_of_core(self._core, after)
+        return watch_core_events(self._core, after)
 
 
 async def _read_in_thread(chunks: Iterator[bytes]) -> AsyncIterator[bytes]:

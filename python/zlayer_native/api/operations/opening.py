@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.errors import FeatureLevelTooLow, Refused
 from zlayer_native.model.streams.socket_stream import SocketStream
-from zlayer_native.model.streams.stream import Stream, broken
+from zlayer_native.model.streams.stream import Stream, broken_stream_error
 from zlayer_native.system.time_limits import time_limit
 
 if TYPE_CHECKING:
@@ -56,7 +56,9 @@ async def open_stream(
                 {"open_stream": {"node_id": node_id, "server": core.node_id, "id": number}}
             )
             if is_supported is None:
-                raise broken("its worker is not connected, or only to a server before 0.2.0")
+                raise broken_stream_error(
+                    "its worker is not connected, or only to a server before 0.2.0"
+                )
             if not is_supported:
                 raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
             acceptance, _ = await stream.receive()
@@ -69,7 +71,9 @@ async def open_stream(
     except BaseException as error:
         stream.close()
         if isinstance(error, TimeoutError):
-            raise broken(f"its worker did not answer within {_OPEN_SECS:g} s") from None
+            raise broken_stream_error(
+                f"its worker did not answer within {_OPEN_SECS:g} s"
+            ) from None
         raise
     return stream
 

@@ -68,7 +68,7 @@ async def service_parts(
                 yield last
             raise
         finally:
-            _drop(polling)
+            _discard_task(polling)
 
 
 async def run_parts(core: Server, name: str, position: Position) -> AsyncGenerator[RunOutput]:
@@ -108,7 +108,7 @@ async def run_parts(core: Server, name: str, position: Position) -> AsyncGenerat
                     job = polling.result()
                     polling = start(poll(job))
         finally:
-            _drop(polling)
+            _discard_task(polling)
 
 
 def _has_more(part: Output) -> bool:
@@ -118,7 +118,7 @@ def _has_more(part: Output) -> bool:
     )
 
 
-def _drop(task: asyncio.Task[Any]) -> None:
+def _discard_task(task: asyncio.Task[Any]) -> None:
     if not task.cancel() and not task.cancelled():
         task.exception()  # Mark the exception as retrieved.
 

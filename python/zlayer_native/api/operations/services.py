@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
 
 
-def noted(spec: Spec, note: VersionNote | None) -> Spec:
+def with_version_note(spec: Spec, note: VersionNote | None) -> Spec:
     """Return `spec` with the version's `note` added. An empty note is not added."""
     return {**spec, "note": note} if note and any(note.values()) else spec
 
@@ -55,7 +55,7 @@ class ServiceOperations:
 
     async def apply(self, service: Service, note: VersionNote | None = None) -> ServiceChanged:
         """Create or update the service; the result's notes include advice on the declaration."""
-        spec = noted(to_spec(service), note)
+        spec = with_version_note(to_spec(service), note)
         await keep_digests(cast("Server", self.core), service, spec)
         result = await self.change({"apply": {"replicas": service.replicas, "spec": spec}})
         notes = [*advise(service), *account_notes(self.core, service, self.member.user)]

@@ -29,7 +29,12 @@ from zlayer_native.errors import (
 )
 from zlayer_native.model.scalars.projects import DEFAULT, qualify
 from zlayer_native.model.scalars.volume_names import is_shared, shared_key, volume_name
-from zlayer_native.model.streams.stream import ALIVE_SECS, Stream, broken, opened
+from zlayer_native.model.streams.stream import (
+    ALIVE_SECS,
+    Stream,
+    broken_stream_error,
+    unpack_or_raise,
+)
 from zlayer_native.system.supervision import start
 from zlayer_native.system.time_limits import time_limit
 
@@ -78,9 +83,11 @@ async def receive(stream: Stream) -> tuple[Head, bytes]:
     while True:
         try:
             async with time_limit(_SILENCE_SECS):
-                head, data = opened(await stream.receive_frame())
+                head, data = unpack_or_raise(await stream.receive_frame())
         except TimeoutError:
-            raise broken(f"its worker has been silent for {_SILENCE_SECS:g} s") from None
+            raise broken_stream_error(
+                f"its worker has been silent for {_SILENCE_SECS:g} s"
+            ) from None
         if head:
             return head, data
 

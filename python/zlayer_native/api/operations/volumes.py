@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.workload.workload import Workload
 
 #: Maximum number of workers that are queried concurrently.
-_ASKED_MAX = 32
+_CONCURRENT_WORKERS_MAX = 32
 #: Maximum number of volumes in one request to a worker.
 _NAMES_MAX = 200
 #: Time limit for measuring all volumes.
@@ -109,7 +109,9 @@ class VolumeRemoved(TypedDict):
     data_deleted: bool
 
 
-def _located(service: str, slot: int, volume: str, node_id: int, node: str | None) -> _Located:
+def _location_fields(
+    service: str, slot: int, volume: str, node_id: int, node: str | None
+) -> _Located:
     return {
         "name": volume_name(service, slot, volume),
         "project": project_of(service),
@@ -125,9 +127,9 @@ def _located(service: str, slot: int, volume: str, node_id: int, node: str | Non
     }
 
 
-def _found(found: FoundCopy) -> FoundVolume:
+def _describe_found_copy(found: FoundCopy) -> FoundVolume:
     copy = found["copy"]
-    located = _located(
+    located = _location_fields(
         copy["service"], copy["slot"], copy["name"], found["node_id"], found["node_name"]
     )
     if copy.get("is_staged"):
@@ -153,7 +155,7 @@ class VolumeOperations:
     def _slot(self, name: str, project: str | None = None) -> Slot:
         return Slot(self.core, self.actor, project or self.scope or DEFAULT, name)
 
-    def _on_disk(self, volume: _Located) -> str:
+    def _name_on_worker(self, volume: _Located) -> str:
         """Return the name by which a volume's worker knows it."""
         return self._slot(volume["name"], volume["project"]).qualified(volume["volume"])
 
@@ -164,14 +166,14 @@ class VolumeOperations:
         found: list[FoundVolume] = []
         try:
             disks = await self.core.admin_request({"volumes": {}})
-            missing, found = {*disks["missing"]}, [*map(_found, disks["found"])]
+            missing, found = {*disks["missing"]}, [*map(_describe_found_copy, disks["found"])]
         except ZLayerError:
             if parse(self.core.status())["feature_level"]["level"] >= _DISKS_LEVEL:
                 raise
         recorded = parse(self.core.within(self.scope).volumes())
         items: list[VolumeSummary] = [
             {
-                **_located(
+                **_location_fields(
                     volume["service"],
                     volume["slot"],
                     volume["name"],
@@ -230,7 +232,7 @@ class VolumeOperations:
         for volume in volumes:
             if volume["node"] is not None:
                 by_node.setdefault(volume["node_id"], []).append(volume)
-        slots = asyncio.Semaphore(_ASKED_MAX)
+        slots = asyncio.Semaphore(_CONCURRENT_WORKERS_MAX)
 
         async def ask(batch: list[VolumeSummary | FoundVolume]) -> None:
             try:
@@ -245,7 +247,7 @@ class VolumeOperations:
         await asyncio.gather(*map(ask, by_node.values()))
 
     async def _measure(self, batch: list[VolumeSummary | FoundVolume]) -> None:
-        names = [*map(self._on_disk, batch)]
+        names = [*map(self._name_on_worker, batch)]
         with await open_stream(self.core, batch[0]["node_id"], VOLUMES_KIND) as stream:
             await stream.send(
                 {"measure": names, "ids": [volume.get("copy_id", 0) for volume in batch]}
@@ -307,7 +309,7 @@ class VolumeOperations:
                 code="refused",
             ) from None
         with stream:
-            await stream.send({"remove": self._on_disk(volume), "id": copy_id})
+            await stream.send({"remove": self._name_on_worker(volume), "id": copy_id})
             return bool((await stream.receive())[0]["removed"])
 
     async def _remove_found(self, name: str, node: int | str) -> VolumeRemoved:

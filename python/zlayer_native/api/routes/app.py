@@ -59,8 +59,8 @@ from zlayer_native.api.stale_proxies import ROUTES_PATH
 from zlayer_native.api.ui.files import PageFiles
 
 #: Route constructors that accept project tokens, which a plain `ApiRoute` rejects.
-_in_project = partial(ApiRoute, reach=Reach.PROJECT)
-_shared = partial(ApiRoute, reach=Reach.SHARED)
+_project_route = partial(ApiRoute, reach=Reach.PROJECT)
+_shared_route = partial(ApiRoute, reach=Reach.SHARED)
 
 
 def create_app(
@@ -108,24 +108,26 @@ def create_app(
         ApiRoute("GET", "/", None, document.index, Reads.NOTHING),
         ApiRoute("GET", "/health", None, overview.health, Reads.NOTHING),
         ApiRoute("GET", "/readyz", None, overview.ready, Reads.NOTHING),
-        _in_project("GET", "/metrics", Scope.MONITOR, overview.metrics, Reads.LOCAL),
-        _in_project(
+        _project_route("GET", "/metrics", Scope.MONITOR, overview.metrics, Reads.LOCAL),
+        _project_route(
             "GET",
             "/metrics/usage",
             Scope.MONITOR,
             Usages(core, options).metrics,
             Reads.LINEARIZABLE,
         ),
-        _shared("GET", "/api/v1/openapi.json", Scope.READ, document.openapi, Reads.NOTHING),
-        _in_project("GET", "/api/v1/status", Scope.MONITOR, overview.status, Reads.SELECTABLE),
-        _in_project(
+        _shared_route("GET", "/api/v1/openapi.json", Scope.READ, document.openapi, Reads.NOTHING),
+        _project_route("GET", "/api/v1/status", Scope.MONITOR, overview.status, Reads.SELECTABLE),
+        _project_route(
             "GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health, Reads.LEADER_FIRST
         ),
-        _in_project(
+        _project_route(
             "GET", f"{cluster}/nodes", Scope.READ, nodes.index, Reads.SELECTABLE, grant=read_nodes
         ),
-        _in_project("GET", node, Scope.READ, nodes.show, Reads.SELECTABLE, grant=read_nodes),
-        _in_project("GET", f"{node}/checks", Scope.READ, Checks(core, options).show, Reads.LOCAL),
+        _project_route("GET", node, Scope.READ, nodes.show, Reads.SELECTABLE, grant=read_nodes),
+        _project_route(
+            "GET", f"{node}/checks", Scope.READ, Checks(core, options).show, Reads.LOCAL
+        ),
         ApiRoute("DELETE", node, Scope.OPERATE, nodes.remove),
         ApiRoute("PUT", f"{node}/drain", Scope.OPERATE, nodes.drain),
         ApiRoute("POST", f"{cluster}/drain-preview", Scope.OPERATE, nodes.preview_drain),
@@ -135,7 +137,7 @@ def create_app(
         ApiRoute("POST", f"{node}/choose", Scope.ADMIN, nodes.choose_machine),
         ApiRoute("PUT", f"{node}/grants", Scope.ADMIN, nodes.grant),
         ApiRoute("GET", f"{cluster}/clients", Scope.READ, nodes.clients, Reads.SELECTABLE),
-        _in_project(
+        _project_route(
             "GET",
             f"{cluster}/events",
             Scope.READ,
@@ -160,9 +162,9 @@ def create_app(
         ApiRoute("POST", f"{cluster}/api-tokens", Scope.ADMIN, api_tokens.create),
         ApiRoute("POST", f"{cluster}/api-tokens/{{name}}/rotate", Scope.ADMIN, api_tokens.rotate),
         ApiRoute("DELETE", f"{cluster}/api-tokens/{{name}}", Scope.ADMIN, api_tokens.revoke),
-        _shared("GET", "/api/v1/projects", Scope.READ, projects.index, Reads.LINEARIZABLE),
+        _shared_route("GET", "/api/v1/projects", Scope.READ, projects.index, Reads.LINEARIZABLE),
         ApiRoute("POST", "/api/v1/projects", Scope.ADMIN, projects.create),
-        _shared("GET", project, Scope.READ, projects.show, Reads.LINEARIZABLE),
+        _shared_route("GET", project, Scope.READ, projects.show, Reads.LINEARIZABLE),
         ApiRoute("PUT", project, Scope.ADMIN, projects.update),
         ApiRoute("DELETE", project, Scope.ADMIN, projects.remove),
         ApiRoute("GET", f"{cluster}/ca", Scope.READ, authority.show, Reads.SELECTABLE),
@@ -170,7 +172,7 @@ def create_app(
         ApiRoute("POST", f"{cluster}/ca/advance", Scope.ADMIN, authority.advance),
         ApiRoute("DELETE", f"{cluster}/ca/rotation", Scope.ADMIN, authority.cancel),
         ApiRoute("GET", f"{cluster}/certificates", Scope.READ, certificates.index, Reads.LOCAL),
-        _shared("GET", f"{raft}/peers", Scope.MONITOR, servers.index, Reads.LEADER_FIRST),
+        _shared_route("GET", f"{raft}/peers", Scope.MONITOR, servers.index, Reads.LEADER_FIRST),
         ApiRoute("POST", f"{raft}/peers", Scope.ADMIN, servers.add),
         ApiRoute("DELETE", f"{raft}/peers/{{server_id}}", Scope.ADMIN, servers.remove),
         ApiRoute("POST", f"{raft}/leader", Scope.OPERATE, servers.transfer),
@@ -179,7 +181,7 @@ def create_app(
         ),
         ApiRoute("PUT", f"{raft}/feature-level", Scope.ADMIN, servers.hold_feature_level),
         ApiRoute("GET", f"{raft}/snapshot", Scope.ADMIN, servers.snapshot, Reads.LINEARIZABLE),
-        _shared(
+        _shared_route(
             "GET",
             "/api/v1/values",
             Scope.OPERATE,
@@ -187,8 +189,8 @@ def create_app(
             Reads.LINEARIZABLE,
             grant=needed_grants.read_values,
         ),
-        _shared("POST", "/api/v1/values", Scope.OPERATE, values.transact),
-        _shared(
+        _shared_route("POST", "/api/v1/values", Scope.OPERATE, values.transact),
+        _shared_route(
             "GET",
             value,
             Scope.OPERATE,
@@ -196,13 +198,15 @@ def create_app(
             Reads.LINEARIZABLE,
             grant=needed_grants.read_value,
         ),
-        _shared("PUT", value, Scope.OPERATE, values.put, grant=needed_grants.write_value),
-        _shared("DELETE", value, Scope.OPERATE, values.delete, grant=needed_grants.write_value),
-        _shared("GET", "/api/v1/locks", Scope.READ, locks.index, Reads.SELECTABLE),
-        _shared("POST", lock, Scope.OPERATE, locks.acquire, grant=needed_grants.take_lock),
-        _shared("PUT", lock, Scope.OPERATE, locks.renew, grant=needed_grants.take_lock),
-        _shared("DELETE", lock, Scope.OPERATE, locks.release, grant=needed_grants.take_lock),
-        _in_project(
+        _shared_route("PUT", value, Scope.OPERATE, values.put, grant=needed_grants.write_value),
+        _shared_route(
+            "DELETE", value, Scope.OPERATE, values.delete, grant=needed_grants.write_value
+        ),
+        _shared_route("GET", "/api/v1/locks", Scope.READ, locks.index, Reads.SELECTABLE),
+        _shared_route("POST", lock, Scope.OPERATE, locks.acquire, grant=needed_grants.take_lock),
+        _shared_route("PUT", lock, Scope.OPERATE, locks.renew, grant=needed_grants.take_lock),
+        _shared_route("DELETE", lock, Scope.OPERATE, locks.release, grant=needed_grants.take_lock),
+        _project_route(
             "GET",
             "/api/v1/services",
             Scope.READ,
@@ -210,10 +214,10 @@ def create_app(
             Reads.LINEARIZABLE,
             grant=read_services,
         ),
-        _in_project(
+        _project_route(
             "GET", service, Scope.READ, services.show, Reads.LINEARIZABLE, grant=read_services
         ),
-        _in_project(
+        _project_route(
             "GET",
             f"{service}/endpoints",
             Scope.MONITOR,
@@ -221,7 +225,7 @@ def create_app(
             Reads.FEED,
             grant=read_services,
         ),
-        _in_project(
+        _project_route(
             "GET",
             "/api/v1/discovery/prometheus",
             Scope.MONITOR,
@@ -230,80 +234,80 @@ def create_app(
             grant=read_services,
         ),
         # Audited, because a program's output may contain secrets.
-        _in_project(
+        _project_route(
             "GET", f"{service}/logs", Scope.READ, logs.show, Reads.LINEARIZABLE, is_audited=True
         ),
-        _in_project(
+        _project_route(
             "GET", f"{service}/versions/{{version}}", Scope.READ, services.version, Reads.LOCAL
         ),
-        _in_project("PUT", service, Scope.OPERATE, services.apply),
-        _in_project("DELETE", service, Scope.OPERATE, services.remove),
-        _in_project("POST", f"{service}/scale", Scope.OPERATE, services.scale),
-        _in_project("POST", "/api/v1/internal/scale", Scope.OPERATE, services.scale_named),
-        _in_project("POST", f"{service}/restart", Scope.OPERATE, services.restart),
-        _in_project("POST", f"{service}/stop", Scope.OPERATE, services.stop),
-        _in_project("POST", f"{service}/start", Scope.OPERATE, services.start),
-        _in_project("POST", f"{service}/pause", Scope.OPERATE, services.pause),
-        _in_project("POST", f"{service}/resume", Scope.OPERATE, services.resume),
-        _in_project("POST", f"{service}/rollback", Scope.OPERATE, services.roll_back),
-        _in_project("POST", f"{service}/rebalance", Scope.OPERATE, services.rebalance),
-        _in_project("GET", "/api/v1/jobs", Scope.READ, jobs.index, Reads.LINEARIZABLE),
-        _in_project("GET", job, Scope.READ, jobs.show, Reads.LINEARIZABLE),
-        _in_project(
+        _project_route("PUT", service, Scope.OPERATE, services.apply),
+        _project_route("DELETE", service, Scope.OPERATE, services.remove),
+        _project_route("POST", f"{service}/scale", Scope.OPERATE, services.scale),
+        _project_route("POST", "/api/v1/internal/scale", Scope.OPERATE, services.scale_named),
+        _project_route("POST", f"{service}/restart", Scope.OPERATE, services.restart),
+        _project_route("POST", f"{service}/stop", Scope.OPERATE, services.stop),
+        _project_route("POST", f"{service}/start", Scope.OPERATE, services.start),
+        _project_route("POST", f"{service}/pause", Scope.OPERATE, services.pause),
+        _project_route("POST", f"{service}/resume", Scope.OPERATE, services.resume),
+        _project_route("POST", f"{service}/rollback", Scope.OPERATE, services.roll_back),
+        _project_route("POST", f"{service}/rebalance", Scope.OPERATE, services.rebalance),
+        _project_route("GET", "/api/v1/jobs", Scope.READ, jobs.index, Reads.LINEARIZABLE),
+        _project_route("GET", job, Scope.READ, jobs.show, Reads.LINEARIZABLE),
+        _project_route(
             "GET", f"{job}/logs", Scope.READ, jobs.logs, Reads.LINEARIZABLE, is_audited=True
         ),
-        _in_project("PUT", job, Scope.OPERATE, jobs.apply),
-        _in_project("DELETE", job, Scope.OPERATE, jobs.remove),
-        _in_project("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
-        _in_project("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
-        _in_project("POST", f"{job}/requeue", Scope.OPERATE, jobs.requeue),
-        _in_project("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
-        _in_project("POST", f"{job}/fetched", Scope.OPERATE, jobs.fetched),
-        _in_project(
+        _project_route("PUT", job, Scope.OPERATE, jobs.apply),
+        _project_route("DELETE", job, Scope.OPERATE, jobs.remove),
+        _project_route("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
+        _project_route("POST", f"{job}/cancel", Scope.OPERATE, jobs.cancel),
+        _project_route("POST", f"{job}/requeue", Scope.OPERATE, jobs.requeue),
+        _project_route("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
+        _project_route("POST", f"{job}/fetched", Scope.OPERATE, jobs.fetched),
+        _project_route(
             "GET", "/api/v1/applications", Scope.READ, applications.index, Reads.LINEARIZABLE
         ),
-        _in_project("GET", application, Scope.READ, applications.show, Reads.LINEARIZABLE),
-        _in_project("DELETE", application, Scope.OPERATE, applications.remove),
-        _in_project("POST", f"{application}/releases", Scope.OPERATE, applications.release),
-        _in_project("POST", f"{application}/rollback", Scope.OPERATE, applications.roll_back),
-        _in_project(
+        _project_route("GET", application, Scope.READ, applications.show, Reads.LINEARIZABLE),
+        _project_route("DELETE", application, Scope.OPERATE, applications.remove),
+        _project_route("POST", f"{application}/releases", Scope.OPERATE, applications.release),
+        _project_route("POST", f"{application}/rollback", Scope.OPERATE, applications.roll_back),
+        _project_route(
             "GET", "/api/v1/sources/{name}", Scope.READ, applications.sources, Reads.LINEARIZABLE
         ),
-        _in_project("GET", "/api/v1/queue", Scope.READ, queue, Reads.LINEARIZABLE),
-        _in_project("GET", "/api/v1/accounting", Scope.READ, accounting, Reads.LINEARIZABLE),
-        _in_project(
+        _project_route("GET", "/api/v1/queue", Scope.READ, queue, Reads.LINEARIZABLE),
+        _project_route("GET", "/api/v1/accounting", Scope.READ, accounting, Reads.LINEARIZABLE),
+        _project_route(
             "GET", "/api/v1/usage", Scope.READ, Usages(core, options).index, Reads.LINEARIZABLE
         ),
-        _in_project("GET", "/api/v1/artifacts", Scope.READ, artifacts.index, Reads.LINEARIZABLE),
-        _in_project("GET", artifact, Scope.OPERATE, artifacts.download, Reads.LOCAL),
-        _in_project("PUT", artifact, Scope.OPERATE, artifacts.upload),
-        _in_project("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
-        _in_project(
+        _project_route("GET", "/api/v1/artifacts", Scope.READ, artifacts.index, Reads.LINEARIZABLE),
+        _project_route("GET", artifact, Scope.OPERATE, artifacts.download, Reads.LOCAL),
+        _project_route("PUT", artifact, Scope.OPERATE, artifacts.upload),
+        _project_route("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
+        _project_route(
             "GET", ROUTES_PATH, Scope.MONITOR, traefik.show, Reads.CACHED, grant=read_services
         ),
-        _in_project(
+        _project_route(
             "GET", "/api/v1/routes", Scope.READ, traefik.index, Reads.CACHED, grant=read_services
         ),
-        _in_project(
+        _project_route(
             "GET", "/api/v1/discovery/servers", Scope.MONITOR, traefik.servers, Reads.LOCAL
         ),
-        _in_project("GET", "/api/v1/volumes", Scope.READ, volumes.index, Reads.LINEARIZABLE),
-        _in_project(
+        _project_route("GET", "/api/v1/volumes", Scope.READ, volumes.index, Reads.LINEARIZABLE),
+        _project_route(
             "GET", "/api/v1/volumes/{volume}", Scope.READ, volumes.show, Reads.LINEARIZABLE
         ),
-        _in_project("DELETE", "/api/v1/volumes/{volume}", Scope.OPERATE, volumes.remove),
-        _in_project("POST", "/api/v1/volumes/{volume}/move", Scope.OPERATE, volumes.move),
-        _in_project("POST", "/api/v1/volumes/{volume}/adopt", Scope.ADMIN, volumes.adopt),
-        _in_project("POST", "/api/v1/volume-checks", Scope.OPERATE, volumes.check),
+        _project_route("DELETE", "/api/v1/volumes/{volume}", Scope.OPERATE, volumes.remove),
+        _project_route("POST", "/api/v1/volumes/{volume}/move", Scope.OPERATE, volumes.move),
+        _project_route("POST", "/api/v1/volumes/{volume}/adopt", Scope.ADMIN, volumes.adopt),
+        _project_route("POST", "/api/v1/volume-checks", Scope.OPERATE, volumes.check),
         ApiRoute("POST", "/api/v1/cluster/volumes/adopt", Scope.ADMIN, volumes.adopt_all),
-        _in_project("GET", "/api/v1/secrets", Scope.READ, secrets.index, Reads.LINEARIZABLE),
-        _in_project("POST", "/api/v1/secrets", Scope.OPERATE, secrets.put_many),
-        _in_project("PUT", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.put),
-        _in_project("DELETE", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.remove),
+        _project_route("GET", "/api/v1/secrets", Scope.READ, secrets.index, Reads.LINEARIZABLE),
+        _project_route("POST", "/api/v1/secrets", Scope.OPERATE, secrets.put_many),
+        _project_route("PUT", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.put),
+        _project_route("DELETE", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.remove),
         ApiRoute("PUT", "/api/v1/log-level", Scope.ADMIN, levels.put),
-        _shared("POST", f"{SIGN_IN_PATH}/codes", Scope.READ, sign_in.new_code),
+        _shared_route("POST", f"{SIGN_IN_PATH}/codes", Scope.READ, sign_in.new_code),
         ApiRoute("POST", SIGN_IN_PATH, None, sign_in.use_code),
-        _in_project("GET", "/api/v1/whoami", Scope.NONE, sign_in.whoami, Reads.LOCAL),
+        _project_route("GET", "/api/v1/whoami", Scope.NONE, sign_in.whoami, Reads.LOCAL),
         *_dashboard_routes(core, dashboard, options),
     ]
     app = Starlette(
@@ -334,23 +338,25 @@ def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -
     nodes, services = dashboard_nodes, dashboard_services
     base = "/api/v1/dashboard"
     return [
-        _in_project("GET", f"{base}/summary", Scope.READ, cluster.summary, Reads.CACHED),
-        _in_project("GET", f"{base}/stream", Scope.READ, cluster.stream, Reads.CACHED),
-        _in_project("GET", f"{base}/history", Scope.READ, cluster.history, Reads.CACHED),
-        _in_project("GET", f"{base}/events", Scope.READ, DashboardEvents().index, Reads.LOCAL),
-        _in_project("GET", f"{base}/map", Scope.READ, nodes.map, Reads.CACHED),
-        _in_project("GET", f"{base}/nodes", Scope.READ, nodes.index, Reads.CACHED),
-        _in_project(
+        _project_route("GET", f"{base}/summary", Scope.READ, cluster.summary, Reads.CACHED),
+        _project_route("GET", f"{base}/stream", Scope.READ, cluster.stream, Reads.CACHED),
+        _project_route("GET", f"{base}/history", Scope.READ, cluster.history, Reads.CACHED),
+        _project_route("GET", f"{base}/events", Scope.READ, DashboardEvents().index, Reads.LOCAL),
+        _project_route("GET", f"{base}/map", Scope.READ, nodes.map, Reads.CACHED),
+        _project_route("GET", f"{base}/nodes", Scope.READ, nodes.index, Reads.CACHED),
+        _project_route(
             "GET", f"{base}/nodes/{{node_id}}/replicas", Scope.READ, nodes.replicas, Reads.CACHED
         ),
-        _in_project("GET", f"{base}/nodes/load", Scope.READ, nodes.load, Reads.CACHED),
-        _in_project(
+        _project_route("GET", f"{base}/nodes/load", Scope.READ, nodes.load, Reads.CACHED),
+        _project_route(
             "GET", f"{base}/nodes/{{node_id}}/history", Scope.READ, nodes.history, Reads.CACHED
         ),
-        _in_project("GET", f"{base}/services", Scope.READ, services.index, Reads.CACHED),
-        _in_project("GET", f"{base}/services/{{name}}", Scope.READ, services.show, Reads.CACHED),
-        _in_project("GET", f"{base}/services/{{name}}/why", Scope.READ, services.why, Reads.CACHED),
-        _in_project("GET", f"{base}/jobs", Scope.READ, dashboard_jobs.index, Reads.CACHED),
+        _project_route("GET", f"{base}/services", Scope.READ, services.index, Reads.CACHED),
+        _project_route("GET", f"{base}/services/{{name}}", Scope.READ, services.show, Reads.CACHED),
+        _project_route(
+            "GET", f"{base}/services/{{name}}/why", Scope.READ, services.why, Reads.CACHED
+        ),
+        _project_route("GET", f"{base}/jobs", Scope.READ, dashboard_jobs.index, Reads.CACHED),
     ]
 
 
@@ -363,11 +369,11 @@ async def _http_error(request: Request, error: Exception) -> Response:
         405: "this method is not allowed at this path",
     }.get(status, "the request can't be served")
     request.scope["state"]["code"] = code  # For the audit line.
-    headers = {"allow": _allowed(request)} if status == 405 else None
+    headers = {"allow": _allowed_methods(request)} if status == 405 else None
     return Problem(status, code, detail).response(headers)
 
 
-def _allowed(request: Request) -> str:
+def _allowed_methods(request: Request) -> str:
     """List all methods of the path. The router reports only those of the first match."""
     routes = (route for route in request.app.routes if isinstance(route, Route))
     matching = (route for route in routes if route.path_regex.match(request.scope["path"]))

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
-from zlayer_native.api.application_routes import dead_routes, mark_dead_routes
+from zlayer_native.api.application_routes import find_broken_routes, mark_broken_routes
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.problem import Problem
@@ -71,21 +71,21 @@ class Applications:
     ) -> Json[ApplicationsPage]:
         """List the applications, each with its health and its newest release."""
         is_all = access.lists_all(request, query)
-        caller, dead = _operations_for_caller(request), _dead_routes(request)
+        caller, dead = _operations_for_caller(request), _broken_routes(request)
         page, projects = await caller.listing(all_projects=is_all), {*map(project_of, dead)}
         for item in page["items"]:
             if (project := _project_of(request, item["name"])) in projects:
                 with contextlib.suppress(ZLayerError):  # It may have been removed since.
                     application = await caller.show(item["name"])  # The listing lacks the members.
-                    mark_dead_routes(application, project, dead)
+                    mark_broken_routes(application, project, dead)
                     item["verdict"] = application["verdict"]
         return Json(page)
 
     async def show(self, request: Request) -> Json[ApplicationView]:
         """Get an application with its kept releases, and its services and jobs."""
-        application = await _operations_for_caller(request).show(_name(request))
+        application = await _operations_for_caller(request).show(_application_name(request))
         project = _project_of(request, application["name"])
-        mark_dead_routes(application, project, _dead_routes(request))
+        mark_broken_routes(application, project, _broken_routes(request))
         published = published_ports(access.core(request).within(project), application["members"])
         return Json({**application, **published})
 
@@ -100,7 +100,7 @@ class Applications:
         if not 1 <= (count := len(body.declarations)) <= PARTS_MAX:
             reason = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
             raise parsing.invalid_field("declarations", reason)
-        declared = [*map(_declared, body.declarations)]
+        declared = [*map(_parse_declaration, body.declarations)]
         result = await _operations_for_caller(request).release(
             name,
             declared,
@@ -116,13 +116,17 @@ class Applications:
         """Make a release with the declarations of an earlier one. No job runs for it."""
         force = access.may_force(request, body.force)
         return Json(
-            await _operations_for_caller(request).roll_back(_name(request), body.to, force=force)
+            await _operations_for_caller(request).roll_back(
+                _application_name(request), body.to, force=force
+            )
         )
 
     async def remove(self, request: Request, query: Forcing) -> Json[ApplicationChanged]:
         """Delete an application, and remove its services and jobs. Volumes and secrets stay."""
         force = access.may_force(request, query.force)
-        return Json(await _operations_for_caller(request).remove(_name(request), force=force))
+        return Json(
+            await _operations_for_caller(request).remove(_application_name(request), force=force)
+        )
 
     async def sources(self, request: Request) -> Json[SourcesPage]:
         """List the services and jobs that were last applied with a `source` in this folder."""
@@ -136,17 +140,17 @@ def _operations_for_caller(request: Request) -> ApplicationOperations:
     return ApplicationOperations(access.core(request), caller, accounts.member(request))
 
 
-def _dead_routes(request: Request) -> dict[str, str]:
+def _broken_routes(request: Request) -> dict[str, str]:
     routes = parse(access.core(request).routes())["items"]
-    return dead_routes(routes, request.app.state.proxy_middlewares)
+    return find_broken_routes(routes, request.app.state.proxy_middlewares)
 
 
 def _project_of(request: Request, name: str) -> str:
     """Return the project of a name in a response. Within a project, names are unqualified."""
-    return access.named(request) or project_of(name)
+    return access.explicit_project(request) or project_of(name)
 
 
-def _name(request: Request) -> str:
+def _application_name(request: Request) -> str:
     name: str = request.path_params["name"]
     if not is_name(name):
         reason = f"there is no such application: a name must be {NAME_EXPECTED}"
@@ -154,7 +158,7 @@ def _name(request: Request) -> str:
     return name
 
 
-def _declared(document: dict[str, Any]) -> Workload:
+def _parse_declaration(document: dict[str, Any]) -> Workload:
     name = document.get("name")
     if not isinstance(name, str) or not is_name(name):
         raise parsing.invalid_field("declarations.name", f"expected {NAME_EXPECTED}")

@@ -10,7 +10,7 @@ from starlette.requests import Request
 
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
-from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.messages.answers import Json, pick_fields
 from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.protocol import Authority
@@ -142,4 +142,4 @@ class Ca(Handlers):
             "node_count": len(waiting["nodes"]),
             "tokens": waiting["tokens"],
         }
-        return narrowed(RotationAnswer, {**rotation, "missing": missing})
+        return pick_fields(RotationAnswer, {**rotation, "missing": missing})

@@ -67,17 +67,23 @@ class Certificates(Handlers):
         certificates that expire first are listed.
         """
         shown = await self._options.certificates()
-        nodes = _nodes(self._core, [])
-        clients = _members(lambda after: parse(self._core.clients(after, PAGE_MAX))["items"])
+        nodes = _node_expiries(self._core, [])
+        clients = _member_expiries(
+            lambda after: parse(self._core.clients(after, PAGE_MAX))["items"]
+        )
         members = [
-            _view("node", member, end) async for member, end in nodes if member["state"] != "Left"
+            _member_certificate_view("node", member, end)
+            async for member, end in nodes
+            if member["state"] != "Left"
         ]
-        members += [_view("client", member, end) async for member, end in clients]
+        members += [
+            _member_certificate_view("client", member, end) async for member, end in clients
+        ]
         first = heapq.nsmallest(query.limit, members, key=lambda view: view["not_after_ms"] or 0)
-        items = [*map(self._of_server, shown), *first]
+        items = [*map(self._server_certificate_view, shown), *first]
         return Json({"items": items, "left_out": len(members) - len(first)})
 
-    def _of_server(self, shown: ShownCertificate) -> CertificateView:
+    def _server_certificate_view(self, shown: ShownCertificate) -> CertificateView:
         end = shown.not_after
         renewed_by: RenewedBy = "operator"
         if shown.kind in ("server", "join") or shown.is_issued:
@@ -89,9 +95,9 @@ class Certificates(Handlers):
             "kind": shown.kind,
             "id": shown.server_id,
             "name": shown.name,
-            "not_after_ms": _ms(end),
+            "not_after_ms": _unix_ms(end),
             "renewed_by": renewed_by,
-            "renewed_ms": _ms(renewed),
+            "renewed_ms": _unix_ms(renewed),
             "error": shown.error,
         }
 
@@ -108,18 +114,20 @@ class NodeCertificates:
         """Return the expiry in Unix seconds, cached for some minutes; None without nodes."""
         if time.monotonic() > self._scanned_at + _SCAN_SECS:
             self._scanned_at = time.monotonic()
-            ends = [end async for _, end in _nodes(self._core, ["Ready", "Draining"])]
+            ends = [end async for _, end in _node_expiries(self._core, ["Ready", "Draining"])]
             self._first_ms = min(ends, default=None)
         return None if self._first_ms is None else self._first_ms / 1000
 
 
-def _nodes(core: Server, states: list[NodeState]) -> AsyncIterator[tuple[Node, int]]:
+def _node_expiries(core: Server, states: list[NodeState]) -> AsyncIterator[tuple[Node, int]]:
     """Yield the nodes in these states, or all nodes, each with its certificate's expiry."""
     wanted: NodesQuery = {"limit": PAGE_MAX, "states": states, "brief": True}
-    return _members(lambda after: parse(core.nodes({**wanted, "after_id": after}))["items"])
+    return _member_expiries(lambda after: parse(core.nodes({**wanted, "after_id": after}))["items"])
 
 
-async def _members(read: Callable[[int], list[_Member]]) -> AsyncIterator[tuple[_Member, int]]:
+async def _member_expiries(
+    read: Callable[[int], list[_Member]],
+) -> AsyncIterator[tuple[_Member, int]]:
     """Yield each member that has a certificate, with its expiry. `read` pages by id."""
     after = 0
     while True:
@@ -133,7 +141,9 @@ async def _members(read: Callable[[int], list[_Member]]) -> AsyncIterator[tuple[
         await asyncio.sleep(0)  # Reading a page takes milliseconds, so yield to other tasks.
 
 
-def _view(kind: Literal["node", "client"], member: _Member, end_ms: int) -> CertificateView:
+def _member_certificate_view(
+    kind: Literal["node", "client"], member: _Member, end_ms: int
+) -> CertificateView:
     return {
         "kind": kind,
         "id": member["id"],
@@ -145,5 +155,5 @@ def _view(kind: Literal["node", "client"], member: _Member, end_ms: int) -> Cert
     }
 
 
-def _ms(end: datetime | None) -> int | None:
+def _unix_ms(end: datetime | None) -> int | None:
     return None if end is None else int(end.timestamp() * 1000)

@@ -52,4 +52,4 @@ class DashboardHandlers:
 
         With a project, only its replicas and tasks are counted.
         """
-        return Json(self._dashboard.history.columns(access.named(request)))
+        return Json(self._dashboard.history.columns(access.explicit_project(request)))

@@ -77,7 +77,7 @@ class DashboardEvents:
 
     async def index(self, request: Request, query: EventSearch) -> Json[EventsFound]:
         """Search the event log, newest first. One request scans at most 10,000 events."""
-        core, key = access.core(request), f"{access.named(request)}?{request.url.query}"
+        core, key = access.core(request), f"{access.explicit_project(request)}?{request.url.query}"
         newest = min(parse(core.events(0, 1))["revision"], max(query.before - 1, 0))
         revision, page = self._cache.pop(key, (0, None))
         if page is None or not 0 <= newest - revision <= _BATCH:
@@ -120,6 +120,6 @@ def _is_job(core: Server, name: str) -> bool:
 
 
 def _page(query: EventSearch, found: list[Event], next_before: int | None) -> EventsFound:
-    items = paging.fitting(found[: query.limit])
+    items = paging.truncate_to_size_limit(found[: query.limit])
     is_truncated = len(items) < len(found)
     return {"items": items, "next_before": items[-1]["revision"] if is_truncated else next_before}

@@ -6,7 +6,7 @@ from starlette.requests import Request
 
 from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.search import JobSearch, JobState, job_state
-from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.messages.answers import Json, pick_fields
 from zlayer_native.model.generated.jobs import JobSummary
 
 
@@ -34,4 +34,4 @@ async def index(request: Request, query: JobSearch) -> Json[JobsFound]:
     """
     found = await query.find(request)
     rows = [{**job, "state": job_state(job)} for job in found["items"]]
-    return Json(narrowed(JobsFound, {**found, "items": rows}))
+    return Json(pick_fields(JobsFound, {**found, "items": rows}))

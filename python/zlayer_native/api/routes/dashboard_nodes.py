@@ -14,7 +14,7 @@ from zlayer_native.api.dashboard.node_history import NodeColumns
 from zlayer_native.api.dashboard.node_index import FleetMap, fleet_map
 from zlayer_native.api.dashboard.search import NodeSearch
 from zlayer_native.api.messages import fields, parsing
-from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.messages.answers import Json, pick_fields
 from zlayer_native.api.routes.nodes import checked_selector, node_id_of
 from zlayer_native.api.security import access
 from zlayer_native.errors import NodeNotFound
@@ -68,7 +68,7 @@ async def index(request: Request, query: SelectedNodes) -> Json[NodesFound]:
     An alias of a search of `GET /api/v1/cluster/nodes`.
     """
     found = await query.find(request, checked_selector(query.selector), {})
-    return Json(narrowed(NodesFound, found))
+    return Json(pick_fields(NodesFound, found))
 
 
 async def replicas(request: Request, query: paging.Window) -> Json[NodeReplicas]:

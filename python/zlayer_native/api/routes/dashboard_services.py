@@ -15,7 +15,7 @@ from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.live_view import view_of
 from zlayer_native.api.dashboard.search import ServiceSearch
 from zlayer_native.api.messages import fields
-from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.messages.answers import Json, pick_fields
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.model.generated import services
 from zlayer_native.model.views.verdicts import verdict_of
@@ -102,7 +102,7 @@ async def index(request: Request, query: ServiceSearch) -> Json[ServicesFound]:
     An alias of a search of `GET /api/v1/services`.
     """
     found = await query.find(request)
-    return Json(narrowed(ServicesFound, {**found, "items": list(map(_row_of, found["items"]))}))
+    return Json(pick_fields(ServicesFound, {**found, "items": list(map(_row_of, found["items"]))}))
 
 
 async def show(request: Request, query: ReplicaSearch) -> Json[ServiceWithReplicas]:
@@ -120,7 +120,7 @@ async def show(request: Request, query: ReplicaSearch) -> Json[ServiceWithReplic
         "waits": service["waits"][:_LISTED_MAX],
         "publish": published_from_spec(service["spec"]),
     }
-    return Json(narrowed(ServiceWithReplicas, {**_row_of(service), **counts, **page, **lists}))
+    return Json(pick_fields(ServiceWithReplicas, {**_row_of(service), **counts, **page, **lists}))
 
 
 async def why(request: Request, query: ReasonSearch) -> Json[ReasonsFound]:

@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.types import Send
 
 from zlayer_native.api.messages import fields, parsing
-from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.messages.answers import Json, pick_fields
 from zlayer_native.api.messages.consistency import stale_if
 from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
@@ -96,7 +96,7 @@ class Discovery:
             return self._events.new_stream(lambda send: self._watch(request, name, port, send))
         service = await endpoints.read_service(services_of_core(access.core(request), [name]), name)
         port = endpoints.chosen_port(service, port)
-        shown = _shown(name, port, endpoints.endpoints_of(service, port))
+        shown = _endpoints_response(name, port, endpoints.endpoints_of(service, port))
         # The core appends address warnings to a replica's detail. They all name this option.
         warned = (
             replica
@@ -119,7 +119,9 @@ class Discovery:
                 found = await self._events.keeping_alive(anext(changes), send, needs_leader=True)
                 if found is None:
                     return
-                await send_chunk(send, frame(0, "endpoints", _shown(name, port, found)))
+                await send_chunk(
+                    send, frame(0, "endpoints", _endpoints_response(name, port, found))
+                )
 
     async def prometheus(
         self, request: Request, query: TargetsParameters
@@ -146,9 +148,12 @@ class Discovery:
         return Json(groups, stale_if(any(service.stale for service in services)))
 
 
-def _shown(name: str, port: str | None, found: Sequence[endpoints.Endpoint]) -> EndpointsShown:
+def _endpoints_response(
+    name: str, port: str | None, found: Sequence[endpoints.Endpoint]
+) -> EndpointsShown:
     items = [
-        narrowed(EndpointShown, {"endpoint": str(endpoint), **vars(endpoint)}) for endpoint in found
+        pick_fields(EndpointShown, {"endpoint": str(endpoint), **vars(endpoint)})
+        for endpoint in found
     ]
     shown: EndpointsShown = {"service": name, "port": port, "items": items}
     if any(endpoint.stale for endpoint in found):

@@ -115,7 +115,9 @@ class Events:
             reader = Resumption.of(request, query, after)
             await self._catch_up(query, reader.revision)
             return self.new_stream(
-                lambda send: self.run_stream(reader, classes, send, access.named(request))
+                lambda send: self.run_stream(
+                    reader, classes, send, access.explicit_project(request)
+                )
             )
         headers = await self._catch_up(query, after)
         page = parse(access.core(request).events(after, query.limit, classes, before=query.before))
@@ -124,7 +126,7 @@ class Events:
             headers |= next_page(request, query.limit, revisions)
         else:
             headers |= next_page(request, query.limit, revisions[::-1], "before")
-        return Json({**page, "lost": lost(page, after)}, headers)
+        return Json({**page, "lost": find_lost_events(page, after)}, headers)
 
     async def _catch_up(self, query: Consistency, after: int) -> dict[str, str]:
         """Like `wait_until_fresh`, but also wait if the client is ahead of this server."""
@@ -194,7 +196,7 @@ class Events:
         items = parse(self._core.events(revision - 1, 1))["items"]
         return next((item["at_ms"] for item in items if item["revision"] == revision), 0)
 
-    async def _begin(self, reader: Resumption, send: Send) -> tuple[int, int]:
+    async def _resume_position(self, reader: Resumption, send: Send) -> tuple[int, int]:
         """Compare the client's mark with this log; return the revision and mark to resume after."""
         if not reader.wants_marks:
             return reader.revision, 0
@@ -214,13 +216,13 @@ class Events:
         project: str | None = None,
     ) -> None:
         """Send events until the server stops. The caller cancels this if the client disconnects."""
-        after, mark = await self._begin(reader, send)
+        after, mark = await self._resume_position(reader, send)
         reported = 0  # The client has been told of missing events up to this revision.
         loop = asyncio.get_running_loop()
         comment_at = loop.time() + self._keep_alive
         while not self._stopping.is_set():
             page = parse(self._core.within(project).events(after, _BATCH, classes))
-            gap = lost(page, after)
+            gap = find_lost_events(page, after)
             frames: list[bytes] = []
             if gap is not None and (
                 gap["resumes_after"] < after or gap["complete_from"] > reported
@@ -283,7 +285,7 @@ class EventStream(Response):
         """Stream until either side stops or the token expires; return whether sending works."""
         sending = start(self._send_all(send))
         leaving = start(
-            first_of(_disconnected(receive), watch_token(scope["state"]["check_token"]))
+            first_of(_wait_for_disconnect(receive), watch_token(scope["state"]["check_token"]))
         )
         try:
             await asyncio.wait({sending, leaving}, return_when=asyncio.FIRST_COMPLETED)
@@ -298,7 +300,7 @@ class EventStream(Response):
         return True
 
 
-async def _disconnected(receive: Receive) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass
 
@@ -315,7 +317,7 @@ def frame(event_id: int | str, kind: str, document: Mapping[str, Any]) -> bytes:
     return f"id: {event_id}\nevent: {kind}\ndata: {json.dumps(document)}\n\n".encode()
 
 
-def lost(page: EventsPage, after: int) -> Lost | None:
+def find_lost_events(page: EventsPage, after: int) -> Lost | None:
     """Describe the events that a client at `after` can no longer get; None if there is no gap.
 
     The log is complete from `complete_from` on, and the client also gets the older events that are

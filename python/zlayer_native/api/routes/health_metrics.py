@@ -11,7 +11,7 @@ from zlayer_native.model.generated.services import HealthState
 from zlayer_native.model.views.verdicts import verdict_of
 
 
-def of_each(
+def health_family(
     kind: str, label: str, judged: Iterable[Mapping[str, Any]], key: str = "name"
 ) -> prometheus.Metric:
     """Build the metric `KIND_health`, with one series per item, labelled with `item[key]`."""
@@ -20,7 +20,9 @@ def of_each(
     return prometheus.family(f"{kind}_health", text, [label, "health", "alarm"], series)
 
 
-def of_cluster(health: ClusterHealth | None, *, is_leader: bool) -> Iterator[prometheus.Metric]:
+def cluster_health_families(
+    health: ClusterHealth | None, *, is_leader: bool
+) -> Iterator[prometheus.Metric]:
     """Yield the cluster's health metric, and on the leader those of servers and nodes."""
     text = "1 for the present health of the cluster"
     series = [(*_labels(health), 1)] if health else []
@@ -35,7 +37,7 @@ def of_cluster(health: ClusterHealth | None, *, is_leader: bool) -> Iterator[pro
     stalled = [(by_leader.get("nodes_stalled"),)] if by_leader else []
     text = "nodes that are connected, but whose daemon or guard does no work"
     yield prometheus.family("nodes_stalled", text, [], stalled)
-    yield of_each("server", "server", by_leader["servers"] if by_leader else (), "id")
+    yield health_family("server", "server", by_leader["servers"] if by_leader else (), "id")
 
 
 def _labels(judged: Mapping[str, Any]) -> list[str]:

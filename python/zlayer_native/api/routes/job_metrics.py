@@ -17,13 +17,13 @@ from zlayer_native.model.generated.jobs import JobSummary
 JOBS_MAX = 10_000
 _TASK_STATES = ("pending", "running", "succeeded", "failed")
 #: Help texts of a job's timestamp metrics, by field name without the suffix `_ms`.
-_TIMES = {
+_TIMESTAMP_METRICS = {
     "last_success": "when a run of a job last succeeded, Unix time",
     "last_missed": "when a scheduled run of a job was last missed, Unix time",
     "next_run": "when the next scheduled run of a job is due, Unix time",
 }
 #: Resource usage of attempts: each metric's field, its divisor and its description.
-_USED = {
+_USAGE_METRICS = {
     "cpu_seconds": ("cpu_ms", 1000, "CPU time"),
     "busy_seconds": ("busy_ms", 1000, "run time"),
     "peak_memory_bytes": ("peak_bytes", 1, "peak resident memory of the largest process"),
@@ -33,15 +33,17 @@ _USED = {
 async def read_job_metrics(core: Administers, *, is_leader: bool) -> list[prometheus.Metric]:
     """Return the job metrics if this server leads. Followers would only duplicate them."""
     if not is_leader:
-        return [*of_jobs([], is_complete=None)]
+        return [*job_families([], is_complete=None)]
     # The server may have just lost leadership, or be stopping. Other metrics are still served.
     with contextlib.suppress(ZLayerError):
         jobs = await list_jobs(core, JOBS_MAX)
-        return [*of_jobs(jobs[:JOBS_MAX], is_complete=len(jobs) <= JOBS_MAX)]
-    return [*of_jobs([], is_complete=False)]
+        return [*job_families(jobs[:JOBS_MAX], is_complete=len(jobs) <= JOBS_MAX)]
+    return [*job_families([], is_complete=False)]
 
 
-def of_jobs(jobs: Sequence[JobSummary], *, is_complete: bool | None) -> Iterator[prometheus.Metric]:
+def job_families(
+    jobs: Sequence[JobSummary], *, is_complete: bool | None
+) -> Iterator[prometheus.Metric]:
     """Yield the metrics of jobs. Temporary jobs get no series, since their names never recur.
 
     Args:
@@ -57,17 +59,17 @@ def of_jobs(jobs: Sequence[JobSummary], *, is_complete: bool | None) -> Iterator
     text = "tasks of a job's newest run, by state"
     yield prometheus.family("job_tasks", text, ["job_name", "state"], tasks)
     used = {name: run | run["usage"] for name, run in newest.items() if run.get("usage")}
-    for metric, (key, unit, what) in _USED.items():
+    for metric, (key, unit, what) in _USAGE_METRICS.items():
         series = ((name, run[key] / unit) for name, run in used.items())
         text = f"{what}, of the ended attempts of a job's newest run"
         yield prometheus.family(f"job_{metric}", text, ["job_name"], series)
     failed = ((job["name"], job["last_result"] == "failed") for job in declared)
     text = "1 if the run of a job that ended last has failed"
     yield prometheus.family("job_last_run_failed", text, ["job_name"], failed)
-    for name, text in _TIMES.items():
+    for name, text in _TIMESTAMP_METRICS.items():
         times = ((job["name"], (ms := job[f"{name}_ms"]) and ms / 1000) for job in declared)
         yield prometheus.family(f"job_{name}_seconds", text, ["job_name"], times)
-    yield health_metrics.of_each("job", "job_name", declared)
+    yield health_metrics.health_family("job", "job_name", declared)
 
     text = "1 if every job is counted in this answer, 0 if some are left out"
     yield from prometheus.single("job_series_complete", text, is_complete)

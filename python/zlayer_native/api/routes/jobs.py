@@ -253,14 +253,14 @@ class Jobs:
     async def trigger(self, request: Request) -> Json[JobChanged]:
         """Start another run of the job."""
         await _check_no_body(request, "trigger")
-        return Json(await self._as_caller(request).trigger())
+        return Json(await self._operations_for_caller(request).trigger())
 
     async def cancel(self, request: Request, query: Forcing, body: RunToCancel) -> Json[JobChanged]:
         """Cancel the run `run`, or all unfinished runs, and stop their tasks.
 
         With `tasks`, only those tasks are cancelled, unless they have already ended.
         """
-        job = self._as_caller(request, query.force)
+        job = self._operations_for_caller(request, query.force)
         return Json(await job.cancel(body.run, body.now, body.tasks))
 
     async def requeue(
@@ -270,25 +270,29 @@ class Jobs:
 
         This does not count as a retry. A gang is restarted as a whole.
         """
-        return Json(await self._as_caller(request, query.force).requeue(body.run, body.tasks))
+        return Json(
+            await self._operations_for_caller(request, query.force).requeue(body.run, body.tasks)
+        )
 
     async def retry(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
         """Retry the tasks that did not succeed in the run `run`, or in the newest run."""
-        return Json(await self._as_caller(request).retry(body.run))
+        return Json(await self._operations_for_caller(request).retry(body.run))
 
     async def fetched(self, request: Request, body: ChosenRun) -> Json[JobChanged]:
         """Note that all outputs of the run `run`, or of the newest run, were downloaded.
 
         The run is then no longer retained for `keep_results_for` because of its outputs.
         """
-        return Json(await self._as_caller(request).fetched(body.run))
+        return Json(await self._operations_for_caller(request).fetched(body.run))
 
     async def remove(self, request: Request, query: JobRemovalParameters) -> Json[JobChanged]:
         """Stop all tasks, then delete the job and its runs."""
         await _check_no_body(request, "remove")
-        return Json(await self._as_caller(request, query.force, query.if_revision).remove())
+        return Json(
+            await self._operations_for_caller(request, query.force, query.if_revision).remove()
+        )
 
-    def _as_caller(
+    def _operations_for_caller(
         self, request: Request, force: bool = False, if_revision: int | None = None
     ) -> JobOperations:
         return JobOperations(

@@ -16,7 +16,7 @@ from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.security import access
-from zlayer_native.api.security.needed_grants import of_lock
+from zlayer_native.api.security.needed_grants import grant_for_lock
 from zlayer_native.model.generated.commands import AcquireLock
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.generated.views import LocksPage
@@ -77,7 +77,9 @@ class Locks:
             return Json(self._core.locks(), headers)
         page = parse(self._core.locks())
         visible = [
-            lock for lock in page["items"] if access.is_within(request, of_lock(lock["name"]))
+            lock
+            for lock in page["items"]
+            if access.is_within(request, grant_for_lock(lock["name"]))
         ]
         return Json({**page, "items": visible}, headers)
 

@@ -32,7 +32,7 @@ _HISTOGRAM_PART = re.compile(r"(?P<name>[a-z0-9_]+)_us_(?P<part>up_to_[0-9]+|cou
 _MILLISECONDS = re.compile(r"_ms(?=_|$)")
 
 
-def of_core(metrics: Mapping[str, float]) -> Iterator[prometheus.Metric]:
+def core_families(metrics: Mapping[str, float]) -> Iterator[prometheus.Metric]:
     """Convert the core's metrics to Prometheus families. A metric's name determines its type."""
     parts: dict[re.Pattern[str], dict[str, dict[str, float]]] = {
         pattern: defaultdict(dict) for pattern in (_BY_CLASS, _HISTOGRAM_PART, _BY_REASON)
@@ -61,7 +61,7 @@ def _histogram(name: str, parts: dict[str, float]) -> prometheus.Metric:
     return prometheus.histogram(f"{name}_seconds", text_of(name), buckets, sum_us / 1e6)
 
 
-def of_status(status: Status) -> Iterator[prometheus.Metric]:
+def status_families(status: Status) -> Iterator[prometheus.Metric]:
     """Convert the parts of the status that the core's metrics do not already have."""
     counts = cast("Mapping[str, int]", status.get("workers", {}))
     workers = ((state, counts.get(state, 0)) for state in get_args(NodeState))
@@ -77,7 +77,7 @@ def of_status(status: Status) -> Iterator[prometheus.Metric]:
         yield from prometheus.single(name, text, value)
 
 
-def of_services(
+def service_families(
     services: Sequence[ServiceSummary], *, is_complete: bool | None
 ) -> Iterator[prometheus.Metric]:
     """Yield each service's metrics: health, replica counts, and whether its update is on hold.
@@ -98,6 +98,6 @@ def of_services(
         ("update_held", "1 while a service's update has failed and waits for an operator", held),
     ):
         yield prometheus.family(f"service_{name}", text, ["service"], series)
-    yield health_metrics.of_each("service", "service", services)
+    yield health_metrics.health_family("service", "service", services)
     text = "1 if every service has its series in this answer, 0 if some are left out"
     yield from prometheus.single("service_series_complete", text, is_complete)

@@ -61,7 +61,7 @@ class Checks(Handlers):
             async with time_limit(_CHECKS_SECS):
                 with await open_stream(self._core, node_id, "checks", actor.name(request)) as node:
                     response, _ = await node.receive()
-            items = [_checked(check) for check in response["checks"][:_CHECKS_MAX]]
+            items = [_sanitize_check(check) for check in response["checks"][:_CHECKS_MAX]]
         except TimeoutError:
             return _unavailable(f"the node has not finished them within {_CHECKS_SECS:g} s")
         except ZLayerError as error:
@@ -80,7 +80,7 @@ def _unavailable(reason: str) -> Json[NodeChecks]:
     return Json({"items": [], "unavailable": reason})
 
 
-def _checked(sent: dict[str, Any]) -> NodeCheck:
+def _sanitize_check(sent: dict[str, Any]) -> NodeCheck:
     name, detail, fix = (str(sent[key])[:_TEXT_MAX] for key in ("name", "detail", "fix"))
     status: Any = sent["status"] if sent["status"] in ("ok", "warning") else "failed"
     return {"name": name, "status": status, "detail": detail, "fix": fix}

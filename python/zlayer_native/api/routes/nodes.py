@@ -178,7 +178,7 @@ class GrantsChanged(TypedDict):
 class Nodes(Handlers):
     """Handlers of the cluster's nodes."""
 
-    def _as_caller(self, request: Request) -> NodeOperations:
+    def _operations_for_caller(self, request: Request) -> NodeOperations:
         return NodeOperations(self._core, actor.name(request))
 
     async def index(self, request: Request, query: NodesParameters) -> Json[NodesListed]:
@@ -191,7 +191,7 @@ class Nodes(Handlers):
         wanted: NodesQuery = {"after_id": query.after, "limit": query.limit}
         if query.state:
             wanted["states"] = query.state
-        wanted["labels"] = _labels(query.label)
+        wanted["labels"] = _parse_label_filters(query.label)
         if query.selector is not None:
             wanted["selector"] = checked_selector(query.selector)
         is_search = query.is_search("consistency", "selector", "label", "state")
@@ -221,7 +221,7 @@ class Nodes(Handlers):
     async def remove(self, request: Request, query: RemovalParameters) -> Json[NodeRemoved]:
         """Remove a node permanently: its stream is closed and its certificates are rejected."""
         node_id = node_id_of(request)
-        await self._as_caller(request).remove(node_id, force=query.force)
+        await self._operations_for_caller(request).remove(node_id, force=query.force)
         return Json({"id": node_id, "removed": True})
 
     async def drain(self, request: Request, body: Draining) -> Json[NodeDraining]:
@@ -232,7 +232,7 @@ class Nodes(Handlers):
             raise parsing.invalid_field("draining", reason)
         if not draining and body.keep_serving:
             raise parsing.invalid_field("keep_serving", "it applies only when starting a drain")
-        await self._as_caller(request).drain(
+        await self._operations_for_caller(request).drain(
             node_id,
             draining=draining,
             force=body.force,
@@ -257,31 +257,31 @@ class Nodes(Handlers):
     async def cordon(self, request: Request, body: Cordoned) -> Json[NodeCordoned]:
         """Cordon or uncordon a node. A cordoned node keeps its replicas but gets no new ones."""
         node_id, cordoned = node_id_of(request), body.cordoned
-        await self._as_caller(request).cordon(node_id, cordoned=cordoned)
+        await self._operations_for_caller(request).cordon(node_id, cordoned=cordoned)
         return Json({"id": node_id, "cordoned": cordoned})
 
     async def label(self, request: Request, body: LabelsChange) -> Json[LabelsChanged]:
         """Change a node's labels: `set` holds new values, `unset` the keys to remove."""
         node_id = node_id_of(request)
-        await self._as_caller(request).label(node_id, body.set, body.unset)
+        await self._operations_for_caller(request).label(node_id, body.set, body.unset)
         return Json({"id": node_id, "set": body.set, "unset": body.unset})
 
     async def rename(self, request: Request, body: NewName) -> Json[Renamed]:
         """Rename a worker or a client. Names do not have to be unique."""
         node_id = node_id_of(request)
-        await self._as_caller(request).rename(node_id, body.name)
+        await self._operations_for_caller(request).rename(node_id, body.name)
         return Json({"id": node_id, "name": body.name})
 
     async def choose_machine(self, request: Request, body: MachineWanted) -> Json[MachineChosen]:
         """Choose between two machines that have claimed a node. The other one is refused."""
         node_id = node_id_of(request)
-        await self._as_caller(request).choose_machine(node_id, body.machine)
+        await self._operations_for_caller(request).choose_machine(node_id, body.machine)
         return Json({"id": node_id, "machine": body.machine})
 
     async def grant(self, request: Request, body: GrantsChange) -> Json[GrantsChanged]:
         """Add or remove grants (permissions) of a worker or a client."""
         node_id = node_id_of(request)
-        await self._as_caller(request).grant(node_id, body.add, body.remove)
+        await self._operations_for_caller(request).grant(node_id, body.add, body.remove)
         return Json({"id": node_id, "add": body.add, "remove": body.remove})
 
     async def clients(self, request: Request, query: ClientsParameters) -> Json[ClientsPage]:
@@ -300,7 +300,7 @@ def checked_selector(text: str) -> str:
         raise Problem(400, "invalid_request", str(error)) from None
 
 
-def _labels(values: list[str]) -> dict[str, str]:
+def _parse_label_filters(values: list[str]) -> dict[str, str]:
     parsed: dict[str, str] = {}
     for value in values:
         key, equals, wanted = value.partition("=")

@@ -101,7 +101,7 @@ class Overview(Handlers):
             for finding in health["findings"]:
                 if finding["kind"] in ("service", "job"):
                     finding["verdict"]["reason"] = ""  # It may quote the declaration.
-        health = self._options.with_proxy_alarms(health, access.named(request))
+        health = self._options.with_proxy_alarms(health, access.explicit_project(request))
         return Json(health, stale_if(not health["by_leader"]))
 
     async def metrics(self, request: Request) -> Metrics:
@@ -111,7 +111,7 @@ class Overview(Handlers):
         also exports series for each service. For a project, any server answers, with the series
         of that project's services and jobs.
         """
-        if access.named(request):
+        if access.explicit_project(request):
             return await _project_metrics(access.core(request))
         status = parse(self._core.status())
         metrics = {**self._core.metrics(), **self._options.metrics()}
@@ -122,19 +122,19 @@ class Overview(Handlers):
         if not follows_heartbeats(status):
             metrics = {name: value for name, value in metrics.items() if name not in _LEADER_GAUGES}
         # Concurrently: on a leader without a quorum each waits 5 s, and a scrape has 10 s.
-        of_services, of_jobs, of_queue, health = await asyncio.gather(
+        service_metrics, job_metrics, queue_metrics, health = await asyncio.gather(
             _service_metrics(self._core, is_leader=is_leader),
             read_job_metrics(self._core, is_leader=is_leader),
             read_queue_metrics(self._core, is_leader=is_leader),
             self._health(),
         )
         families = [
-            *metric_families.of_core(metrics),
-            *metric_families.of_status(status),
-            *health_metrics.of_cluster(health, is_leader=is_leader),
-            *of_services,
-            *of_jobs,
-            *of_queue,
+            *metric_families.core_families(metrics),
+            *metric_families.status_families(status),
+            *health_metrics.cluster_health_families(health, is_leader=is_leader),
+            *service_metrics,
+            *job_metrics,
+            *queue_metrics,
             *compat.old_metrics(metrics, status),
         ]
         return Metrics(await asyncio.to_thread(prometheus.exposition, families))
@@ -147,20 +147,22 @@ class Overview(Handlers):
 
 
 async def _project_metrics(core: Server) -> Metrics:
-    of_services, of_jobs, of_queue = await asyncio.gather(
+    service_metrics, job_metrics, queue_metrics = await asyncio.gather(
         _service_metrics(core, is_leader=True),
         read_job_metrics(core, is_leader=True),
         read_queue_metrics(core, is_leader=True),
     )
     return Metrics(
-        await asyncio.to_thread(prometheus.exposition, [*of_services, *of_jobs, *of_queue])
+        await asyncio.to_thread(
+            prometheus.exposition, [*service_metrics, *job_metrics, *queue_metrics]
+        )
     )
 
 
 async def _service_metrics(core: Server, *, is_leader: bool) -> Iterable[prometheus.Metric]:
     """Return the service metrics if this server leads. Followers would only duplicate them."""
     if not is_leader:
-        return metric_families.of_services([], is_complete=None)
+        return metric_families.service_families([], is_complete=None)
     services: list[ServiceSummary] = []
     is_complete = False
     # The server may have just lost leadership, or be stopping. Other metrics are still served.
@@ -168,4 +170,4 @@ async def _service_metrics(core: Server, *, is_leader: bool) -> Iterable[prometh
         async for page in pages_of(core, "services", SERVICES_MAX, all_projects=True):
             services += page["items"]
         is_complete = len(services) <= SERVICES_MAX
-    return metric_families.of_services(services[:SERVICES_MAX], is_complete=is_complete)
+    return metric_families.service_families(services[:SERVICES_MAX], is_complete=is_complete)

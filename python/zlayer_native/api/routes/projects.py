@@ -11,7 +11,7 @@ from starlette.requests import Request
 from zlayer_native._bridge.documents import parse
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
-from zlayer_native.api.messages.answers import Created, Json, narrowed
+from zlayer_native.api.messages.answers import Created, Json, pick_fields
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.routes.nodes import checked_selector
 from zlayer_native.api.security import access
@@ -121,12 +121,14 @@ class Projects(Handlers):
 
     async def index(self, request: Request) -> Json[ProjectsListed]:
         """List the projects. A project's token gets only its own."""
-        return Json({"items": [*map(_shown, await self._read(access.token(request).project))]})
+        return Json(
+            {"items": [*map(_project_response, await self._read(access.token(request).project))]}
+        )
 
     async def show(self, request: Request) -> Json[ProjectShown]:
         """Get a project."""
         access.check_project(request, name := request.path_params["name"])
-        return Json(_shown(await self._read_one(name)))
+        return Json(_project_response(await self._read_one(name)))
 
     async def create(self, request: Request, body: NewProject) -> Created[ProjectShown]:
         """Create a project. Mode `static` has only `default`."""
@@ -143,7 +145,7 @@ class Projects(Handlers):
     async def update(self, request: Request, body: ProjectSettings) -> Json[ProjectShown]:
         """Change settings of a project. Nothing that runs is stopped or changed by this."""
         current = await self._read_one(request.path_params["name"])
-        old: Mapping[str, Any] = _shown(current)
+        old: Mapping[str, Any] = _project_response(current)
         merged = {key: old[key] | getattr(body, key) for key in _AMOUNTS}
         new = {**old, **body.model_dump(exclude_unset=True), **merged}
         return Json(await self._put(request, new, current["revision"]))
@@ -156,16 +158,16 @@ class Projects(Handlers):
 
     async def _put(self, request: Request, given: dict[str, Any], revision: int) -> ProjectShown:
         read = {
-            "quota": _quota("quota", given["quota"]),
-            "owner_quota": _quota("owner_quota", given["owner_quota"]),
-            "defaults": _defaults(given["defaults"]),
+            "quota": _parse_quota("quota", given["quota"]),
+            "owner_quota": _parse_quota("owner_quota", given["owner_quota"]),
+            "defaults": _parse_defaults(given["defaults"]),
             "select": checked_selector(given["select"]),
         }
-        record = narrowed(ProjectRecord, given | read)
+        record = pick_fields(ProjectRecord, given | read)
         await self._propose(
             request, {"type": "put_project", "project": record, "if_revision": revision}
         )
-        return _shown(await self._read_one(given["name"]))
+        return _project_response(await self._read_one(given["name"]))
 
     async def _read(self, name: str | None) -> list[ProjectView]:
         await self._core.read_barrier()
@@ -177,24 +179,26 @@ class Projects(Handlers):
         raise ProjectNotFound(f"there is no project {name}")
 
 
-def _quota(field: str, given: Mapping[str, float | str | None]) -> Quota:
+def _parse_quota(field: str, given: Mapping[str, float | str | None]) -> Quota:
     amounts = {
-        kind: _amount(field, kind, value) for kind, value in given.items() if value is not None
+        kind: _parse_amount(field, kind, value)
+        for kind, value in given.items()
+        if value is not None
     }
     cpu, memory = amounts.pop("cpu", None), amounts.pop("memory", None)
     return {"cpu_millicores": cpu, "memory_bytes": memory, "devices": amounts}
 
 
-def _defaults(given: Mapping[str, float | str | None]) -> ProjectDefaults:
+def _parse_defaults(given: Mapping[str, float | str | None]) -> ProjectDefaults:
     if others := sorted(given.keys() - {"cpu", "memory"}):
         raise parsing.invalid_field("defaults", f"expected cpu or memory, got {others[0]}")
-    read = _quota("defaults", given)
+    read = _parse_quota("defaults", given)
     if (read.get("cpu_millicores") or 0) >= 2**32:
         raise parsing.invalid_field("defaults.cpu", f"no node has {given['cpu']} cores")
     return {"cpu_millicores": read.get("cpu_millicores"), "memory_bytes": read.get("memory_bytes")}
 
 
-def _amount(field: str, kind: str, value: float | str) -> int:
+def _parse_amount(field: str, kind: str, value: float | str) -> int:
     meant = _TYPOS.get(kind.lower(), kind.lower())
     if not is_name(kind) or (meant != kind and meant in _RESOURCES):
         raise parsing.invalid_field(field, f"expected cpu, memory, gpu or a device, got {kind}")
@@ -209,17 +213,17 @@ def _amount(field: str, kind: str, value: float | str) -> int:
     return amount
 
 
-def _shown(view: ProjectView) -> ProjectShown:
+def _project_response(view: ProjectView) -> ProjectShown:
     switches = dict.fromkeys(("no_services", "hard_limits", "preemptible"), False)
     settings: Mapping[str, Any] = {"max_time_ms": None, **switches, **view["settings"]}
-    amounts = {key: _in_units(settings.get(key, {})) for key in _AMOUNTS}
-    return narrowed(ProjectShown, {**settings, **view, **amounts, "notes": [*_notes(view)]})
+    amounts = {key: _to_api_units(settings.get(key, {})) for key in _AMOUNTS}
+    return pick_fields(ProjectShown, {**settings, **view, **amounts, "notes": [*_notes(view)]})
 
 
-def _in_units(of_core: Mapping[str, Any]) -> dict[str, float]:
-    counted = {"cpu": of_core.get("cpu_millicores"), **of_core.get("devices", {})}
+def _to_api_units(core_amounts: Mapping[str, Any]) -> dict[str, float]:
+    counted = {"cpu": core_amounts.get("cpu_millicores"), **core_amounts.get("devices", {})}
     amounts = {kind: units.number(count) for kind, count in counted.items() if count is not None}
-    if (memory := of_core.get("memory_bytes")) is not None:
+    if (memory := core_amounts.get("memory_bytes")) is not None:
         amounts["memory"] = memory
     return amounts
 

@@ -25,11 +25,13 @@ async def read_queue_metrics(core: Administers, *, is_leader: bool) -> list[prom
     if is_leader:
         with contextlib.suppress(ZLayerError):
             view = await core.admin_request({"queue": {}})
-            return [*of_projects(view["projects"], [*view["capacity"]["devices"]])]
-    return [*of_projects([], [])]
+            return [*project_families(view["projects"], [*view["capacity"]["devices"]])]
+    return [*project_families([], [])]
 
 
-def of_projects(projects: Sequence[Any], devices: Sequence[str]) -> Iterator[prometheus.Metric]:
+def project_families(
+    projects: Sequence[Any], devices: Sequence[str]
+) -> Iterator[prometheus.Metric]:
     """Yield each project's queue metrics. Absent demand is reported as 0, for autoscalers."""
     zeros = dict.fromkeys(("gpu", *devices), 0.0)
     for key, (name, text) in _RESOURCES.items():

@@ -9,7 +9,7 @@ from starlette.requests import Request
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
-from zlayer_native.api.messages.answers import Created, Json, narrowed
+from zlayer_native.api.messages.answers import Created, Json, pick_fields
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.middleware import bearer_secret
 from zlayer_native.api.protocol import ApiOptions
@@ -102,15 +102,15 @@ class SignIn(Handlers):
 
     async def use_code(self, request: Request, body: CodeToUse) -> Json[SignedIn]:
         """Exchange a one-time code for a session."""
-        secret = await self._take(body.code)
+        secret = await self._redeem_code(body.code)
         token = None if secret is None else self._sessions.authenticate(secret)
         if secret is None or token is None:
             reason = "this link has been used or has expired, or its server has restarted"
             raise Problem(401, "invalid_code", reason, SIGN_IN_HINT)
         request.scope["state"]["token"] = token  # For the audit line.
-        return Json(narrowed(SignedIn, {"secret": secret, **_identity(token)}))
+        return Json(pick_fields(SignedIn, {"secret": secret, **_identity(token)}))
 
-    async def _take(self, code: str) -> str | None:
+    async def _redeem_code(self, code: str) -> str | None:
         """Redeem a code at the server that issued it; return the session's secret, if valid."""
         server = self._sessions.server_of(code)
         if server is None:

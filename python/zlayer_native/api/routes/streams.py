@@ -12,7 +12,7 @@ from starlette.routing import WebSocketRoute
 
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
-from zlayer_native.api.operations.feeds import events_of_core, services_of_core
+from zlayer_native.api.operations.feeds import services_of_core, watch_core_events
 from zlayer_native.api.operations.opening import VOLUMES_KIND, open_stream
 from zlayer_native.api.operations.output import run_parts, service_parts
 from zlayer_native.api.routes.jobs import JobLogsParameters, job_name
@@ -35,33 +35,33 @@ _LEADER_SECS = 15.0
 _REPLICA_STREAMS = ("exec", "attach", "cp", "port-forward")
 
 
-class _Tail(parsing.Parameters):
+class _TailParameters(parsing.Parameters):
     tail: Annotated[int | None, fields.Whole(0, TAIL_MAX)] = None
 
 
-class _ServiceOutput(LogsParameters, _Tail):
+class _ServiceOutput(LogsParameters, _TailParameters):
     pass
 
 
-class _RunOutput(JobLogsParameters, _Tail):
+class _RunOutput(JobLogsParameters, _TailParameters):
     raw: fields.Switch = False
     hold: fields.Switch = False
 
 
-class _Names(parsing.Parameters):
+class _ServiceWatchParameters(parsing.Parameters):
     name: list[str] = Field(default_factory=list)
 
 
-class _After(parsing.Parameters):
+class _RevisionParameters(parsing.Parameters):
     after: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
 
 
-class _Values(_After):
+class _ValueWatchParameters(_RevisionParameters):
     prefix: str = ""
     mark: Annotated[int, fields.Whole(0, 2**64 - 1)] = 0
 
 
-class _Worker(parsing.Parameters):
+class _WorkerStreamParameters(parsing.Parameters):
     node: Annotated[int, fields.Whole(1, fields.ID_MAX)]
     replica: Annotated[
         str, Field(pattern=r"^[!-~]{0,200}$"), fields.Expected("NAME.SLOT.FENCE")
@@ -102,13 +102,13 @@ class Streams(Handlers):
             run_parts(access.core(socket.request), job_name(socket.request), position)
         )
 
-    async def _services(self, socket: Socket, query: _Names) -> None:
+    async def _services(self, socket: Socket, query: _ServiceWatchParameters) -> None:
         await self._watch(socket, services_of_core(access.core(socket.request), query.name))
 
-    async def _events(self, socket: Socket, query: _After) -> None:
-        await self._watch(socket, events_of_core(access.core(socket.request), query.after))
+    async def _events(self, socket: Socket, query: _RevisionParameters) -> None:
+        await self._watch(socket, watch_core_events(access.core(socket.request), query.after))
 
-    async def _values(self, socket: Socket, query: _Values) -> None:
+    async def _values(self, socket: Socket, query: _ValueWatchParameters) -> None:
         async def parts() -> AsyncGenerator[Any]:
             watch = next(watch_numbers)
             try:
@@ -131,7 +131,7 @@ class Streams(Handlers):
         await socket.accept()
         await first_of(socket.send_all(parts), check_leader())
 
-    async def _stream(self, socket: Socket, query: _Worker) -> None:
+    async def _stream(self, socket: Socket, query: _WorkerStreamParameters) -> None:
         socket.request.scope["method"] = "CONNECT"  # Audited as a write.
         kind, caller = socket.request.path_params["kind"], actor.name(socket.request)
         if kind == VOLUMES_KIND:

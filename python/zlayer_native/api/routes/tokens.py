@@ -12,7 +12,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
-from zlayer_native.api.messages.answers import Created, Json, narrowed
+from zlayer_native.api.messages.answers import Created, Json, pick_fields
 from zlayer_native.api.messages.compat import OldTokenFields
 from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.messages.links import next_page
@@ -193,7 +193,7 @@ class Tokens(Handlers):
             "join_addresses": list(dict.fromkeys([address, *filter(None, others)])),
             "join_address": address,
         }
-        return Created(narrowed(TokenMade, {**command, **shown}))
+        return Created(pick_fields(TokenMade, {**command, **shown}))
 
     def _ttl_of(self, body: NewToken) -> int:
         ttl_max = self._options.token_max_ttl
@@ -205,7 +205,7 @@ class Tokens(Handlers):
                 400,
                 "invalid_request",
                 f"ttl_secs: {ttl_secs} s; tokens from this server are valid for "
-                f"{_hours(ttl_max)} at most",
+                f"{_format_duration(ttl_max)} at most",
                 "create the token when the machines are ready to join, or raise"
                 " cluster.token_max_ttl in the server's configuration (up to 365d)",
             )
@@ -230,5 +230,5 @@ def _jti(request: Request) -> str:
     return text
 
 
-def _hours(secs: int) -> str:
+def _format_duration(secs: int) -> str:
     return f"{secs // 3600} h" if secs % 3600 == 0 else f"{secs} s"

@@ -19,7 +19,7 @@ from zlayer_native.api.traefik_configuration import (
     ServedRoute,
     TraefikConfiguration,
     configuration,
-    served,
+    routes_with_endpoints,
 )
 from zlayer_native.model.scalars.projects import local_name, project_of
 from zlayer_native.model.services.ingress import server_balancer
@@ -92,7 +92,7 @@ class Traefik:
         """List the routes, with the number of their endpoints."""
         core = access.core(request)
         core = core if access.lists_all(request, query) else core.within(core.project)
-        items = [*map(self._summary, served(*await self._routed.read(core)))]
+        items = [*map(self._summary, routes_with_endpoints(*await self._routed.read(core)))]
         items.sort(key=lambda route: (route["project"], route["host"], route["path"]))
         return Json({"items": items})
 
@@ -106,8 +106,12 @@ class Traefik:
         routes, services = await self._routed.read(access.core(request))
         address = request.client.host if request.client else "-"
         if (names := request.headers.get(MIDDLEWARES_HEADER)) is not None:
-            self._options.proxy_middlewares.note(address, access.named(request), names, routes)
-        document = configuration(served(routes, services, by_service=False), query.ping)
+            self._options.proxy_middlewares.note(
+                address, access.explicit_project(request), names, routes
+            )
+        document = configuration(
+            routes_with_endpoints(routes, services, by_service=False), query.ping
+        )
         if (header := request.headers.get(SERVERS_HEADER)) and self._level() >= _SERVERS_LEVEL:
             urls = self._urls_to_poll(address, header)
             for key, part in server_balancer(urls, self._options.https_ca(), priority=2).items():

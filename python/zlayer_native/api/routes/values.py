@@ -147,7 +147,7 @@ class Values:
     async def put(self, request: Request, body: NewValue) -> Json[ValueWritten]:
         """Write a value. On success, it is on disk on a majority of the servers."""
         key = request.path_params["key"]
-        revision = await self._core.put_value(key, _decoded(body.value), body.if_revision)
+        revision = await self._core.put_value(key, _decode_base64(body.value), body.if_revision)
         return Json({"key": key, "revision": revision})
 
     async def transact(self, request: Request, body: Transaction) -> Json[Transacted]:
@@ -155,7 +155,9 @@ class Values:
         for key in (*body.writes, *body.if_revisions):
             access.check_within(request, f"kv:rw:{key}")
         values = body.writes.items()
-        writes = [(key, None if text is None else _decoded(text), None) for key, text in values]
+        writes = [
+            (key, None if text is None else _decode_base64(text), None) for key, text in values
+        ]
         return Json({"revision": await self._core.transact(writes, [*body.if_revisions.items()])})
 
     async def delete(self, request: Request, query: ValueParameters) -> Json[ValueWritten]:
@@ -192,7 +194,7 @@ def _frames(
         yield frame(position, "position", {})
 
 
-def _decoded(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     """Decode base64, and reject any text that is not in canonical form."""
     with contextlib.suppress(binascii.Error, ValueError):
         value = base64.b64decode(text, validate=True)

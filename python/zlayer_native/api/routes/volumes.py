@@ -194,7 +194,7 @@ class Volumes(Handlers):
         return socket.request.path_params["volume"], self._operations(socket.request)
 
     def _operations(self, request: Request) -> VolumeOperations:
-        return VolumeOperations(self._core, actor.name(request), access.named(request))
+        return VolumeOperations(self._core, actor.name(request), access.explicit_project(request))
 
 
 async def _respond(socket: Socket, work: Coroutine[Any, Any, VolumeCopied]) -> None:

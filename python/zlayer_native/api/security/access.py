@@ -63,20 +63,20 @@ def token(request: Request) -> ApiToken:
     return cast("ApiToken", request.scope["state"]["token"])
 
 
-def named(request: Request) -> str | None:
+def explicit_project(request: Request) -> str | None:
     """Return the project of the token or of `?project=`; None if neither has one."""
     return cast("str | None", request.scope["state"].get("project"))
 
 
 def project(request: Request) -> str:
     """Return the project that the request acts in."""
-    return named(request) or DEFAULT
+    return explicit_project(request) or DEFAULT
 
 
 def core(request: Request) -> Server:
     """Return a view of the core that is scoped to the request's project."""
     cluster: Server = request.app.state.core
-    return cluster.within(named(request))
+    return cluster.within(explicit_project(request))
 
 
 def lists_all(request: Request, query: AcrossProjects) -> bool:
@@ -120,13 +120,13 @@ def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) ->
 def check_project(request: Request, name: str) -> None:
     """Raise a problem if the caller's token is limited to another project."""
     if token(request).project not in (None, name):
-        raise _outside(request, f"this request names the project {name}")
+        raise _outside_project_problem(request, f"this request names the project {name}")
 
 
 def check_whole_cluster(request: Request) -> None:
     """Raise a problem if the caller's token is limited to a project."""
     if token(request).project is not None:
-        raise _outside(request, "this request needs a token of the whole cluster")
+        raise _outside_project_problem(request, "this request needs a token of the whole cluster")
 
 
 def is_within(request: Request, grant: str) -> bool:
@@ -141,10 +141,10 @@ def check_within(request: Request, grant: str) -> None:
     """Refuse the request if `grant` reaches outside the project that its token is limited to."""
     if not is_within(request, grant):
         reason = f"keys, prefixes and names of locks must begin with {token(request).project}/"
-        raise _outside(request, reason)
+        raise _outside_project_problem(request, reason)
 
 
-def _outside(request: Request, reason: str) -> Problem:
+def _outside_project_problem(request: Request, reason: str) -> Problem:
     caller = token(request)
     detail = f"{reason}; token {caller.name} is limited to the project {caller.project}"
     return Problem(403, "not_allowed", detail)

@@ -31,7 +31,7 @@ async def check_entry(request: Request, replica: str) -> list[int] | None:
         Problem: the replica runs under the account of another token.
         Refused: its service or job was removed, so its owner is unknown.
     """
-    if not _is_limited(request, replica):
+    if not _needs_ownership_check(request, replica):
         return None
     label, _, digits = replica.rpartition(".")
     name, fence = label.rpartition(".")[0], int(digits) if _is_fence(digits) else 0
@@ -41,7 +41,7 @@ async def check_entry(request: Request, replica: str) -> list[int] | None:
         verdict = _access_to(request, name, fence)
     if not verdict["exists"]:
         raise Refused(f"{label} is not running", code="not_running")
-    _check(verdict)
+    _raise_if_refused(verdict)
     return verdict["lanes"] or []
 
 
@@ -51,17 +51,17 @@ async def check_volume(request: Request, volume: str) -> None:
     Raises:
         Problem: the volume belongs to the account of another token.
     """
-    if _is_limited(request, volume):
+    if _needs_ownership_check(request, volume):
         await access.core(request).read_barrier()
         if "." not in volume:
-            _check(_access_to(request, shared_key("", volume), None))
+            _raise_if_refused(_access_to(request, shared_key("", volume), None))
         # The names of services and of volumes may both have dots.
         for index in (index for index, character in enumerate(volume) if character == "."):
             if volume[index + 1 :].partition(".")[0].isdecimal():
-                _check(_access_to(request, volume[:index], None))
+                _raise_if_refused(_access_to(request, volume[:index], None))
 
 
-def _is_limited(request: Request, name: str) -> bool:
+def _needs_ownership_check(request: Request, name: str) -> bool:
     if access.token(request).scope is Scope.ADMIN:
         return False
     is_default = access.project(request) == DEFAULT
@@ -79,6 +79,6 @@ def _access_to(request: Request, name: str, fence: int | None) -> MemberAccess:
     return parse(access.core(request).member_access(name, fence, token.name, token.user))
 
 
-def _check(verdict: MemberAccess) -> None:
+def _raise_if_refused(verdict: MemberAccess) -> None:
     if verdict["refusal"] is not None:
         raise Problem(403, "not_allowed", verdict["refusal"])

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from starlette.types import Scope as AsgiScope
 
-from zlayer_native.api.messages.problem import shown
+from zlayer_native.api.messages.problem import sanitize_text
 from zlayer_native.api.security.auth import ApiToken
 from zlayer_native.system.log import get_logger
 
@@ -55,7 +55,7 @@ class Audit:
         token: ApiToken | None = state.get("token")
         is_write = scope["method"] not in _READS
         if token is None:
-            if (is_write or status == 401) and self._may_write_unknown():
+            if (is_write or status == 401) and self._may_log_unauthenticated():
                 self._write(scope, token, status, code, seconds)
         elif is_write or (state.get("is_audited") and self._is_new_read(scope, token, status)):
             self._write(scope, token, status, code, seconds)
@@ -70,7 +70,7 @@ class Audit:
         self._reads.add(read)
         return is_new
 
-    def _may_write_unknown(self) -> bool:
+    def _may_log_unauthenticated(self) -> bool:
         now = self._monotonic()
         filled = self._budget + (now - self._refilled_at) * _UNKNOWN_PER_SECOND
         self._budget, self._refilled_at = min(float(_UNKNOWN_BURST), filled), now
@@ -97,7 +97,7 @@ class Audit:
             scope=token.scope.name.lower() if token is not None else "-",
             client=f"{client[0]}:{client[1]}" if client else "-",
             method=scope["method"],
-            path=shown(scope["path"], _PATH_CHARACTERS_MAX),
+            path=sanitize_text(scope["path"], _PATH_CHARACTERS_MAX),
             **({"project": project} if project else {}),
             status=status,
             code=scope["state"].get("code", code),

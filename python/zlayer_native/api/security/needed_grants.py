@@ -42,10 +42,10 @@ def write_value(request: Request) -> str:
 
 def take_lock(request: Request) -> str:
     """Return the grant for acquiring, renewing or releasing the requested lock."""
-    return of_lock(request.path_params["lock"])
+    return grant_for_lock(request.path_params["lock"])
 
 
-def of_lock(name: str) -> str:
+def grant_for_lock(name: str) -> str:
     """Return the grant for one lock. The names of elections start with `elect/`."""
     election = name.removeprefix("elect/")
     return f"lock:{name}" if election == name else f"elect:{election}"

@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from zlayer_native.api.messages.etag import unless_known
+from zlayer_native.api.messages.etag import conditional_response
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.middleware import is_page
 from zlayer_native.system.processes import own_package
@@ -98,7 +98,7 @@ class PageFiles:
         if _accepts_gzip(request) and len(file.compressed) < len(content):
             content, headers["content-encoding"] = file.compressed, "gzip"
         kind = _TYPES.get(Path(name).suffix, "text/plain")
-        return unless_known(request, Response(content, headers=headers, media_type=kind))
+        return conditional_response(request, Response(content, headers=headers, media_type=kind))
 
     async def _file(self, name: str) -> _File | None:
         """Return a file; read and compress it only if it has changed."""

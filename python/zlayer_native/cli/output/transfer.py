@@ -19,7 +19,7 @@ def transfer_bar() -> Iterator[Callable[[str, int, int | None], None]]:
     with contextlib.ExitStack() as stack:
 
         @functools.cache
-        def begun() -> tuple[Any, Any]:
+        def start_bar() -> tuple[Any, Any]:
             from rich import progress
             from rich.console import Console
 
@@ -36,7 +36,7 @@ def transfer_bar() -> Iterator[Callable[[str, int, int | None], None]]:
 
         def show(label: str, done: int, total: int | None) -> None:
             if is_terminal and (total or done) >= _BAR_BYTES_MIN:
-                bar, task = begun()
+                bar, task = start_bar()
                 bar.update(task, completed=done, total=total, description=label)
 
         yield show

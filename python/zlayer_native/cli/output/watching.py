@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Format
-from zlayer_native.client.following.backend import Trouble
+from zlayer_native.client.following.backend import TransientErrors
 from zlayer_native.client.http.client import Api
 
 _Found = TypeVar("_Found")
@@ -47,7 +47,7 @@ def show(
     if not watch:
         draw(fetch())
         return
-    trouble = Trouble(output.note)
+    trouble = TransientErrors(output.note)
     screen = _Screen()
     document: _Found | None = fetch()
     while True:

@@ -40,26 +40,28 @@ def health_of_older(api: Api, status: Status, servers: ServerList) -> ClusterHea
     Raises:
         ApiError: the server returned a permanent error.
     """
-    alarms = _of_cluster(status, servers)
+    alarms = _cluster_problems(status, servers)
     if servers["items"] and servers["leader"] is None:
         health, alarms = "down", ["there is no leader", *alarms]
     else:
-        alarms += _of_work("service", lambda: _service_problems(api))
+        alarms += _workload_problems("service", lambda: _service_problems(api))
         if "feature_level" in status and status["feature_level"]["level"] >= _JOBS_LEVEL:
-            alarms += _of_work("job", lambda: _job_problems(api))
+            alarms += _workload_problems("job", lambda: _job_problems(api))
         health = "degraded" if alarms else "unknown"
     reason = ", ".join(alarms) or "a release before 0.2.0 leads; its own checks find nothing wrong"
     partial_health = {
         "verdict": {"health": health, "reason": reason, "alarm": bool(alarms)},
         "alarms": alarms,
         "findings": [],
-        "servers": [{"id": server, "verdict": {"health": "down"}} for server in _silent(servers)],
+        "servers": [
+            {"id": server, "verdict": {"health": "down"}} for server in _silent_server_ids(servers)
+        ],
         "by_leader": False,
     }
     return cast("ClusterHealth", partial_health)
 
 
-def _silent(servers: ServerList) -> list[int]:
+def _silent_server_ids(servers: ServerList) -> list[int]:
     leader = servers["leader"]
     others = [server for server in servers["items"] if leader not in (None, server["id"])]
     return [
@@ -69,7 +71,7 @@ def _silent(servers: ServerList) -> list[int]:
     ]
 
 
-def _of_cluster(status: Status, servers: ServerList) -> list[str]:
+def _cluster_problems(status: Status, servers: ServerList) -> list[str]:
     workers = status["workers"]
     reasons = [f"{workers[name]} {name}" for name in ("Suspect", "Unreachable") if workers[name]]
     if status["expiry_held"]:
@@ -81,7 +83,7 @@ def _of_cluster(status: Status, servers: ServerList) -> list[str]:
         reasons.append(f"the network is partitioned: nodes {listed} each lead a partition")
     if servers.get("peer_lists"):
         reasons.append("a change of cluster.peers is under way")
-    reasons += [f"server {server} does not answer" for server in _silent(servers)]
+    reasons += [f"server {server} does not answer" for server in _silent_server_ids(servers)]
     wrong = wrong_clocks(status["clock"]) if "clock" in status else []
     reasons += [f"the clock of server {server['id']} is wrong" for server in wrong]
     return reasons + [
@@ -90,7 +92,7 @@ def _of_cluster(status: Status, servers: ServerList) -> list[str]:
     ]
 
 
-def _of_work(kind: str, read_problems: Callable[[], list[str]]) -> list[str]:
+def _workload_problems(kind: str, read_problems: Callable[[], list[str]]) -> list[str]:
     try:
         reasons = [f"{kind} {problem}" for problem in read_problems()]
     except ApiError as error:
@@ -111,16 +113,16 @@ def _service_problems(api: Api) -> list[str]:
     return [
         f"{service['name']} {problem}"
         for service in down_first
-        if (problem := _of_service(service))
+        if (problem := _describe_service_problem(service))
     ]
 
 
 def _job_problems(api: Api) -> list[str]:
     jobs = list_jobs(api)["items"]
-    return [f"{job['name']} {problem}" for job in jobs if (problem := _of_job(job))]
+    return [f"{job['name']} {problem}" for job in jobs if (problem := _describe_job_problem(job))]
 
 
-def _of_service(service: ServiceSummary) -> str | None:
+def _describe_service_problem(service: ServiceSummary) -> str | None:
     if service["intent"] != "run":
         return None
     ready, wanted = service["ready"], service["wanted"]
@@ -133,7 +135,7 @@ def _of_service(service: ServiceSummary) -> str | None:
     return "has a failed update that is held" if service["phase"] == "held" else None
 
 
-def _of_job(job: JobSummary) -> str | None:
+def _describe_job_problem(job: JobSummary) -> str | None:
     if not job["schedule"]:
         return None
     if job["last_result"] == "failed":

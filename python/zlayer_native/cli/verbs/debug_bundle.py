@@ -73,7 +73,7 @@ class Bundle:
     def add_log(self, file: str) -> None:
         """Add the end of a log; `-` is standard input."""
         name = "standard-input" if file == "-" else file.strip("/").replace("/", "-")
-        self._add(f"logs/{name}", lambda: _end_of(file))
+        self._add(f"logs/{name}", lambda: _read_log_tail(file))
 
     def add_cluster(self, remote: Remote) -> None:
         """Add the cluster's state from one server, and record each request that fails."""
@@ -204,7 +204,7 @@ def _listing(config: Path | None) -> str:
     return "".join(lines)
 
 
-def _end_of(file: str) -> str:
+def _read_log_tail(file: str) -> str:
     """Read the end of a log: a file, a pipe or standard input."""
     with opened(Path(file)) as log:
         skipped = 0

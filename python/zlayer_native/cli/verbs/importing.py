@@ -108,7 +108,7 @@ def command(
             "if it already runs here from an import without --network, put the old names of its"
             " volumes back, or it starts with empty ones"
         )
-    _ask_for(imported.secrets, secrets)
+    _print_needed_secrets(imported.secrets, secrets)
 
 
 def _write_secrets(folder: Path, secrets: Sequence[Secret]) -> None:
@@ -122,7 +122,7 @@ def _write_secrets(folder: Path, secrets: Sequence[Secret]) -> None:
                 file.write(secret.value)
 
 
-def _ask_for(secrets: Sequence[Secret], folder: Path | None) -> None:
+def _print_needed_secrets(secrets: Sequence[Secret], folder: Path | None) -> None:
     """Say which secrets the output needs, and how to store them."""
     written = [item for item in secrets if folder is not None and item.value]
     if written:

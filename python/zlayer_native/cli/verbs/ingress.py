@@ -128,7 +128,9 @@ def print_command(
         trusted=trusted,
         read_secs=read_secs,
         middlewares=defined,
-        tries_middlewares=bool(defined) and level >= _TRIAL_LEVEL and _can_try(remote, select),
+        tries_middlewares=bool(defined)
+        and level >= _TRIAL_LEVEL
+        and _can_test_middlewares(remote, select),
         follows_servers=not server,
     )
     Service(**ingress.declaration())  # Checks the names, the ports and the selector.
@@ -160,7 +162,7 @@ def _networks(given: list[str]) -> list[str]:
     raise typer.BadParameter("--trust: expected an address, or a network such as 10.0.0.0/24")
 
 
-def _can_try(remote: Remote, select: str | None) -> bool:
+def _can_test_middlewares(remote: Remote, select: str | None) -> bool:
     """Return whether all of these nodes can try the middlewares."""
     with remote.connect() as api:
         nodes = list_nodes(api, selector=select or "")["items"]

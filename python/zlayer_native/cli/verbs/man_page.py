@@ -54,7 +54,7 @@ def verb_page(program: str, verb: str, summary: str, command: Command, version: 
             ]
     if shared:
         parts += [".SH SHARED OPTIONS", *_definitions(list(shared.items()))]
-    return _joined([*parts, *_exit_status(), ".SH SEE ALSO", _reference_to(program, 1)])
+    return _join_lines([*parts, *_exit_status(), ".SH SEE ALSO", _reference_to(program, 1)])
 
 
 def program_page(program: str, summary: str, verbs: Sequence[tuple[str, str]], version: str) -> str:
@@ -69,7 +69,7 @@ def program_page(program: str, summary: str, verbs: Sequence[tuple[str, str]], v
         (f"{PREFIX}KEY, {PREFIX}BLOCK__KEY", f"Sets a configuration key; see {program}.conf(5)."),
         ("NO_COLOR", "Disables colours when set to a non-empty value."),
     ]  # fmt: skip
-    return _joined(
+    return _join_lines(
         [
             _head(program, 1, version, summary),
             ".SH SYNOPSIS",
@@ -89,7 +89,7 @@ def configuration_page(program: str, keys: Sequence[Key], version: str) -> str:
     """Make the page of the configuration file: every key."""
     listed = []
     for key in keys:
-        default = "required" if key.required else f"default: {_shown(key.default)}"
+        default = "required" if key.required else f"default: {_format_value(key.default)}"
         modes = f"; mode {', '.join(key.modes)}" if key.modes else ""
         kind = ", ".join(filter(None, (key.kind, key.values)))
         listed.append((key.key, f"{key.text}\n\n{kind}; {default}; since {key.since}{modes}"))
@@ -101,12 +101,12 @@ def configuration_page(program: str, keys: Sequence[Key], version: str) -> str:
         "list."
     )
     head = _head(f"{program}.conf", 5, version, summary)
-    return _joined(
+    return _join_lines(
         [head, ".SH DESCRIPTION", *_prose(description), ".SH KEYS", *_definitions(listed)]
     )
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     return "none" if value is None or value in ({}, []) else str(value)
 
 
@@ -173,5 +173,5 @@ def _escaped(text: str) -> str:
     return rf"\&{text}" if text.startswith((".", "'")) else text
 
 
-def _joined(parts: Sequence[str]) -> str:
+def _join_lines(parts: Sequence[str]) -> str:
     return "\n".join(parts) + "\n"

@@ -135,31 +135,31 @@ def adopt(
     with remote.connect(None if "timeout" in remote.typed else _REMOVE_SECS) as api:
         if name is not None:
             adopted = api.volumes_adopt(name, {} if node is None else {"node": node})
-            output.outcome(output_format, adopted, adopted["name"], _adopted(adopted))
+            output.outcome(output_format, adopted, adopted["name"], _adoption_message(adopted))
             return
         done = api.volumes_adopt_all()
 
     def draw(_: bool) -> None:
         for item in done["adopted"]:
-            output.plain_line(_adopted(item))
+            output.plain_line(_adoption_message(item))
 
     output.show(output_format, done, (item["name"] for item in done["adopted"]), draw)
     for item in done["skipped"]:
-        output.note(f"not adopted: {_shown(item)}: {item['why']}")
+        output.note(f"not adopted: {_display_name(item)}: {item['why']}")
     if done["skipped"]:
         raise typer.Exit(exits.DEGRADED)
     if not done["adopted"]:
         output.note("no volumes were found; a worker reports its own once it is connected")
 
 
-def _shown(item: VolumeAdopted | VolumeSkipped) -> str:
+def _display_name(item: VolumeAdopted | VolumeSkipped) -> str:
     return str(
         item["name"] if item["project"] == "default" else f"{item['project']}/{item['name']}"
     )
 
 
-def _adopted(item: VolumeAdopted) -> str:
-    return f"{_shown(item)}: adopted on node {item['node']}"
+def _adoption_message(item: VolumeAdopted) -> str:
+    return f"{_display_name(item)}: adopted on node {item['node']}"
 
 
 @app.command("rm")

@@ -48,7 +48,7 @@ def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
     from zlayer_native.cli.verbs.inside.signals import Signals
     from zlayer_native.client.http.volumes import HttpVolumes
 
-    def tell_of(label: str) -> Tell:
+    def progress_callback(label: str) -> Tell:
         async def tell(news: Mapping[str, Any]) -> None:
             if "note" in news:
                 output.note(news["note"])
@@ -61,7 +61,7 @@ def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
     with transfer_bar() as show, signals.handled():
         signals.release()
         try:
-            yield HttpVolumes(backend_of(api)), tell_of
+            yield HttpVolumes(backend_of(api)), progress_callback
         except BrokenPipeError:
             raise
         except OSError as error:
@@ -101,14 +101,14 @@ def export(
         raise typer.BadParameter("an archive is not for a terminal: redirect it, or use --file")
     with (
         remote.connect() as api,
-        _transfers(api) as (volumes, tell_of),
+        _transfers(api) as (volumes, progress_callback),
         whole_file(file) if file else contextlib.nullcontext(sys.stdout.buffer) as archive,
     ):
 
         async def write(chunk: bytes) -> None:
             archive.write(chunk)
 
-        complete(volumes.export(name, write, tell_of(name), stop=stop))
+        complete(volumes.export(name, write, progress_callback(name), stop=stop))
         archive.flush()
     if file:
         output.note(f"{name}: exported to {file}")
@@ -148,15 +148,17 @@ def import_(
             _ask_terminal(
                 f"Replace all data of volume {name}{f' in project {project}' if project else ''}?"
             )
-        with _transfers(api) as (volumes, tell_of), _opened(file) as archive:
+        with _transfers(api) as (volumes, progress_callback), _open_archive(file) as archive:
             chunks = read_chunks(archive.read)
             size = size_of(archive)
-            done = complete(volumes.import_(name, chunks, tell_of(name), node=node, size=size))
+            done = complete(
+                volumes.import_(name, chunks, progress_callback(name), node=node, size=size)
+            )
     message = f"{name}: imported {text.size(done['bytes'])} on node {done['node']}"
     output.outcome(output_format, done, name, message)
 
 
-def _opened(file: Path | None) -> BinaryIO:
+def _open_archive(file: Path | None) -> BinaryIO:
     """Open the archive unbuffered: a blocked reader would hold the buffer's lock at exit."""
     return open(file or sys.stdin.fileno(), "rb", buffering=0, closefd=file is not None)
 
@@ -211,12 +213,12 @@ def move(
                 f" to {to or 'another node'}?",
                 refused=_UNCHANGED,
             )
-        with _transfers(api) as (volumes, tell_of):
-            done = complete(volumes.move(name, tell_of(name), to=to))
-    output.outcome(output_format, done, name, _moved(done))
+        with _transfers(api) as (volumes, progress_callback):
+            done = complete(volumes.move(name, progress_callback(name), to=to))
+    output.outcome(output_format, done, name, _move_message(done))
 
 
-def _moved(done: VolumeCopied) -> str:
+def _move_message(done: VolumeCopied) -> str:
     return f"{', '.join(done['names'])}: on node {done['node']}, {text.size(done['bytes'])} moved"
 
 
@@ -226,11 +228,13 @@ def move_all(api: Api, node_ids: list[int]) -> bool:
     from zlayer_native.client.following.volumes import move_off
 
     have_moved = True
-    with _transfers(api) as (volumes, tell_of):
+    with _transfers(api) as (volumes, progress_callback):
         for node_id in node_ids:
-            for volume, done in each(move_off(volumes, node_id, tell_of)):
+            for volume, done in each(move_off(volumes, node_id, progress_callback)):
                 have_moved &= not isinstance(done, ZLayerError)
-                message = f"not moved: {done}" if isinstance(done, ZLayerError) else _moved(done)
+                message = (
+                    f"not moved: {done}" if isinstance(done, ZLayerError) else _move_message(done)
+                )
                 project = "" if volume["project"] == "default" else f"project {volume['project']}: "
                 output.note(project + message)
     return have_moved

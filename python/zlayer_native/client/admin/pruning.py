@@ -35,13 +35,13 @@ def prunable(api: Api, gone: Sequence[Node], age_secs: float) -> Prunable:
     # Servers are never pruned: a removed node would not come back with its server.
     old = [node for node in gone if node["role"] == "worker" and node["since_ms"] <= before_ms]
     empty = [node for node in old if not is_lost_with_replicas(node)]
-    kept, unknown = data_on(api, empty)
+    kept, unknown = nodes_with_data(api, empty)
     kept_ids = {node["id"] for node, _ in kept} | {node["id"] for node in unknown}
     removable = [node for node in empty if node["id"] not in kept_ids]
     return Prunable(removable, [*filter(is_lost_with_replicas, old)], kept, unknown)
 
 
-def data_on(api: Api, nodes: Sequence[Node]) -> tuple[list[tuple[Node, str]], list[Node]]:
+def nodes_with_data(api: Api, nodes: Sequence[Node]) -> tuple[list[tuple[Node, str]], list[Node]]:
     """Return the nodes with named volumes of any project, and those whose disks are not known.
 
     Each of the former comes with the names of its volumes.

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from zlayer_native.client.apply import checks, choosing
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.diff import diff_lines
-from zlayer_native.client.apply.parts import How, Part
+from zlayer_native.client.apply.parts import ApplyOptions, Part
 from zlayer_native.client.apply.shipping import Shipper, local_folder
 from zlayer_native.client.apply.unused_volumes import warn_of_dropped_shared
 from zlayer_native.client.apply.warnings import add_warnings
@@ -39,7 +39,7 @@ class Outcome(NamedTuple):
 
 
 async def apply_all(
-    backend: ApplyBackend, given: Sequence[Part], how: How
+    backend: ApplyBackend, given: Sequence[Part], how: ApplyOptions
 ) -> AsyncGenerator[Outcome]:
     """Check the services and jobs, upload their files, and yield each one once it is applied.
 
@@ -48,7 +48,7 @@ async def apply_all(
     Raises:
         ConfigError: with a line for each problem; nothing was changed.
     """
-    parts = await checked(backend, given, how)
+    parts = await prepare_parts(backend, given, how)
     if how.dry_run:
         await warn_of_dropped_shared(backend, parts)
     await upload(backend, parts, how)
@@ -59,7 +59,7 @@ async def apply_all(
             if at and not how.converges:  # An unused upload may expire while the caller waits.
                 await _store_files(backend, [part], how)
             action, answer = await _apply_part(backend, part, how, follows=follows)
-            applied = await described(backend, part, how, action, answer)
+            applied = await describe_outcome(backend, part, how, action, answer)
         except ZLayerError as error:
             if parts[1:]:
                 error.add_note(f"stopped at {part.name}{f'; {not_applied(left)}' * bool(left)}")
@@ -69,7 +69,7 @@ async def apply_all(
         yield Outcome(part, applied, answer, left)
 
 
-async def apply_one(backend: ApplyBackend, part: Part, how: How) -> Changed:
+async def apply_one(backend: ApplyBackend, part: Part, how: ApplyOptions) -> Changed:
     """Apply a single part, and return the cluster's response. Errors are raised unchanged.
 
     The change is atomic, so it needs no check beforehand.
@@ -95,7 +95,9 @@ def not_applied(left: Sequence[Part]) -> str:
     return f"not applied: {', '.join(part.name for part in left[:_NAMED_MAX])}{more}"
 
 
-async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> list[Part]:
+async def prepare_parts(
+    backend: ApplyBackend, given: Sequence[Part], how: ApplyOptions
+) -> list[Part]:
     """Return the parts in dependency order, packed, and with the results of their dry runs."""
     checks.check_routes(given)
     by_name = {part.name: part for part in given}
@@ -106,7 +108,7 @@ async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> lis
     for part in parts:
         part.current = await find(backend, part.kind, part.name)
     if how.only is not None:
-        parts = choosing.limited(parts, how.only)
+        parts = choosing.limit_to_tasks(parts, how.only)
     for part in parts:
         await shipper.prepare(part)
     await checks.plan_all(backend, parts, how)
@@ -115,7 +117,7 @@ async def checked(backend: ApplyBackend, given: Sequence[Part], how: How) -> lis
     return parts
 
 
-async def upload(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+async def upload(backend: ApplyBackend, parts: Sequence[Part], how: ApplyOptions) -> None:
     """Send the local files of checked parts, unless this is a dry run."""
     for part in parts:
         if part.shipment.artifact is not None:
@@ -123,7 +125,7 @@ async def upload(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None
     await _store_files(backend, parts, how)
 
 
-async def _store_files(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+async def _store_files(backend: ApplyBackend, parts: Sequence[Part], how: ApplyOptions) -> None:
     """Upload the files, even for unchanged parts: a restored cluster may lack them."""
     stored: set[str] = set()
     for part in () if how.dry_run else parts:
@@ -133,7 +135,7 @@ async def _store_files(backend: ApplyBackend, parts: Sequence[Part], how: How) -
                 await (how.store(part.name, packed) if how.store else backend.store(packed))
 
 
-async def _send(backend: ApplyBackend, part: Part, how: How) -> Changed:
+async def _send(backend: ApplyBackend, part: Part, how: ApplyOptions) -> Changed:
     return await backend.apply(
         part.workload,
         how.dry_run,
@@ -146,7 +148,7 @@ async def _send(backend: ApplyBackend, part: Part, how: How) -> Changed:
 
 
 async def _apply_part(
-    backend: ApplyBackend, part: Part, how: How, *, follows: bool
+    backend: ApplyBackend, part: Part, how: ApplyOptions, *, follows: bool
 ) -> tuple[Action, Changed]:
     """Apply a part. `follows` is true if a job that it needs got a new run, or would get one."""
     answer = part.planned.copy()
@@ -184,8 +186,8 @@ def _action(part: Part, answer: Changed, *, retries: bool) -> Action:
     return "retried" if retries and has_failed else "unchanged"
 
 
-async def described(
-    backend: ApplyBackend, part: Part, how: How, action: Action, answer: Changed
+async def describe_outcome(
+    backend: ApplyBackend, part: Part, how: ApplyOptions, action: Action, answer: Changed
 ) -> Applied:
     """Describe what was done to a part, according to the cluster's response."""
     notes, diff = [*_packing_warnings(part), *answer["notes"]], ""

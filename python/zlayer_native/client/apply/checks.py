@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native.client.apply.backend import ApplyBackend
-from zlayer_native.client.apply.parts import How, Part, error_of
+from zlayer_native.client.apply.parts import ApplyOptions, Part, error_of
 from zlayer_native.client.following.backend import code_of, find, is_being_removed, key_of
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.order import Cycle, in_order
@@ -100,7 +100,7 @@ async def in_order_of_needs(
         raise error_of([part.problem("needs", str(cycle))]) from None
 
 
-async def plan_all(backend: ApplyBackend, parts: Sequence[Part], how: How) -> None:
+async def plan_all(backend: ApplyBackend, parts: Sequence[Part], how: ApplyOptions) -> None:
     """Have the cluster check each service or job; those with an image are checked concurrently.
 
     Raises:
@@ -130,7 +130,7 @@ async def plan_all(backend: ApplyBackend, parts: Sequence[Part], how: How) -> No
 
 
 async def _plan(
-    backend: ApplyBackend, part: Part, how: How, earlier: Sequence[Part]
+    backend: ApplyBackend, part: Part, how: ApplyOptions, earlier: Sequence[Part]
 ) -> ConfigProblem | None:
     """Have the cluster check a part; return its problem, if it has one.
 
@@ -190,7 +190,9 @@ def _takes_route(part: Part, earlier: Sequence[Part], postponed: Mapping[str, An
     return any(route.path == own.path and not {*route.host}.isdisjoint(own.host) for route in held)
 
 
-async def dry_run(backend: ApplyBackend, part: Part, how: How, keys: Mapping[str, Any]) -> None:
+async def dry_run(
+    backend: ApplyBackend, part: Part, how: ApplyOptions, keys: Mapping[str, Any]
+) -> None:
     """Dry-run a service or job with the values in `keys`; store the response in `part.planned`.
 
     If the part would get a new version anyway, switch to the artifact in `part.if_changed`, and

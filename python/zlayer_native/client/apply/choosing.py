@@ -9,7 +9,7 @@ from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.jobs.only import FAILED
 
 
-def limited(parts: Sequence[Part], only: str) -> list[Part]:
+def limit_to_tasks(parts: Sequence[Part], only: str) -> list[Part]:
     """Set `only` on the jobs that it applies to; return those, and the jobs downstream of them.
 
     Other jobs are left out: with a shared artifact, a fix would run all their tasks again.

@@ -104,7 +104,7 @@ class Part:
 
 
 @dataclass(frozen=True)
-class How:
+class ApplyOptions:
     """The options of an `apply`.
 
     Attributes:
@@ -138,7 +138,7 @@ def error_of(problems: Sequence[ConfigProblem]) -> ConfigError:
     return report(problems, Layer(), what=", ".join(files) or "apply")
 
 
-def of_application(sources: Sources, message: str) -> list[Part]:
+def read_application_parts(sources: Sources, message: str) -> list[Part]:
     """Read the services and jobs for `zlayerd apply`. Their YAML files stay out of artifacts.
 
     Raises:
@@ -174,22 +174,22 @@ def _with_job_as_expected_kind(problem: ConfigProblem) -> ConfigProblem:
     return problem
 
 
-def of_files(paths: Sequence[str], model: type[Workload]) -> list[Part]:
-    """Return the services, or the jobs, of files and folders; raises as `of_application`."""
+def read_file_parts(paths: Sequence[str], model: type[Workload]) -> list[Part]:
+    """Read services or jobs from files and folders; raises like `read_application_parts`."""
     return [*map(_part_of, read_declared(paths, model))]
 
 
 def of_one(
     given: Workload | Mapping[str, Any] | str | os.PathLike[str], model: type[Workload]
 ) -> Part:
-    """Return the part for a service or job given in Python; raises like `of_application`."""
+    """Return the part for a workload given in Python; raises like `read_application_parts`."""
     if isinstance(given, model):
         return Part(Shipment(given))
     if isinstance(given, Workload):
         raise ConfigError(f"{given.name} is a {given.noun}: use cluster.{given.noun}s.apply")
     if isinstance(given, Mapping):
         return Part(Shipment(model(**given)))
-    first, *others = of_files([path := os.fspath(given)], model)
+    first, *others = read_file_parts([path := os.fspath(given)], model)
     if others:
         names = ", ".join(part.name for part in (first, *others))
         raise ConfigError(

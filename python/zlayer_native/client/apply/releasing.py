@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zlayer_native.client.apply import applying
 from zlayer_native.client.apply.backend import ApplyBackend
-from zlayer_native.client.apply.parts import How, Part
+from zlayer_native.client.apply.parts import ApplyOptions, Part
 from zlayer_native.client.following.backend import Changed, code_of
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.applications.limits import PARTS_MAX
@@ -43,7 +43,7 @@ class Released(NamedTuple):
 
 
 async def release(
-    backend: ApplyBackend, app: str, given: Sequence[Part], how: How, *, prune: bool
+    backend: ApplyBackend, app: str, given: Sequence[Part], how: ApplyOptions, *, prune: bool
 ) -> Released:
     """Check parts from files, upload their files, and make them a release of `app`.
 
@@ -66,7 +66,7 @@ async def release(
     message = notes[0].get("message", "") if notes else ""
     for part in given:
         part.note = {"message": message, "application": app}
-    parts = await applying.checked(backend, given, how)
+    parts = await applying.prepare_parts(backend, given, how)
     await applying.upload(backend, parts, how)
     answer = await backend.applications.release(
         app,
@@ -84,5 +84,5 @@ async def release(
         # The notes come from each part's dry run, so describe the part as a dry run. Include a diff
         # only if the caller asked for a dry run.
         as_planned = replace(how, dry_run=True, converges=how.dry_run)
-        applied.append(await applying.described(backend, part, as_planned, action, own))
+        applied.append(await applying.describe_outcome(backend, part, as_planned, action, own))
     return Released(applied, answer)

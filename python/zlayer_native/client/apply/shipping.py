@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.packing.packing import Contents, Packed
 
 
-class _OtherSize(Exception):
+class _SizeMismatch(Exception):
     """The artifact's size differs from the one being looked for, so hashing can be skipped."""
 
 
@@ -62,7 +62,7 @@ class Shipper:
 
         def check_size(contents: Contents) -> None:
             if contents.size != stored.get("size"):
-                raise _OtherSize
+                raise _SizeMismatch
 
         tried = {_files_inside(folder, part.left_out)}
         for left_out in (
@@ -70,7 +70,7 @@ class Shipper:
         ):
             if left_out not in tried:
                 tried.add(left_out)
-                with contextlib.suppress(_OtherSize):
+                with contextlib.suppress(_SizeMismatch):
                     packed = self._pack(folder, check_size, left_out)
                     if packed.sha256 == stored["sha256"]:
                         return _with_artifact(own, packed), own

@@ -113,13 +113,15 @@ def remaining_parts(
 ) -> AsyncGenerator[list[PartChanged]]:
     """Poll removed services and jobs, and yield those that have not stopped yet."""
 
-    async def is_left(part: PartChanged) -> bool:
+    async def is_still_being_removed(part: PartChanged) -> bool:
         kind: Kind = "jobs" if part["kind"] == "job" else "services"
         found = await find(backend, kind, part["name"])
         # If it exists and is not being removed, the name has been applied again.
         return found is not None and is_being_removed(found)
 
-    async def look(left: list[PartChanged] | None) -> list[PartChanged]:
-        return [part for part in (parts if left is None else left) if await is_left(part)]
+    async def poll(left: list[PartChanged] | None) -> list[PartChanged]:
+        return [
+            part for part in (parts if left is None else left) if await is_still_being_removed(part)
+        ]
 
-    return polled(backend, timeout, look, lambda _: asyncio.sleep(_PAUSE_SECS))
+    return polled(backend, timeout, poll, lambda _: asyncio.sleep(_PAUSE_SECS))

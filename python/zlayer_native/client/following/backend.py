@@ -161,7 +161,7 @@ def key_of(error: ZLayerError) -> tuple[str, str]:
     return key, str(error).removeprefix(key).removeprefix(": ")
 
 
-class Trouble:
+class TransientErrors:
     """Tracks a period of transient errors, and reports its start and its end once each."""
 
     def __init__(self, note: Callable[[str], None]) -> None:

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from zlayer_native.client.following.backend import RETRY_SECS, Backend, Kind, Trouble
+from zlayer_native.client.following.backend import RETRY_SECS, Backend, Kind, TransientErrors
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.supervision import start
 
@@ -48,7 +48,7 @@ async def run_output(
 async def _parts(
     backend: Backend, kind: Kind, name: str, position: Callable[[], Mapping[str, Any]], follow: bool
 ) -> AsyncGenerator[Any]:
-    trouble = Trouble(backend.note)
+    trouble = TransientErrors(backend.note)
     has_begun = False
     while True:
         try:

@@ -74,7 +74,7 @@ class VolumeBackend(Protocol):
         """
 
 
-def logged(on_progress: Callable[[int, int | None], None] | None = None) -> Tell:
+def logging_progress_callback(on_progress: Callable[[int, int | None], None] | None = None) -> Tell:
     """Return a `Tell` that logs notes, and passes progress on."""
 
     async def tell(news: Mapping[str, Any]) -> None:

@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from zlayer_native.client.following.backend import RETRY_SECS, Backend, Trouble
+from zlayer_native.client.following.backend import RETRY_SECS, Backend, TransientErrors
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.services import rollout
@@ -50,7 +50,7 @@ async def polled(
 ) -> AsyncGenerator[_T]:
     """Call `poll` with its previous result and yield each new one; raise `Late` on timeout."""
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-    trouble = Trouble(backend.note)
+    trouble = TransientErrors(backend.note)
     state = None
     least = backend.least_secs
 

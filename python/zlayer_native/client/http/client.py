@@ -54,7 +54,7 @@ _LEADERLESS = ("no_leader", "no_quorum", "not_leader")
 _OTHER_NAME = (62, 64)
 
 
-class Way(NamedTuple):
+class ConnectionSettings(NamedTuple):
     """The address, headers and dialler for connecting to one server."""
 
     address: Address
@@ -101,7 +101,7 @@ class Api(Operations):
         #: One transport per server. All stay open until `__exit__`, as other threads may use them.
         self._clients: dict[Address, Transport] = {}
         self._client(self._address)
-        collector.started()
+        collector.restore_after_startup()
 
     def everywhere(self) -> Api:
         """Return a client on the same connections whose requests name no project."""
@@ -164,10 +164,10 @@ class Api(Operations):
         """The current server."""
         return self._addresses[0]
 
-    def way_to(self, address: Address | None = None) -> Way:
+    def way_to(self, address: Address | None = None) -> ConnectionSettings:
         """Return the connection settings for a server, by default the current one."""
         address = address or self._address
-        return Way(address, self._headers, self._client(address).dialler)
+        return ConnectionSettings(address, self._headers, self._client(address).dialler)
 
     def _client(self, address: Address) -> Transport:
         if address not in self._clients:
@@ -362,9 +362,11 @@ class Api(Operations):
             yield
         except TransportError as error:
             if error.is_late and not error.is_connected:
-                raise Unreachable(f"{self._where} does not answer", hint=_WHERE) from error
+                raise Unreachable(
+                    f"{self._describe_tried_servers} does not answer", hint=_WHERE
+                ) from error
             if not error.is_connected:
-                why = f"can't connect to {self._where}: {_reason(error)}"
+                why = f"can't connect to {self._describe_tried_servers}: {_reason(error)}"
                 raise Unreachable(why, hint=self._connect_hint(error)) from error
             if error.is_late:
                 raise Unreachable(
@@ -380,7 +382,7 @@ class Api(Operations):
             ) from error
 
     @property
-    def _where(self) -> str:
+    def _describe_tried_servers(self) -> str:
         """Describe the servers that were tried: the last one's URL, and how many others."""
         first = self._addresses[0].url
         others = len(self._addresses) - 1

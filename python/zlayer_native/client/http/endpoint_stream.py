@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from zlayer_native.client.following.backend import Trouble, is_transient
+from zlayer_native.client.following.backend import TransientErrors, is_transient
 from zlayer_native.client.generated.paths import service_endpoints_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import frames
@@ -31,7 +31,7 @@ def follow_endpoints(api: Api, service: str, port: str | None) -> Iterator[Endpo
     """
     previous = api.discovery_endpoints(service, port=port)
     yield previous
-    port, trouble = previous["port"], Trouble(text.note)
+    port, trouble = previous["port"], TransientErrors(text.note)
     while True:
         try:
             with api.stream(service_endpoints_path(service), {"port": port or ""}) as response:

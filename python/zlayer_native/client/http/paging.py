@@ -95,10 +95,10 @@ def read_queue(
     api: Api, limit: int | None = None, *, owner: str = "", waiting: bool = False
 ) -> QueueView:
     """Read the whole queue, or its first `limit` entries, as one response."""
-    from zlayer_native.model.jobs.queue import joined, page_windows
+    from zlayer_native.model.jobs.queue import merge_pages, page_windows
 
     pages: list[QueueView] = []
     for window in page_windows(pages, limit):
         offset, size = window["offset"], window["limit"]
         pages.append(api.queue_queue(owner=owner, waiting=waiting, offset=offset, limit=size))
-    return cast("QueueView", joined(pages))
+    return cast("QueueView", merge_pages(pages))

@@ -74,14 +74,14 @@ class Socket(Stream):
                     **route,
                 )
             except WebSocketException as error:
-                raise self._not_opened(error) from None
+                raise self._handshake_error(error) from None
             unless_open.pop_all()
 
     async def send_frame(self, frame: bytes) -> None:  # noqa: D102 - see Stream
         try:
             await self._connection.send(frame)
         except WebSocketException:
-            raise self._broken() from None
+            raise self._disconnect_error() from None
 
     async def receive_frame(self) -> bytes:  # noqa: D102 - see Stream
         if not isinstance(message := await self._receive(), bytes):
@@ -122,7 +122,7 @@ class Socket(Stream):
                 continue
             except WebSocketException:
                 break
-        raise self._broken()
+        raise self._disconnect_error()
 
     def _decoded(self, message: str | bytes) -> Any:
         decoded = json.loads(message) if isinstance(message, str) else message
@@ -130,7 +130,7 @@ class Socket(Stream):
             raise self._problem(problem["status"], json.dumps(problem).encode())
         return decoded
 
-    def _not_opened(self, cause: Exception) -> Exception:
+    def _handshake_error(self, cause: Exception) -> Exception:
         """Return the error for a handshake that has failed."""
         if not isinstance(cause, InvalidStatus):
             return OSError(str(cause))
@@ -144,7 +144,7 @@ class Socket(Stream):
             self._api.use_next_server(self._way.address)
         return error
 
-    def _broken(self) -> ZLayerError:
+    def _disconnect_error(self) -> ZLayerError:
         if self._ending is not None:
             return self._ending
         self._api.use_next_server(address := self._way.address)

@@ -59,9 +59,9 @@ def parse_address(text: str) -> Address:
         host = parts.hostname or ""
         port = parts.port or _DEFAULT_PORT
     except ValueError:
-        raise _no_address(text) from None
+        raise _invalid_address_error(text) from None
     if parts.scheme not in ("", "http", "https") or not _is_bare(parts) or not _is_host(host):
-        raise _no_address(text)
+        raise _invalid_address_error(text)
     loopback = _is_loopback(host)
     scheme = parts.scheme or ("http" if loopback else "https")
     name = f"[{host}]" if ":" in host else host
@@ -100,7 +100,7 @@ def _is_loopback(host: str) -> bool:
         return False
 
 
-def _no_address(text: str) -> ConfigError:
+def _invalid_address_error(text: str) -> ConfigError:
     # Text with an `@` may contain a password, so it is not quoted.
     shown = "" if "@" in text else f" {text!r}"
     return ConfigError(f"--addr{shown}: expected http://HOST:PORT or https://HOST:PORT, no more")
@@ -168,7 +168,7 @@ def _look_up_secret(
     if value:
         return checked_secret(bare_token(value), SECRET_VARIABLE)
     if not all(address.is_loopback for address in addresses):
-        raise _missing("the local admin token is never sent to another machine")
+        raise _missing_secret_error("the local admin token is never sent to another machine")
     from zlayer_native.system.files.data_dir import default_data_dir
 
     path = default_data_dir() / ADMIN_FILE
@@ -177,7 +177,7 @@ def _look_up_secret(
         with path.open("rb") as file:
             return secret_in(file, str(path))
     except OSError as error:
-        missing = _missing(f"{path}: {error.strerror}")
+        missing = _missing_secret_error(f"{path}: {error.strerror}")
         if isinstance(error, FileNotFoundError) and sys.platform == "linux":
             missing.add_note("to try things out, leave `zlayerd dev` running in another terminal")
         raise missing from error
@@ -247,5 +247,5 @@ _HINT = (
 )
 
 
-def _missing(reason: str) -> ApiError:
+def _missing_secret_error(reason: str) -> ApiError:
     return ApiError(f"no API secret was found ({reason})", status=401, code="no_token", hint=_HINT)

@@ -63,10 +63,12 @@ class PortForward:
         self._tasks.add(listening)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._tasks.add(task := start(self._carry(reader, writer)))
+        self._tasks.add(task := start(self._forward_connection(reader, writer)))
         task.add_done_callback(self._tasks.discard)
 
-    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _forward_connection(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
             try:
                 target = await targets.find(self._backend, self._target)

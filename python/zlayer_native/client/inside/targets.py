@@ -88,11 +88,11 @@ async def find(backend: Backend, target: str, run: int | None = None) -> Target:
             if run is not None:
                 raise InvalidRequest(f"{name} is a service, which has no runs", code="invalid")
             views = [replica for replica in service["replicas"] if index in (None, replica["slot"])]
-            return _running(target, name, views, "service")
+            return _first_running_target(target, name, views, "service")
         if job := await _running_job(backend, name, index, run):
             busy = [lane for lane in job["lanes"] if lane["task"] is not None]
             lanes = [lane for lane in busy if index in (None, lane["task"])]
-            return _running(target, name, lanes, "job")
+            return _first_running_target(target, name, lanes, "job")
     message = f"there is no service or job {target}: see `zlayerd service ls` and `zlayerd job ls`"
     raise ServiceNotFound(message, code="service_not_found")
 
@@ -157,7 +157,9 @@ async def _running_job(
     return await find_job(backend, name, task=task, max_lanes=10_000)
 
 
-def _running(target: str, name: str, views: Sequence[ReplicaView | LaneView], noun: str) -> Target:
+def _first_running_target(
+    target: str, name: str, views: Sequence[ReplicaView | LaneView], noun: str
+) -> Target:
     if running := [view for state in _RUNNING for view in views if view["state"] == state]:
         return Target.of(name, running[0])
     state = f" ({views[0]['state']})" if views else ""

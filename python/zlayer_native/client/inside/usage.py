@@ -51,7 +51,7 @@ async def measure(
     """
     by_node: dict[int, dict[str, ReplicaUsage]] = {}
     for workload in await _workloads(backend, names, all_projects):
-        for view in _running(workload):
+        for view in _running_replicas(workload):
             by_node.setdefault(view["node_id"], {})[str(view["fence"])] = _row(workload, view)
     _check_count(len(by_node), NODES_MAX, "nodes")
     room = asyncio.Semaphore(_ASKED_MAX)
@@ -76,7 +76,7 @@ async def measure(
     )
 
 
-def _running(workload: Shown) -> Sequence[ReplicaView | LaneView]:
+def _running_replicas(workload: Shown) -> Sequence[ReplicaView | LaneView]:
     """Return the replicas of a service, or those replicas of a job that are running a task."""
     if "lanes" not in workload:
         return workload["replicas"]
@@ -107,10 +107,10 @@ async def _workloads(backend: Backend, names: Sequence[str], all_projects: bool)
     _check_count(len({*services, *jobs}), WORKLOADS_MAX, "services and jobs")
     workloads: list[Shown] = []
     for name in services:
-        with _unless_missing():
+        with _ignore_not_found():
             workloads.append(await backend.show("services", name))
     for name in jobs:
-        with _unless_missing():
+        with _ignore_not_found():
             workloads.append(job := await backend.show("jobs", name))
             older_runs = [run["run"] for run in job["runs"][1:] if run["running"]]
             workloads += [await backend.show("jobs", name, run=run) for run in older_runs]
@@ -122,7 +122,7 @@ async def _workloads(backend: Backend, names: Sequence[str], all_projects: bool)
 
 
 @contextlib.contextmanager
-def _unless_missing() -> Iterator[None]:
+def _ignore_not_found() -> Iterator[None]:
     """Ignore that a service or job, or its project, does not exist."""
     try:
         yield

@@ -11,11 +11,11 @@ from typing import Any, Literal
 from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
 from zlayer_native.client.apply.left_over import left_over
-from zlayer_native.client.apply.parts import How, of_application
+from zlayer_native.client.apply.parts import ApplyOptions, read_application_parts
 from zlayer_native.client.apply.pulling import pull_again
 from zlayer_native.client.apply.releasing import release
 from zlayer_native.client.coordination.kv import KV
-from zlayer_native.client.following.volumes import logged, move_off
+from zlayer_native.client.following.volumes import logging_progress_callback, move_off
 from zlayer_native.client.following.waits import Late, busy_nodes, first
 from zlayer_native.client.inside import targets
 from zlayer_native.client.inside.commands import Command, exec_request, inputs_of
@@ -38,7 +38,7 @@ from zlayer_native.errors import (
 )
 from zlayer_native.model.applications.remarks import remarks
 from zlayer_native.model.applications.sources import Sources
-from zlayer_native.model.jobs.queue import joined, page_windows
+from zlayer_native.model.jobs.queue import merge_pages, page_windows
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.health import ClusterHealth
 from zlayer_native.model.views.nodes import ExecResult, Node, StrandedReplica, Usage
@@ -82,7 +82,7 @@ class Connection(ProcessBound):
         self.apps = ClusterApps(backend)
         self.secrets, self.volumes = ClusterSecrets(backend), ClusterVolumes(backend)
 
-    def _across(self, all_projects: bool) -> ClusterBackend:
+    def _backend_for(self, all_projects: bool) -> ClusterBackend:
         return self._backend.everywhere() if all_projects else self._backend
 
     async def apply(
@@ -127,10 +127,10 @@ class Connection(ProcessBound):
         sources = await in_thread(lambda: Sources(files, vars or {}, of_vars))
         for warning in sources.warnings:
             get_logger("zlayer_native.cluster.services").warning(warning)
-        parts = await in_thread(lambda: of_application(sources, message))
+        parts = await in_thread(lambda: read_application_parts(sources, message))
         if pull:
             pull_again(parts)
-        how = How(dry_run=dry_run, force=force, converges=True)
+        how = ApplyOptions(dry_run=dry_run, force=force, converges=True)
         begun = None
         with self._backend.advising():
             if app is None:
@@ -203,12 +203,14 @@ class Connection(ProcessBound):
 
         Without a project, or with `all_projects`, it covers all that the caller may see.
         """
-        while items := (await self._across(all_projects).events(after, _PAGE))["items"]:
+        while items := (await self._backend_for(all_projects).events(after, _PAGE))["items"]:
             for item in items:
                 yield Event(**known_fields(Event, item))
             after = items[-1]["revision"]
         if follow:
-            async with contextlib.aclosing(self._across(all_projects).event_news(after)) as parts:
+            async with contextlib.aclosing(
+                self._backend_for(all_projects).event_news(after)
+            ) as parts:
                 async for part in parts:
                     for streamed in part["items"]:
                         yield Event(**known_fields(Event, streamed))
@@ -222,7 +224,7 @@ class Connection(ProcessBound):
         Raises:
             Closed: the cluster was closed.
         """
-        return ClusterHealth.of(await self._across(all_projects).health())
+        return ClusterHealth.of(await self._backend_for(all_projects).health())
 
     async def cordon(self, node_id: int | str) -> None:
         """Stop placing new replicas on a node; its current replicas keep running.
@@ -276,7 +278,7 @@ class Connection(ProcessBound):
             node_id, "drain", draining=True, force=force, reason=reason, **keeps
         )
         if move_volumes:
-            moves = move_off(self._backend.volumes, node_id, lambda _: logged())
+            moves = move_off(self._backend.volumes, node_id, lambda _: logging_progress_callback())
             for error in [done async for _, done in moves if isinstance(done, ZLayerError)]:
                 raise error
         if detach:
@@ -435,7 +437,7 @@ class Connection(ProcessBound):
         """
         from zlayer_native.client.inside.copying import copy
 
-        ends = _as_end(source), _as_end(destination)
+        ends = _copy_argument(source), _copy_argument(destination)
         with self._backend.advising():
             await copy(self._backend, *ends, exclude=exclude, run=run)
 
@@ -464,11 +466,11 @@ class Connection(ProcessBound):
             all_projects: ignore a chosen project.
         """
         pages: list[Any] = []
-        backend = self._across(all_projects)
+        backend = self._backend_for(all_projects)
         for window in page_windows(pages, None):
             page = await backend.queue(owner=owner or None, waiting=waiting, **window)
             pages.append(page)
-        return [*map(QueueEntry.of, joined(pages)["items"])]
+        return [*map(QueueEntry.of, merge_pages(pages)["items"])]
 
     async def usage_report(
         self, since: float = 7 * 86_400, *, all_projects: bool = False
@@ -486,7 +488,7 @@ class Connection(ProcessBound):
         if not isinstance(since, int | float) or not since >= 0:
             raise InvalidRequest(f"since: expected 0 or more seconds, got {since!r}")
         since_ms = int(max(0, await self._backend.now() - since) * 1000)
-        report = await self._across(all_projects).accounting(since_ms)
+        report = await self._backend_for(all_projects).accounting(since_ms)
         return [
             OwnerUsage(**known_fields(OwnerUsage, {**report, **one})) for one in report["items"]
         ]
@@ -516,5 +518,5 @@ class Connection(ProcessBound):
         return await self.top(*names, all_projects=all_projects)
 
 
-def _as_end(path: str | os.PathLike[str]) -> str:
+def _copy_argument(path: str | os.PathLike[str]) -> str:
     return path if isinstance(path, str) else str(Path(path).absolute())

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
 from zlayer_native._public import public
-from zlayer_native.client.following.volumes import logged, read_chunks, size_of
+from zlayer_native.client.following.volumes import logging_progress_callback, read_chunks, size_of
 from zlayer_native.client.library.backend import ClusterBackend
 from zlayer_native.model.views.replica import known_fields
 from zlayer_native.system.files.whole_file import whole_file
@@ -148,7 +148,7 @@ class ClusterVolumes(ProcessBound):
             async def write(chunk: bytes) -> None:
                 await asyncio.to_thread(file.write, chunk)  # type: ignore[union-attr]
 
-            report_progress = logged(on_progress)
+            report_progress = logging_progress_callback(on_progress)
             return _copy(
                 await backend.volumes.export(local_name, write, report_progress, stop=stop)
             )
@@ -174,7 +174,7 @@ class ClusterVolumes(ProcessBound):
             if isinstance(source, str | os.PathLike):
                 source = stack.enter_context(await asyncio.to_thread(Path(source).open, "rb"))
             chunks = read_chunks(source.read)
-            report_progress = logged(on_progress)
+            report_progress = logging_progress_callback(on_progress)
             volumes = backend.volumes
             return _copy(
                 await volumes.import_(
@@ -197,7 +197,9 @@ class ClusterVolumes(ProcessBound):
             Refused: the replica could not run there, or the node has no room; nothing was changed.
         """
         backend, (local_name,) = self._backend.locate(name)
-        return _copy(await backend.volumes.move(local_name, logged(on_progress), to=to))
+        return _copy(
+            await backend.volumes.move(local_name, logging_progress_callback(on_progress), to=to)
+        )
 
     async def adopt(self, name: str, node: int | str | None = None) -> VolumeAdoption:
         """Use data that was found on a node as the volume's data. It needs the scope `admin`.

@@ -69,7 +69,7 @@ async def applied(
     part = await in_thread(lambda: parts.of_one(given, model))
     if pull:
         pull_again([part])
-    apply_options = parts.How(
+    apply_options = parts.ApplyOptions(
         dry_run=dry_run, force=force, if_revision=if_revision, only=only, on_packed=warn
     )
     return await apply_one(backend, part, apply_options)

@@ -73,7 +73,7 @@ _ERRORS: dict[str, type[errors.ZLayerError]] = {
 }
 
 
-def _translated(error: errors.ApiError) -> errors.ZLayerError:
+def _translate_error(error: errors.ApiError) -> errors.ZLayerError:
     """Return the error that `Cluster` would raise, or the original if there is no equivalent."""
     code = "invalid" if error.code in ("invalid_request", "body_too_large") else error.code
     if code == "revision_mismatch":
@@ -151,8 +151,8 @@ class RemoteBackend(HttpBackend):
             try:
                 yield
             except errors.ApiError as error:
-                self._check_meanwhile()
-                if (translated := _translated(error)) is not error:
+                self._raise_if_closed()
+                if (translated := _translate_error(error)) is not error:
                     raise translated from None
                 if error.hint and not hasattr(error, "__notes__"):
                     error.add_note(f"hint: {error.hint}")
@@ -180,7 +180,7 @@ class RemoteBackend(HttpBackend):
         other.api = self.api.in_project(chosen.pop())
         return other, [name for _, name in split]
 
-    def _check_meanwhile(self) -> None:
+    def _raise_if_closed(self) -> None:
         if self.state != "open":
             raise errors.Closed(is_meanwhile=True) from None
 
@@ -188,7 +188,7 @@ class RemoteBackend(HttpBackend):
         socket = await super()._open(path, query)
         if self.state != "open":
             socket.close()
-        self._check_meanwhile()
+        self._raise_if_closed()
         self._sockets.add(socket)
         return socket
 

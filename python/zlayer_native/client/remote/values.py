@@ -35,7 +35,7 @@ class RemoteValues:
 
     async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
         try:
-            return _stored(await self._backend.read(Api.values_show, key))
+            return _to_stored_value(await self._backend.read(Api.values_show, key))
         except ApiError as error:
             if error.code != "value_not_found":
                 raise
@@ -43,7 +43,7 @@ class RemoteValues:
 
     async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
         page = await self._backend.read(Api.values_index, prefix=prefix, after=after)
-        return [*map(_stored, page["items"])]
+        return [*map(_to_stored_value, page["items"])]
 
     async def put_value(self, key: str, value: bytes, if_revision: int | None) -> int:
         body: NewValue = {"value": _text(value)}
@@ -74,7 +74,11 @@ class RemoteValues:
         if not response["more"]:
             position |= {"after": response["revision"], "mark": response["mark"]}
         changes = [
-            (change["key"], change["value"] and _stored(change["value"])[1], change["revision"])
+            (
+                change["key"],
+                change["value"] and _to_stored_value(change["value"])[1],
+                change["revision"],
+            )
             for change in response["changes"]
         ]
         return WatchPart(
@@ -94,7 +98,7 @@ def _text(value: bytes) -> str:
     return base64.b64encode(value).decode()
 
 
-def _stored(document: ValueDocument) -> StoredValue:
+def _to_stored_value(document: ValueDocument) -> StoredValue:
     return (
         document["key"],
         base64.b64decode(document["value"]),

@@ -17,15 +17,15 @@ def difference(
     old = {key: value for key, value in old.items() if key != "image_digests" or key in new}
     before, after = (
         yaml_text(declaration).splitlines() if declaration else []
-        for declaration in (_in_order_of(new, old), new)
+        for declaration in (_order_keys_like(new, old), new)
     )
     return [*difflib.unified_diff(before, after, *labels, lineterm="")]
 
 
-def _in_order_of(model: Any, value: Any) -> Any:
+def _order_keys_like(model: Any, value: Any) -> Any:
     """Order the shared keys of `value` like those of `model`, at any depth, for a stable diff."""
     if not (isinstance(model, Mapping) and isinstance(value, Mapping)):
         return value
     shared = (key for key in model if key in value)
     keys = [next(shared) if key in model else key for key in value]
-    return {key: _in_order_of(model.get(key), value[key]) for key in keys}
+    return {key: _order_keys_like(model.get(key), value[key]) for key in keys}

@@ -1,6 +1,7 @@
 """The files on the caller's machine that a service or job names.
 
-`anchored` runs when a service file is read, and `resolve` before a service is sent to a server.
+`resolve_local_paths` runs when a service file is read, and `resolve` before a service is
+sent to a server.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class Resolved(NamedTuple, Generic[W]):
     upload: Packed | None = None
 
 
-def anchored(
+def resolve_local_paths(
     service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
 ) -> W | ConfigProblem:
     """Make the artifact's path absolute and read `files` and `each`, or return the first problem.

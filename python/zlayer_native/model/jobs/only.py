@@ -34,4 +34,4 @@ def only_text(only: str | Iterable[int]) -> str:
 
 def only_to_spec(text: str) -> Any:
     """Return the core's form of a text from `only_text`. The core checks the indexes."""
-    return FAILED if text == FAILED else {"tasks": task_ranges.parsed(text)}
+    return FAILED if text == FAILED else {"tasks": task_ranges.parse_ranges(text)}

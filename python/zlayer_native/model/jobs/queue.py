@@ -34,7 +34,7 @@ def page_windows(pages: Sequence[Any], limit: int | None) -> Iterator[dict[str, 
         offset += size
 
 
-def joined(pages: Sequence[Any]) -> dict[str, Any]:
+def merge_pages(pages: Sequence[Any]) -> dict[str, Any]:
     """Merge pages into one response. An entry that moved between pages is listed once."""
     entries = (entry for page in pages for entry in page["items"])
     items = {(entry["project"], entry["name"], entry["run"]): entry for entry in entries}

@@ -52,7 +52,7 @@ def progress(run: Mapping[str, Any]) -> str:
 def ranges_text(ranges: Sequence[Sequence[int]], count: int) -> str:
     """Format the first ranges of `count` tasks, such as `3,7-9 and 20 more`."""
     shown = ranges[:_RANGES_MAX]
-    text = task_ranges.written(shown)
+    text = task_ranges.format_ranges(shown)
     more = count - sum(last - first + 1 for first, last in shown)
     return f"{text} and {more} more" if more else text
 

@@ -37,7 +37,7 @@ def job_to_spec(job: Job) -> Spec:
     if schedule := job_fields["schedule"]:
         schedule["catch_up_ms"] = units.milliseconds(schedule.pop("catch_up"))
     for name, tasks in job.needs_tasks.items():
-        job_fields["needs_tasks"][name] = task_ranges.parsed(tasks)
+        job_fields["needs_tasks"][name] = task_ranges.parse_ranges(tasks)
     spec = shared_spec(job, {**declared, "restart": declared["backoff"]})
     return cast("Spec", {**spec, "job": job_fields})
 
@@ -54,7 +54,7 @@ def job_declaration_of(name: str, spec: Spec) -> dict[str, Any]:
         declared["schedule"] = schedule = dict(schedule)
         schedule["catch_up"] = units.duration_text(schedule.pop("catch_up_ms"))
     if needed := job_fields.get("needs_tasks"):
-        declared["needs_tasks"] = {job: task_ranges.written(needed[job]) for job in needed}
+        declared["needs_tasks"] = {job: task_ranges.format_ranges(needed[job]) for job in needed}
     declared["backoff"] = {
         key: declared["restart"][key] for key in ("delay", "factor", "max_delay")
     }

@@ -24,12 +24,12 @@ def as_ranges(indexes: Iterable[int]) -> list[list[int]]:
     return ranges
 
 
-def written(ranges: Iterable[Sequence[int]]) -> str:
+def format_ranges(ranges: Iterable[Sequence[int]]) -> str:
     """Return the text form of ranges."""
     return ",".join(str(first) if first == last else f"{first}-{last}" for first, last in ranges)
 
 
-def parsed(text: str) -> list[list[int]]:
+def parse_ranges(text: str) -> list[list[int]]:
     """Return the ranges of a text that matches `PATTERN`. The core checks the indexes."""
     parts = (part.partition("-") for part in text.split(","))
     return [[int(first), int(last or first)] for first, _, last in parts]
@@ -41,7 +41,7 @@ def text_of(tasks: object) -> str | None:
         return tasks.replace(", ", ",")
     given = [*tasks] if isinstance(tasks, Iterable) else [None]
     if all(hasattr(index, "__index__") and not isinstance(index, bool) for index in given):
-        return written(as_ranges(int(index or 0) for index in given))
+        return format_ranges(as_ranges(int(index or 0) for index in given))
     return None
 
 

@@ -52,12 +52,12 @@ class Patterns:
 
     def verdict(self, path: str) -> bool | None:
         """Return whether the last line that matches leaves a path out; None if no line matches."""
-        match = self._all.fullmatch(self._text_to_match(path))
+        match = self._combined_pattern.fullmatch(self._text_to_match(path))
         return None if match is None else self._lines[(match.lastindex or 0) - 1][0] != "!"
 
     def has_line_against(self, path: str) -> bool:
         """Whether any line excludes a path, even if a later one includes it again."""
-        return self._excluding.fullmatch(self._text_to_match(path)) is not None
+        return self._exclusion_pattern.fullmatch(self._text_to_match(path)) is not None
 
     def names_below(self, folder: str) -> bool:
         """Whether a `!` line has a path that leads into this folder."""
@@ -67,18 +67,22 @@ class Patterns:
         )
 
     @functools.cached_property
-    def _all(self) -> re.Pattern[bytes]:
-        return self._any_of([f"{_expression(line)}()" for line in self._lines])
+    def _combined_pattern(self) -> re.Pattern[bytes]:
+        return self._compile_alternatives([f"{_expression(line)}()" for line in self._lines])
 
     @functools.cached_property
-    def _excluding(self) -> re.Pattern[bytes]:
-        return self._any_of([_expression(line) for line in self._lines if line[0] != "!"])
+    def _exclusion_pattern(self) -> re.Pattern[bytes]:
+        return self._compile_alternatives(
+            [_expression(line) for line in self._lines if line[0] != "!"]
+        )
 
     @functools.cached_property
     def _folders_to_included(self) -> re.Pattern[bytes]:
-        return self._any_of([_folders_towards(line) for line in self._lines if line[0] == "!"])
+        return self._compile_alternatives(
+            [_folders_towards(line) for line in self._lines if line[0] == "!"]
+        )
 
-    def _any_of(self, expressions: Sequence[str]) -> re.Pattern[bytes]:
+    def _compile_alternatives(self, expressions: Sequence[str]) -> re.Pattern[bytes]:
         return re.compile(("|".join(expressions) or _NEVER).encode("latin-1"), self._flags)
 
     def _text_to_match(self, path: str) -> bytes:
@@ -96,7 +100,7 @@ def _expression(line: str) -> str:
     if parts[:-1] == [_ANY_FOLDERS]:
         return f"{kind}{parts[-1]}/.*"
     steps = [None if part == _ANY_FOLDERS else f"{part}/" for part in parts]
-    return f"{kind}[^/]*+/{_joined(steps, '(?:[^/]*+/)*')}"
+    return f"{kind}[^/]*+/{_join_expressions(steps, '(?:[^/]*+/)*')}"
 
 
 def _folders_towards(line: str) -> str:
@@ -124,7 +128,7 @@ def _parse(line: str) -> tuple[list[str], bool]:
     expressions = [
         _ANY_FOLDERS
         if len(part) == 1 and part[0].startswith("**")
-        else _joined([*map(_character, part)], "[^/]*")
+        else _join_expressions([*map(_character, part)], "[^/]*")
         for part in parts
     ]
     if expressions[-1] == _ANY_FOLDERS:
@@ -132,7 +136,7 @@ def _parse(line: str) -> tuple[list[str], bool]:
     return expressions, path != bare
 
 
-def _joined(steps: Sequence[str | None], wildcard: str) -> str:
+def _join_expressions(steps: Sequence[str | None], wildcard: str) -> str:
     """Join expressions, where None is the wildcard. All wildcards but the last are lazy."""
     first, *others = "".join("\n" if step is None else step for step in steps).split("\n")
     middle = "".join(f"(?>{wildcard}?{segment})" for segment in others[:-1])

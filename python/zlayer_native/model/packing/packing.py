@@ -25,7 +25,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.packing.checkout import Checkout, with_line_feeds
 from zlayer_native.model.packing.credentials import looks_like_credential
 from zlayer_native.model.packing.file_names import is_file_name
-from zlayer_native.model.packing.repository import as_in_git
+from zlayer_native.model.packing.repository import to_git_path
 from zlayer_native.model.packing.selection import select
 from zlayer_native.system.windows.attributes import linux_mode, linux_target
 
@@ -179,10 +179,10 @@ def pack(
 def _entries(root: Path, warn: Callable[[str], None]) -> list[Entry]:
     """List what is packed, each folder before its contents. Sockets and devices are skipped."""
     entries: dict[str, Entry] = {}
-    start = len(as_in_git(root).rstrip("/")) + 1
-    checkout = None if _HAS_MODES else Checkout(as_in_git(root), warn)
+    start = len(to_git_path(root).rstrip("/")) + 1
+    checkout = None if _HAS_MODES else Checkout(to_git_path(root), warn)
     for selected in select(root, warn):
-        name = as_in_git(selected.path)[start:]
+        name = to_git_path(selected.path)[start:]
         status = selected.stat(follow_symlinks=False)
         if stat.S_ISDIR(status.st_mode):
             entries[name] = Entry(name, tarfile.DIRTYPE, 0o755)
@@ -219,7 +219,7 @@ def _as_on_linux(root: Path, name: str, checkout: Checkout) -> Entry:
     """Return the entry that a plain file on Windows would have on Linux."""
     path = root / name
     status = path.stat()  # The size in a folder's listing may be out of date there.
-    if (tracked := checkout.tracked(as_in_git(path))) is None:
+    if (tracked := checkout.tracked(to_git_path(path))) is None:
         mode = stat.S_IMODE(linux_mode(str(path), status.st_mode))
         return Entry(name, tarfile.REGTYPE, mode, status.st_size)
     if tracked.is_link:

@@ -128,19 +128,19 @@ def git_lines(top: str, *arguments: str, secs: float = _GIT_SECS) -> list[str]:
         timeout=secs,
         check=True,
     )
-    return composed(result.stdout.decode(sys.getfilesystemencoding(), "surrogateescape")).split(
-        "\0"
-    )[:-1]
+    return normalize_unicode(
+        result.stdout.decode(sys.getfilesystemencoding(), "surrogateescape")
+    ).split("\0")[:-1]
 
 
-def composed(text: str) -> str:
+def normalize_unicode(text: str) -> str:
     """Normalize names as git does. macOS may list an accent separately from its letter."""
     return unicodedata.normalize("NFC", text) if sys.platform == "darwin" else text
 
 
-def as_in_git(path: str | Path) -> str:
+def to_git_path(path: str | Path) -> str:
     """Return a path as git spells it, with slashes."""
-    return composed(str(path).replace(os.sep, "/"))
+    return normalize_unicode(str(path).replace(os.sep, "/"))
 
 
 def _with_folders(top: str, names: list[str]) -> set[str]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.packing.ignoring import Patterns, read_ignore_file
-from zlayer_native.model.packing.repository import Repository, as_in_git, read_repository
+from zlayer_native.model.packing.repository import Repository, read_repository, to_git_path
 
 #: The metadata of version control.
 _METADATA = frozenset({".git", ".hg", ".svn", ".bzr", ".jj", ".pijul", "_darcs", ".fslckout"})
@@ -71,10 +71,10 @@ def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[st
         current, rules = waiting.pop()
         with os.scandir(current) as scan:
             entries = list(scan)
-        rules = _entering(rules, current, root, {entry.name for entry in entries}, warn)
+        rules = _with_folder_rules(rules, current, root, {entry.name for entry in entries}, warn)
         for entry in entries:
             is_folder = entry.is_dir(follow_symlinks=False)
-            path = as_in_git(entry.path) + ("/" if is_folder else "")
+            path = to_git_path(entry.path) + ("/" if is_folder else "")
             is_excluded = _verdict(rules.zlayer_patterns, path)
             if is_excluded or (is_excluded is None and path.endswith(_LOCAL)):
                 continue
@@ -121,7 +121,7 @@ def _inherited_rules(folder: Path, warn: Callable[[str], None]) -> _Rules:
         names = {".gitignore", ".zlayerignore"}
         if level == depth:
             names.add(".git")
-        rules = _entering(rules, ancestors[level], ancestors[0], names, warn)
+        rules = _with_folder_rules(rules, ancestors[level], ancestors[0], names, warn)
         verdict = _verdict(rules.zlayer_patterns, ancestors[level - 1])
         rules = rules.below(ancestors[level - 1], is_named=verdict is False)
         is_excluded |= bool(verdict)
@@ -135,7 +135,7 @@ def _inherited_rules(folder: Path, warn: Callable[[str], None]) -> _Rules:
     )
 
 
-def _entering(
+def _with_folder_rules(
     rules: _Rules, folder: str, root: str, names: set[str], warn: Callable[[str], None]
 ) -> _Rules:
     """Add the rules from a folder's own ignore files. `names` are its entries."""
@@ -154,7 +154,7 @@ def _entering(
     if is_top:
         repository = read_repository(folder, max(folder, root, key=len), warn)
         # If git doesn't consider it a repository, the outer repository's patterns still apply.
-        is_real = repository.untracked is not None or _looks_real(Path(folder, ".git"))
+        is_real = repository.untracked is not None or _looks_like_git_dir(Path(folder, ".git"))
         rules = _Rules(repository, () if is_real else rules.git_patterns, rules.zlayer_patterns)
         files = [*repository.ignore_files, *files]
     for file in files:
@@ -165,7 +165,7 @@ def _entering(
     return rules
 
 
-def _looks_real(git: Path) -> bool:
+def _looks_like_git_dir(git: Path) -> bool:
     return git.is_file() or os.path.lexists(git / "HEAD")
 
 
@@ -177,4 +177,4 @@ def _verdict(files: Sequence[Patterns], path: str) -> bool | None:
 
 
 def _as_folder(path: Path) -> str:
-    return as_in_git(path).rstrip("/") + "/"
+    return to_git_path(path).rstrip("/") + "/"

@@ -74,7 +74,7 @@ def _build(value: object, path: Path, scan: _Scan, builder: Builder, line: int) 
         builder.scalar(value, line, written=scan.words.get(path, ""))
 
 
-class _End(Exception):
+class _ScanStopped(Exception):
     """Raised where the text ends or is not TOML; `tomllib` reports the latter better."""
 
 
@@ -103,11 +103,11 @@ class _Scan:
             while True:
                 if self._kind == "newline":
                     self._next()
-                elif self._is("["):
+                elif self._is_at_mark("["):
                     table = self._header()
                 else:
                     self._assignment(table, depth=1)
-        except _End:
+        except _ScanStopped:
             return
 
     def _split(self, text: str) -> Iterator[tuple[str, str, int]]:
@@ -122,20 +122,20 @@ class _Scan:
             if kind != "space":
                 self._kind, self._text, self._newlines = kind, text, newlines
                 return
-        raise _End
+        raise _ScanStopped
 
     def _skip_newlines(self) -> None:
         while self._kind == "newline":
             self._next()
 
-    def _is(self, mark: str) -> bool:
+    def _is_at_mark(self, mark: str) -> bool:
         return self._kind == "mark" and self._text == mark
 
     def _header(self) -> Path:
         line = self.line
         self._count()
         self._next()
-        is_list = self._is("[")
+        is_list = self._is_at_mark("[")
         if is_list:
             self._next()
         parts = self._key()
@@ -159,14 +159,14 @@ class _Scan:
         parts: list[str] = []
         while True:
             if self._kind not in ("word", "string"):
-                raise _End
+                raise _ScanStopped
             parts.append(self._text if self._kind == "word" else _unquoted(self._text))
             if len(parts) > _PARTS_MAX:
                 raise SyntaxProblem(
                     f"a dotted key has more than {_PARTS_MAX} parts", line=self.line
                 )
             self._next()
-            if not self._is("."):
+            if not self._is_at_mark("."):
                 return parts
             self._next()
 
@@ -176,8 +176,8 @@ class _Scan:
         for part in self._key():
             path = (*path, part)
             self.lines.setdefault(path, line)
-        if not self._is("="):
-            raise _End
+        if not self._is_at_mark("="):
+            raise _ScanStopped
         self._next()
         self._value(path, depth + 1)
 
@@ -185,11 +185,11 @@ class _Scan:
         self._count()
         if depth > DEPTH_MAX:
             raise SyntaxProblem(f"nested deeper than {DEPTH_MAX}", line=self.line)
-        if self._is("["):
+        if self._is_at_mark("["):
             for index, _ in enumerate(self._items_until("]")):
                 self.lines[(*path, index)] = self.line
                 self._value((*path, index), depth + 1)
-        elif self._is("{"):
+        elif self._is_at_mark("{"):
             for _ in self._items_until("}"):
                 self._assignment(path, depth)
         else:
@@ -205,20 +205,20 @@ class _Scan:
         self._next()
         while True:
             self._skip_newlines()
-            if self._is(end):
+            if self._is_at_mark(end):
                 return self._next()
             yield
             self._skip_newlines()
-            if self._is(","):
+            if self._is_at_mark(","):
                 self._next()
 
     def _scalar(self, path: Path) -> None:
         if self._kind == "string":
             return self._next()
         if self._kind != "word":
-            raise _End
+            raise _ScanStopped
         # A date and its time, or a number with a fraction, are several words and dots.
-        while self._kind == "word" or self._is("."):
+        while self._kind == "word" or self._is_at_mark("."):
             self.words[path] = self.words.get(path, "") + self._text
             if len(self._text) > NUMBER_CHARACTERS_MAX:
                 message = f"a number of {len(self._text)} characters"
@@ -232,4 +232,4 @@ def _unquoted(text: str) -> str:
     try:
         return str(tomllib.loads(f"key = {text}")["key"])
     except tomllib.TOMLDecodeError:
-        raise _End from None
+        raise _ScanStopped from None

@@ -33,7 +33,7 @@ class Expansion:
 
 
 @dataclass(slots=True)
-class _Open:
+class _OpenContainer:
     """A block or list that is still open."""
 
     container: dict[str, Any] | list[Any]
@@ -51,7 +51,7 @@ def read_yaml(text: str, builder: Builder, expansion: Expansion | None = None) -
     reader = _Reader(builder, expansion or Expansion())
     try:
         for event in yaml.parse(text, Loader=_LOADER):
-            reader.take(event)
+            reader.handle_event(event)
     except yaml.MarkedYAMLError as error:
         raise _syntax_problem(error, text) from None
     except yaml.YAMLError as error:  # From PyYAML's reader: a character that YAML forbids.
@@ -64,12 +64,12 @@ class _Reader:
     def __init__(self, builder: Builder, expansion: Expansion) -> None:
         self._builder = builder
         self._expansion = expansion
-        self._open: list[_Open] = []
+        self._open: list[_OpenContainer] = []
         #: The value of each anchor. A value is added only once it is complete, so that it can't
         #: contain an alias of itself.
         self._anchors: dict[str, object] = {}
 
-    def take(self, event: Any) -> None:
+    def handle_event(self, event: Any) -> None:
         line = event.start_mark.line + 1
         if isinstance(event, yaml.DocumentStartEvent) and self._builder.value is not None:
             raise SyntaxProblem("found a second document", line=line, expected="one document")
@@ -105,7 +105,9 @@ class _Reader:
                 "a list or a block can't be used as a key", line=line, expected="text"
             )
         self._refuse_tag(event, line)
-        opened = _Open({} if isinstance(event, yaml.MappingStartEvent) else [], event.anchor)
+        opened = _OpenContainer(
+            {} if isinstance(event, yaml.MappingStartEvent) else [], event.anchor
+        )
         self._anchors.pop(event.anchor, None)
         self._builder.open(opened.container, line)
         self._open.append(opened)
@@ -142,7 +144,9 @@ class _Reader:
 
     def _copy(self, value: object, line: int) -> None:
         """Add a copy of a value. The builder limits the depth of the recursion."""
-        self._spend(_VALUE_COST + (len(value) if isinstance(value, str) else 0), line)
+        self._count_alias_expansion(
+            _VALUE_COST + (len(value) if isinstance(value, str) else 0), line
+        )
         if isinstance(value, dict):
             self._builder.open({}, line)
             for key, item in value.items():
@@ -157,11 +161,11 @@ class _Reader:
             self._builder.scalar(value, line)
 
     def _copy_item(self, key: str, value: object, line: int) -> None:
-        self._spend(len(key), line)
+        self._count_alias_expansion(len(key), line)
         self._builder.key(key, line)
         self._copy(value, line)
 
-    def _spend(self, characters: int, line: int) -> None:
+    def _count_alias_expansion(self, characters: int, line: int) -> None:
         self._expansion.left -= characters
         if self._expansion.left < 0:
             expected = f"at most {EXPANSION_MAX} characters in a file"

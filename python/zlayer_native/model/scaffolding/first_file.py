@@ -68,7 +68,7 @@ def _requirements(project: Project, needed: Sequence[str]) -> tuple[list[str], l
     missing = [package for package in needed if not project.requires(package)]
     if file is None:
         # A module's name need not be that of its package, so no package is guessed from it.
-        unknown = sorted(project.foreign_imports() - {*missing, *_comes_with(missing)})
+        unknown = sorted(project.foreign_imports() - {*missing, *_framework_modules(missing)})
         named = ", ".join(unknown[:_MODULES_NAMED])
         warning = f"the code imports {named}: list the packages in `requirements`, in {FILE_NAME}"
         line = _commented(f"requirements: {_sequence(missing)}", "each worker installs these")
@@ -83,7 +83,7 @@ def _requirements(project: Project, needed: Sequence[str]) -> tuple[list[str], l
     return [*_comment(remark), f"requirements: {_sequence([*project.requirements, *missing])}"], []
 
 
-def _comes_with(packages: Sequence[str]) -> Iterator[str]:
+def _framework_modules(packages: Sequence[str]) -> Iterator[str]:
     """Yield the modules that applications import from the dependencies of their framework."""
     if "flask" in packages:
         yield from ("click", "itsdangerous", "jinja2", "markupsafe", "werkzeug")

@@ -57,7 +57,7 @@ def _apps_in(source: Source) -> Iterator[_App]:
         function.name: framework
         for function in functions
         for node in ast.walk(function)
-        if (framework := _called(node)) in ("Flask", "FastAPI")
+        if (framework := _callee_name(node)) in ("Flask", "FastAPI")
     }
     for node in source.tree.body:
         match node:
@@ -65,7 +65,7 @@ def _apps_in(source: Source) -> Iterator[_App]:
                 ast.Assign(targets=[*_, ast.Name(id=name)], value=ast.Call() as call)
                 | ast.AnnAssign(target=ast.Name(id=name), value=ast.Call() as call)
             ):
-                framework = factories.get(_called(call), _called(call))
+                framework = factories.get(_callee_name(call), _callee_name(call))
                 if framework in ("Flask", "FastAPI"):
                     yield _App(framework, source, name, is_factory=False)
     for function in functions:
@@ -73,7 +73,7 @@ def _apps_in(source: Source) -> Iterator[_App]:
             yield _App(factories[function.name], source, function.name, is_factory=True)
 
 
-def _called(node: ast.AST) -> str:
+def _callee_name(node: ast.AST) -> str:
     """Return the name that a call invokes, such as `b` for `a.b()`; "" for any other node."""
     match node:
         case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)):

@@ -58,7 +58,11 @@ def _procfile_web(project: Project, line: str) -> Launch | None:
     if not _PORT_VARIABLE.search(line) and (fixed := _FIXED_PORT.search(line)):
         return replace(launch, port=int(fixed[1]))
     # Without an address of its own, gunicorn listens on `PORT`.
-    if _PORT_VARIABLE.search(line) or "gunicorn" in line or _reads(project.sources, "PORT"):
+    if (
+        _PORT_VARIABLE.search(line)
+        or "gunicorn" in line
+        or _reads_env_variable(project.sources, "PORT")
+    ):
         return replace(launch, port="auto", reads_port_variable=True)
     return None
 
@@ -76,9 +80,9 @@ def _script_launch(project: Project, *, may_listen: bool) -> Launch | None:
         return None
     if not may_listen:
         return launch
-    if _reads(project.sources, "PORT_HTTP"):
+    if _reads_env_variable(project.sources, "PORT_HTTP"):
         return replace(launch, port="auto")
-    if _reads(project.sources, "PORT"):
+    if _reads_env_variable(project.sources, "PORT"):
         return replace(launch, port="auto", reads_port_variable=True)
     remark = (
         "a service is restarted whenever it exits; `zlayerd new --job` is for a program that ends"
@@ -106,6 +110,6 @@ def _main_source(project: Project) -> Source | None:
     return None
 
 
-def _reads(sources: list[Source], variable: str) -> bool:
+def _reads_env_variable(sources: list[Source], variable: str) -> bool:
     pattern = re.compile(rf"""(?:environ(?:\.get)?|getenv)\s*[(\[]\s*["']{variable}["']""")
     return any(pattern.search(source.text) for source in sources)

@@ -27,7 +27,7 @@ def parse_bind(text: str) -> str:
         ValueError: not such an address; the message says why.
     """
     host, port = _split(text)
-    return _joined(host, port)
+    return _join_host_port(host, port)
 
 
 def parse_dial(text: str) -> str:
@@ -41,7 +41,7 @@ def parse_dial(text: str) -> str:
         raise ValueError(f"{host} can't be reached from another machine")
     if port == 0:
         raise ValueError("port 0 is not a valid port to connect to")
-    return _joined(host, port)
+    return _join_host_port(host, port)
 
 
 def parse_server(text: str) -> str:
@@ -66,7 +66,7 @@ def parse_host(text: str) -> str:
     """
     if ":" in text and _PORT.fullmatch(text.rpartition(":")[2]) and _ip(text) is None:
         raise ValueError("it must not include a port")
-    return _joined(_normal_host(text), 0).removesuffix(":0")
+    return _join_host_port(_normal_host(text), 0).removesuffix(":0")
 
 
 def parse_ip(text: str) -> str:
@@ -96,7 +96,7 @@ def parse_ip_bind(text: str) -> str:
         raise ValueError("the host is not an IP address")
     if port == 0:
         raise ValueError("port 0 is not a valid port to connect to")
-    return _joined(host, port)
+    return _join_host_port(host, port)
 
 
 def split(address: str) -> tuple[str, int]:
@@ -134,7 +134,7 @@ def _ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
         return None
 
 
-def _joined(host: str, port: int) -> str:
+def _join_host_port(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

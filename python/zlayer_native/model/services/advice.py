@@ -10,7 +10,11 @@ from zlayer_native.model.reporting.problems import ODD_SPACE
 from zlayer_native.model.scalars import units
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.workload import spellings
-from zlayer_native.model.workload.variables import named_in, port_variable, variable_warnings
+from zlayer_native.model.workload.variables import (
+    port_variable,
+    referenced_variables,
+    variable_warnings,
+)
 from zlayer_native.model.workload.workload import Workload
 
 #: No program runs in less memory; a smaller number was probably meant as mebibytes.
@@ -30,21 +34,21 @@ _BUNDLED = ("VITE_", "NEXT_PUBLIC_", "REACT_APP_", "VUE_APP_", "GATSBY_")
 def advise(service: Workload) -> list[str]:
     """Return the warnings about a service or job, one line each."""
     return [
-        *(_restart(service) if isinstance(service, Service) else ()),
-        *_memory(service),
-        *_programs(service),
-        *_spaces(service),
-        *_hard_limit(service),
-        *_port_variables(service),
-        *_read_only(service),
-        *_build_variables(service),
-        *_plaintext_secrets(service),
-        *_shared_gpus(service),
+        *(_restart_warnings(service) if isinstance(service, Service) else ()),
+        *_memory_warnings(service),
+        *_program_name_warnings(service),
+        *_whitespace_warnings(service),
+        *_hard_limit_warnings(service),
+        *_port_variable_warnings(service),
+        *_read_only_warnings(service),
+        *_build_variable_warnings(service),
+        *_plaintext_secret_warnings(service),
+        *_shared_gpu_warnings(service),
         *variable_warnings(service),
     ]
 
 
-def _plaintext_secrets(service: Workload) -> Iterator[str]:
+def _plaintext_secret_warnings(service: Workload) -> Iterator[str]:
     for name, value in service.env.items():
         is_literal = value and not value.startswith(("/", "${"))
         if (is_literal and _SECRET_NAME.search(name)) or _SECRET_URL.search(value):
@@ -61,7 +65,7 @@ def _plaintext_secrets(service: Workload) -> Iterator[str]:
                 )
 
 
-def _shared_gpus(service: Workload) -> Iterator[str]:
+def _shared_gpu_warnings(service: Workload) -> Iterator[str]:
     may_share = 0 < service.resources.devices.get("gpu", 0) <= 1 / 2
     if may_share and "LOCAL_RANK" in service._own_variables():
         yield (
@@ -70,7 +74,7 @@ def _shared_gpus(service: Workload) -> Iterator[str]:
         )
 
 
-def _restart(service: Service) -> Iterator[str]:
+def _restart_warnings(service: Service) -> Iterator[str]:
     if service.restart.on == "always":
         return
     ends = "ends" if service.restart.on == "never" else "ends with code 0"
@@ -80,7 +84,7 @@ def _restart(service: Service) -> Iterator[str]:
     )
 
 
-def _memory(service: Workload) -> Iterator[str]:
+def _memory_warnings(service: Workload) -> Iterator[str]:
     count = units.byte_count(service.resources.memory)
     if 0 < count < _MEMORY_BYTES_MIN:
         yield (
@@ -89,14 +93,14 @@ def _memory(service: Workload) -> Iterator[str]:
         )
 
 
-def _port_variables(service: Workload) -> Iterator[str]:
+def _port_variable_warnings(service: Workload) -> Iterator[str]:
     names: dict[str, str] = {}
     for name in service.ports:
         if (other := names.setdefault(variable := port_variable(name), name)) != name:
             yield f"ports: {other} and {name} both set the variable {variable}: rename one"
 
 
-def _hard_limit(service: Workload) -> Iterator[str]:
+def _hard_limit_warnings(service: Workload) -> Iterator[str]:
     resources = service.resources
     if resources.limit != "hard":
         return
@@ -109,14 +113,17 @@ def _hard_limit(service: Workload) -> Iterator[str]:
         )
 
 
-def _read_only(service: Workload) -> Iterator[str]:
+def _read_only_warnings(service: Workload) -> Iterator[str]:
     for name, volume in service.volumes.items():
         if volume.read_only and not (service.image or service.sandbox):
             yield f"volumes.{name}.read_only is not enforced without image or sandbox"
 
 
-def _build_variables(service: Workload) -> Iterator[str]:
-    named, declared = named_in(service.build or ()), {*service.env, *service.env_from_secret}
+def _build_variable_warnings(service: Workload) -> Iterator[str]:
+    named, declared = (
+        referenced_variables(service.build or ()),
+        {*service.env, *service.env_from_secret},
+    )
     for name in sorted(declared - named):
         if service.build and name.startswith(_BUNDLED):
             yield f"build does not get {name} unless it is named: [sh, -c, '{name}=${name} …']"
@@ -125,7 +132,7 @@ def _build_variables(service: Workload) -> Iterator[str]:
             yield f"build names {name}, which it does not get: its result is shared by all replicas"
 
 
-def _programs(service: Workload) -> Iterator[str]:
+def _program_name_warnings(service: Workload) -> Iterator[str]:
     """Warn if a whole command line is given as the program's name."""
     for path, words in service._commands():
         if path == ("args",):
@@ -137,7 +144,7 @@ def _programs(service: Workload) -> Iterator[str]:
             yield f"{dotted(path)} runs a program named {words[0]}; begin with the program itself"
 
 
-def _spaces(service: Workload) -> Iterator[str]:
+def _whitespace_warnings(service: Workload) -> Iterator[str]:
     texts: dict[Path, str] = {path: "".join(words) for path, words in service._commands()}
     texts |= {("env", name): value for name, value in service.env.items()}
     for path, text in texts.items():

@@ -41,7 +41,7 @@ exit 1
 
 def trial_router(middlewares: Mapping[str, Any]) -> dict[str, Any]:
     """Return the content of `TRIAL_FILE`."""
-    names = [name for name, definition in middlewares.items() if _stands_alone(definition)]
+    names = [name for name, definition in middlewares.items() if _is_self_contained(definition)]
     router = {
         "rule": "Path(`/`)",
         "service": "noop@internal",
@@ -50,9 +50,9 @@ def trial_router(middlewares: Mapping[str, Any]) -> dict[str, Any]:
     return {"http": {"routers": {"zlayer-trial": router}}}
 
 
-def _stands_alone(value: Any) -> bool:
+def _is_self_contained(value: Any) -> bool:
     """Whether a middleware needs no secrets, plugins, services or other middlewares."""
     if isinstance(value, dict):
         refers = value.keys() & {"secret", "plugin", "service", "chain"}
-        return not refers and _stands_alone([*value.values()])
-    return not isinstance(value, list) or all(map(_stands_alone, value))
+        return not refers and _is_self_contained([*value.values()])
+    return not isinstance(value, list) or all(map(_is_self_contained, value))

@@ -14,7 +14,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.documents import Document, files_of, is_special, name_of, read
 from zlayer_native.model.documents.env_differences import env_warnings
 from zlayer_native.model.documents.file_vars import FileVars
-from zlayer_native.model.documents.local_files import anchored
+from zlayer_native.model.documents.local_files import resolve_local_paths
 from zlayer_native.model.reporting.origins import Layer, Origin
 from zlayer_native.model.reporting.origins import Path as KeyPath
 from zlayer_native.model.reporting.problems import (
@@ -129,7 +129,7 @@ def checked(
         problems = problems_of(error, model, data, Layer(data, places))
         yield from (problem for problem in problems if problem.path not in unread)
     else:
-        resolved = anchored(service, Path(path).parent, places)
+        resolved = resolve_local_paths(service, Path(path).parent, places)
         files = (path, *map(str, env_files))
         if isinstance(resolved, ConfigProblem):
             yield resolved

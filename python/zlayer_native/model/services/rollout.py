@@ -123,7 +123,7 @@ def awaited(service: Mapping[str, Any]) -> str:
         reasons = [next((f"{name} is still stopping" for name in stopping), ready)]
     if REPLICA_FAILURE.match(reasons[0]):
         return "\n".join([reasons[0], *_further_reasons(service, reasons)])
-    replica_states = [*map(cause, in_trouble(service)), *preparations(service)]
+    replica_states = [*map(cause, unhealthy_replicas(service)), *preparations(service)]
     if replica_states:
         reasons = [*reasons_in(replica_states[0]), *reasons]
     # The message of an older server lacks the reason.
@@ -145,7 +145,7 @@ def reason_text(reason: Mapping[str, Any]) -> str:
     return f"{reason['text']} (node {reason.get('node_name') or reason['node_id']})"
 
 
-def in_trouble(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def unhealthy_replicas(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the replicas of the wanted version that are not healthy for a known cause."""
     return [
         replica

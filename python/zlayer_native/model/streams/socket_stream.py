@@ -12,7 +12,7 @@ from typing import Self, cast
 
 from zlayer_native.errors import Unreachable, ZLayerError
 from zlayer_native.model.streams.frames import FRAME_BYTES_MAX
-from zlayer_native.model.streams.stream import Stream, broken
+from zlayer_native.model.streams.stream import Stream, broken_stream_error
 
 
 class SocketStream(Stream, asyncio.Protocol):
@@ -50,7 +50,7 @@ class SocketStream(Stream, asyncio.Protocol):
         self.put(frame)
         await self._can_write.wait()
         if self._transport.is_closing():
-            raise broken()
+            raise broken_stream_error()
 
     async def receive_frame(self) -> bytes:
         await self._wait_for(4)
@@ -84,7 +84,7 @@ class SocketStream(Stream, asyncio.Protocol):
     async def _wait_for(self, count: int) -> None:
         while self._unread < count:
             if self._has_ended:
-                raise broken()
+                raise broken_stream_error()
             self._awaited = count
             self._arrived.clear()
             if not self._transport.is_closing():

@@ -16,12 +16,14 @@ from zlayer_native.model.streams.frames import Head
 ALIVE_SECS = 5.0
 
 
-def broken(reason: str = "the stream ended early: the worker or a server has gone") -> Unreachable:
+def broken_stream_error(
+    reason: str = "the stream ended early: the worker or a server has gone",
+) -> Unreachable:
     """Return the error for a stream that ended without a final frame."""
     return Unreachable(reason, code="stream_broken")
 
 
-def opened(frame: bytes) -> tuple[Head, bytes]:
+def unpack_or_raise(frame: bytes) -> tuple[Head, bytes]:
     """Return the head of a frame and its data; raise `Refused` for the other end's error."""
     head, data = frames.unpack(frame)
     if "refused" in head:
@@ -66,7 +68,7 @@ class Stream(ABC):
             Refused: the other end has ended the stream with an error.
         """
         while True:
-            head, data = opened(await self.receive_frame())
+            head, data = unpack_or_raise(await self.receive_frame())
             if head:
                 return head, data
 

@@ -41,7 +41,7 @@ _PROBE_EVERY_MIN_MS = 10
 NEVER: Literal["never"] = "never"
 
 
-def _converted(
+def _quantity_parser(
     read: Callable[[object], int],
     write: Callable[[int], T],
     expected: str,
@@ -66,7 +66,7 @@ def _converted(
 
 
 def _duration(low_ms: int) -> Callable[[object], str]:
-    return _converted(
+    return _quantity_parser(
         units.milliseconds,
         units.duration_text,
         f"{DURATION_EXPECTED}, 500ms",
@@ -75,7 +75,7 @@ def _duration(low_ms: int) -> Callable[[object], str]:
     )
 
 
-def _or_never(parse: Callable[[object], T]) -> Callable[[object], T | str]:
+def _allow_never(parse: Callable[[object], T]) -> Callable[[object], T | str]:
     return lambda value: NEVER if value == NEVER else parse(value)
 
 
@@ -219,7 +219,7 @@ def _port(value: object) -> int | Literal["auto"]:
 
 def _devices(value: object) -> int | float:
     expected = f"whole devices, 1..{_DEVICES_MAX}, or a share of one, such as 0.25"
-    count = _converted(units.thousandths, int, expected)(value)
+    count = _quantity_parser(units.thousandths, int, expected)(value)
     if not 0 < count < 1000 and not (count % 1000 == 0 and 1 <= count // 1000 <= _DEVICES_MAX):
         raise field_error(f"got {shown(value)}", expected)
     return units.number(count)
@@ -237,30 +237,30 @@ def _restarts(value: object) -> int:
 def decimal(low: int, high: int) -> BeforeValidator:
     """Return a validator of numbers with at most three decimals, in `low..=high` thousandths."""
     expected = "a number with at most three decimals, such as 0.5"
-    parse = _converted(units.thousandths, units.number, expected, low=low, high=high)
+    parse = _quantity_parser(units.thousandths, units.number, expected, low=low, high=high)
     return BeforeValidator(parse)
 
 
 def _signal(value: object) -> str:
     expected = "the name of a signal, such as SIGTERM"
-    return _converted(lambda name: units.signal_number(_text(name)), units.signal_name, expected)(
-        value
-    )
+    return _quantity_parser(
+        lambda name: units.signal_number(_text(name)), units.signal_name, expected
+    )(value)
 
 
-_mode = _converted(units.mode, units.mode_text, "octal digits as text, such as '027'")
-_cores = _converted(
+_mode = _quantity_parser(units.mode, units.mode_text, "octal digits as text, such as '027'")
+_cores = _quantity_parser(
     units.millicores, units.number, "cores, such as 2, 0.5 or 500m", high=_MILLICORES_MAX
 )
 _SIZE_EXPECTED = "bytes, or text such as 512MiB, 1.5GiB"
-_size = _converted(units.byte_count, units.size_text, _SIZE_EXPECTED)
-_log_size = _converted(units.byte_count, units.size_text, _SIZE_EXPECTED, low=_LOG_BYTES_MIN)
+_size = _quantity_parser(units.byte_count, units.size_text, _SIZE_EXPECTED)
+_log_size = _quantity_parser(units.byte_count, units.size_text, _SIZE_EXPECTED, low=_LOG_BYTES_MIN)
 
 Duration = Annotated[str, BeforeValidator(_duration(0))]
 PositiveDuration = Annotated[str, BeforeValidator(_duration(1))]
 ProbeInterval = Annotated[str, BeforeValidator(_duration(_PROBE_EVERY_MIN_MS))]
-DurationOrNever = Annotated[str, BeforeValidator(_or_never(_duration(0)))]
-RestartsOrNever = Annotated[int | Literal["never"], BeforeValidator(_or_never(_restarts))]
+DurationOrNever = Annotated[str, BeforeValidator(_allow_never(_duration(0)))]
+RestartsOrNever = Annotated[int | Literal["never"], BeforeValidator(_allow_never(_restarts))]
 Replicas = Annotated[int, whole(0, REPLICAS_MAX)]
 Size = Annotated[str, BeforeValidator(_size)]
 LogSize = Annotated[str, BeforeValidator(_log_size)]

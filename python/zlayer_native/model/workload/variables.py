@@ -47,7 +47,7 @@ def volume_variable(name: str) -> str:
     return f"VOLUME_{_upper(name)}"
 
 
-def named_in(words: Iterable[str]) -> set[str]:
+def referenced_variables(words: Iterable[str]) -> set[str]:
     """Return the variables that a command names, as `${NAME}` or as a shell's `$NAME`."""
     return set(re.findall(r"\$\{?(\w+)", " ".join(words)))
 
@@ -137,11 +137,11 @@ def address_warning(service: Workload, need: str, needed: Mapping[str, Any]) -> 
         )
     else:
         used -= {*given}
-        reason = f"gives only {_listed(given)}"
-    return f"{_listed(sorted(used))}: {need} {reason}" if used else None
+        reason = f"gives only {_format_variables(given)}"
+    return f"{_format_variables(sorted(used))}: {need} {reason}" if used else None
 
 
-def _listed(names: Iterable[str]) -> str:
+def _format_variables(names: Iterable[str]) -> str:
     return ", ".join(f"${{{name}}}" for name in names)
 
 

@@ -20,7 +20,7 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted
 
 #: Seconds between polls of the rotation's state.
-_LOOK_SECS = 1.0
+_POLL_SECS = 1.0
 #: Number of polls between the leader's checks for members that have not applied the current stage.
 #: Each check scans all nodes.
 _POLLS_PER_ADVANCE = 3
@@ -44,7 +44,7 @@ async def follow_ca_rotation(
     polls = 0
     known: CaView | None = None
     while not core.is_stopped:
-        await asyncio.sleep(_LOOK_SECS)
+        await asyncio.sleep(_POLL_SECS)
         polls += 1
         try:
             view = core.ca()
@@ -55,7 +55,7 @@ async def follow_ca_rotation(
             elif view["rotation"] is None:
                 continue
             rotation = view["rotation"]
-            if await asyncio.to_thread(take_stage, authority, folder, view):
+            if await asyncio.to_thread(apply_stage, authority, folder, view):
                 _log.info("the trusted CAs have changed", trusted=authority.fingerprints())
             await asyncio.to_thread(ports.refresh)
             known = view
@@ -72,7 +72,7 @@ async def follow_ca_rotation(
             _log.debug("the CA rotation can't advance yet", why=str(error))
 
 
-def take_stage(authority: Authority, folder: Path, view: CaView) -> bool:
+def apply_stage(authority: Authority, folder: Path, view: CaView) -> bool:
     """Apply the cluster's rotation stage to the authority; return whether anything changed.
 
     Raises:

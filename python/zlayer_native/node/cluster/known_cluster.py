@@ -20,7 +20,7 @@ def check_known_cluster(config: Config) -> None:
     cluster = config.cluster
     if config.cluster_id is None:
         return
-    with files.judged_as_after_start():
+    with files.accepting_repairable_modes():
         if isinstance(cluster, WorkerTierWorker):
             _check_worker(config.cluster_id, cluster.identity_dir)
         else:
@@ -30,22 +30,22 @@ def check_known_cluster(config: Config) -> None:
 
 def _check_server(cluster_id: str, ca_dir: Path, data_dir: Path) -> None:
     if not has_authority(ca_dir):
-        raise _missing(ca_dir, cluster_id)
+        raise _missing_data_error(ca_dir, cluster_id)
     _check_same_cluster(ca_dir, read_cluster_id(ca_dir), cluster_id)
     log = data_dir / "control"  # It may be on another disk than the CA.
     if not files.exists(log) or not any(log.glob("*")):
-        raise _missing(log, cluster_id)
+        raise _missing_data_error(log, cluster_id)
 
 
 def _check_worker(cluster_id: str, identity_dir: Path) -> None:
     store = IdentityStore(identity_dir)
     if not store.check():
-        raise _missing(identity_dir, cluster_id)
+        raise _missing_data_error(identity_dir, cluster_id)
     if (identity := store.peek()) is not None:
         _check_same_cluster(identity_dir, identity.cluster_id, cluster_id)
 
 
-def _missing(folder: Path, cluster_id: str) -> IdentityError:
+def _missing_data_error(folder: Path, cluster_id: str) -> IdentityError:
     return IdentityError(
         f"{folder} holds no data of cluster {cluster_id}, which cluster_id names: mount its disk."
         " If the data is lost for good, take cluster_id out of the configuration, and set this"

@@ -61,7 +61,7 @@ def record_start(options: ServerOptions, raft_address: str | None) -> None:
         )
         peer_addr = next(own_addresses, "")
     hosts = sorted({split(address)[0] for address in listening if address})
-    start = LastStart(_place(data_dir), peer_addr, hosts)
+    start = LastStart(_location_id(data_dir), peer_addr, hosts)
     if start != LastStart.read(data_dir):
         with contextlib.suppress(IdentityError):  # A full disk must not prevent the start.
             files.write_private(data_dir / _FILE, json.dumps(asdict(start)).encode())
@@ -76,8 +76,8 @@ async def refuse_copy(data_dir: Path, cluster_id: str, node_id: int, ca_pem: str
     last = LastStart.read(data_dir)
     if (
         last.peer_addr
-        and last.place != _place(data_dir)
-        and await _runs_at(last.peer_addr, cluster_id, node_id, ca_pem)
+        and last.place != _location_id(data_dir)
+        and await _is_server_running_at(last.peer_addr, cluster_id, node_id, ca_pem)
     ):
         raise ServerCopied(
             f"another machine is server {node_id}, at {last.peer_addr}, and {data_dir}"
@@ -87,11 +87,11 @@ async def refuse_copy(data_dir: Path, cluster_id: str, node_id: int, ca_pem: str
         )
 
 
-def _place(data_dir: Path) -> str:
+def _location_id(data_dir: Path) -> str:
     return f"{fingerprint.boot_id()} {fingerprint.folder_id(data_dir)}"
 
 
-async def _runs_at(address: str, cluster_id: str, node_id: int, ca_pem: str) -> bool:
+async def _is_server_running_at(address: str, cluster_id: str, node_id: int, ca_pem: str) -> bool:
     """Whether the server at `address` presents a certificate with this server's id."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.set_alpn_protocols(["h2"])

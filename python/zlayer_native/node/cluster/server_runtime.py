@@ -17,7 +17,7 @@ from zlayer_native.model.generated.server_options import ServerOptions
 from zlayer_native.node.cluster.last_start import record_start, refuse_copy
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.authority_files import CA_KEY, has_authority, read_whole
+from zlayer_native.node.identity.authority_files import CA_KEY, has_authority, read_authority_files
 from zlayer_native.node.identity.keys import is_sealed
 from zlayer_native.node.identity.passphrase import Passphrase, read_passphrase
 from zlayer_native.node.identity.server_certificates import ServerCertificates, check_files
@@ -63,7 +63,7 @@ async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
         IdentityError: the CA can't be used, or one of several servers has none: each would make
             its own, and none would trust another.
     """
-    _check_shared(folder, servers)
+    _require_shared_ca(folder, servers)
     modes.tighten(folder)
     passphrase = await asyncio.to_thread(read_passphrase, ca)  # May call a remote service.
     authority = Authority.open_or_create(folder, passphrase=passphrase)
@@ -90,14 +90,16 @@ def check_authority(
     Raises:
         IdentityError: as `open_authority`, or a certificate's file can't be used.
     """
-    _check_shared(folder, servers)
+    _require_shared_ca(folder, servers)
     files.check_usable_dir(folder)
-    if has_authority(folder) and (passphrase or not is_sealed(read_whole(folder)[CA_KEY])):
+    if has_authority(folder) and (
+        passphrase or not is_sealed(read_authority_files(folder)[CA_KEY])
+    ):
         Authority.open(folder, passphrase=passphrase)
     check_files(folder, node_id)
 
 
-def _check_shared(folder: Path, servers: int) -> None:
+def _require_shared_ca(folder: Path, servers: int) -> None:
     if servers > 1 and not has_authority(folder):
         raise IdentityError(
             f"{folder} holds no CA, and all servers of a cluster must share the same one: run"

@@ -20,7 +20,9 @@ if TYPE_CHECKING:
     from zlayer_native.node.enroll.join_server import ServerDescription
 
 
-def as_joined(resolved: Resolved, cluster: WorkerTierServer, *, raft: str | None = None) -> Config:
+def config_after_join(
+    resolved: Resolved, cluster: WorkerTierServer, *, raft: str | None = None
+) -> Config:
     """Return the configuration with the id and the addresses that the server joined with.
 
     A server that has not joined keeps its configuration. Configured addresses take precedence, and
@@ -85,7 +87,7 @@ def join(
             " --raft instead of cluster.peers"
         )
     line = read_token_file(Path(token_file))
-    description = _place(resolved.config, cluster, has_node_id=has_node_id)
+    description = _describe_server(resolved.config, cluster, has_node_id=has_node_id)
     passphrase = read_passphrase(resolved.config.ca)
     asyncio.run(
         join_server(servers, line, cluster.worker_ca_dir, description, passphrase=passphrase)
@@ -126,7 +128,9 @@ def _api_listen_address(config: Config, own_peer: RaftPeer) -> str:
     return f"{own_peer.raft_addr.rpartition(':')[0]}:{split(own_peer.api_addr)[1]}"
 
 
-def _place(config: Config, cluster: WorkerTierServer, *, has_node_id: bool) -> ServerDescription:
+def _describe_server(
+    config: Config, cluster: WorkerTierServer, *, has_node_id: bool
+) -> ServerDescription:
     from zlayer_native.node.enroll.join_server import ServerDescription
 
     own_peer = next(peer for peer in cluster.peers if peer.id == cluster.node_id)

@@ -40,7 +40,7 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
         if is_loopback(host) or is_wildcard(host):
             continue
         while (config.cluster_id or host in used_hosts) and (
-            reason := await asyncio.to_thread(_lack, host)
+            reason := await asyncio.to_thread(_why_address_is_missing, host)
         ):
             text = f"waiting for the address {address}: {reason}; if it has changed, correct it"
             # Don't extend systemd's timeout: the boot and this machine's worker wait for this
@@ -87,7 +87,7 @@ def _required_addresses(config: Config) -> list[str]:
     return [address for address in addresses if address]
 
 
-def _lack(host: str) -> str:
+def _why_address_is_missing(host: str) -> str:
     """Return why the machine has none of a host's addresses; empty if waiting would not help."""
     reason = ""
     try:

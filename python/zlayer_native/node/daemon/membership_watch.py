@@ -18,7 +18,7 @@ from zlayer_native.system.log import get_logger
 #: Seconds between checks.
 _CHECK_SECS = 1.0
 #: Seconds to wait before warning. An ordinary election or join takes less.
-_PATIENCE_SECS = 5.0
+_WARN_AFTER_SECS = 5.0
 
 _log = get_logger("zlayer.server")
 
@@ -50,21 +50,21 @@ async def watch_membership(
                 if note not in logged_notes:
                     _log.warning(note)
             logged_notes = notes
-        reason = missing(members, node_id, raft_addr)
+        reason = membership_problem(members, node_id, raft_addr)
         if not reason:
             healthy_at = loop.time()
             if reported:
                 _log.info("this server has a leader again")
                 notify.status("member of the cluster")
             reported = ""
-        elif reason != reported and loop.time() - healthy_at >= _PATIENCE_SECS:
+        elif reason != reported and loop.time() - healthy_at >= _WARN_AFTER_SECS:
             _log.warning(reason, raft_addr=raft_addr)
             notify.status(reason)
             reported = reason
         await asyncio.sleep(_CHECK_SECS)
 
 
-def missing(members: MembersView, node_id: int, raft_addr: str) -> str:
+def membership_problem(members: MembersView, node_id: int, raft_addr: str) -> str:
     """Return why this server is not a working cluster member, as one line; empty if it is.
 
     Args:

@@ -36,7 +36,7 @@ def check_start(resolved: Resolved) -> None:
         ConfigError: with a line for each problem, its place and its key.
     """
     problems: list[tuple[KeyPath, str]] = []
-    with files.judged_as_after_start():
+    with files.accepting_repairable_modes():
         for path, check in _checks(resolved.config):
             try:
                 check()

@@ -10,7 +10,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.node.daemon import notify
 
 #: Seconds between polls of the guard, and for the daemon's own shutdown after the last poll.
-_POLL_SECS, _GOODBYE_SECS = 10, 60
+_POLL_SECS, _SHUTDOWN_SECS = 10, 60
 
 
 async def extend_stop(guard_folder: Path) -> None:
@@ -31,4 +31,4 @@ async def extend_stop(guard_folder: Path) -> None:
             finally:
                 await guard.close()
             if phases & {"stopping", "finishing"}:
-                notify.still_stopping(STORE_AT_STOP_SECS + _GOODBYE_SECS)
+                notify.still_stopping(STORE_AT_STOP_SECS + _SHUTDOWN_SECS)

@@ -121,7 +121,7 @@ def _run_subprocess(arguments: Sequence[str], *, is_start: bool) -> Any:
 
 def main() -> NoReturn:
     """Run the subprocess's side, and respond through the pipe in the first argument."""
-    collector.starting()
+    collector.throttle_for_startup()
     from zlayer_native.node.daemon.worker_options import parse_options
 
     die_with_parent()
@@ -139,7 +139,7 @@ def main() -> NoReturn:
                 error.add_note(traceback.format_exc())  # It is re-raised in the parent.
             response = error
         pickle.dump(response, output)
-    collector.exiting()
+    collector.freeze_before_exit()
     sys.exit(0)
 
 
@@ -169,7 +169,7 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespa
     settings = _with_piped_token(settings)
     identity = None
     # The worker reports any problem with the identity, once it has locked the folder.
-    with files.judged_as_after_start(), contextlib.suppress(IdentityError):
+    with files.accepting_repairable_modes(), contextlib.suppress(IdentityError):
         identity = IdentityStore(settings.identity_dir).peek()
     return WorkerConfig(settings=settings, identity=identity, file=file, values=to_values(config))
 
@@ -234,7 +234,7 @@ def _with_piped_token(settings: Settings) -> Settings:
     file = settings.token.file
     if file is None or not (str(file) == "-" or (file.exists() and not file.is_file())):
         return settings
-    with files.judged_as_after_start():
+    with files.accepting_repairable_modes():
         if IdentityStore(settings.identity_dir).check():
             return settings
     return replace(settings, token=TokenSource(line=read_token_file(file)))

@@ -28,7 +28,7 @@ from zlayer_native.node.enroll.retry import ClockSkew
 from zlayer_native.node.identity.authority_files import CA_PEM
 from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.setup.daemon import Daemon
-from zlayer_native.node.setup.joining import reach
+from zlayer_native.node.setup.joining import probe_servers
 from zlayer_native.node.setup.probes import why_closed
 from zlayer_native.node.setup.readiness import known_servers, local_api, server_status
 from zlayer_native.node.setup.server_addresses import own_peer
@@ -110,7 +110,7 @@ async def _worker_checks(
     subject: Subject, cluster: WorkerTierWorker, cluster_id: str | None
 ) -> list[Check]:
     try:
-        with files.judged_as_after_start():
+        with files.accepting_repairable_modes():
             identity = IdentityStore(cluster.identity_dir).peek()
         if identity is None:  # A folder that can't be entered looks empty.
             files.check_usable_dir(cluster.identity_dir)
@@ -123,7 +123,7 @@ async def _worker_checks(
         return [failed("certificate", reason)]
     servers = ServerList(cluster.identity_dir).with_configured(cluster.servers)
     trust = Trust(identity.cluster_id, identity.ca_pem)
-    errors = await reach(servers, trust)
+    errors = await probe_servers(servers, trust)
     answering = [server for server, error in zip(servers, errors, strict=True) if error is None]
     skews = [str(error) for error in errors if isinstance(error, ClockSkew)]
     problems = [str(error) for error in errors if error and not isinstance(error, ClockSkew)]

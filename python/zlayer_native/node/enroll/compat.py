@@ -14,8 +14,8 @@ from zlayer_native.errors import InvalidRequest
 from zlayer_native.node.enroll.control_state import ControlState
 from zlayer_native.node.enroll.reasons import Reason
 from zlayer_native.node.enroll.rpc_status import RpcStatus, status_for
-from zlayer_native.node.identity.claims import fault
-from zlayer_native.node.identity.token import not_admitted, refused
+from zlayer_native.node.identity.claims import invalid_token_error
+from zlayer_native.node.identity.token import generic_token_error, unusable_token_error
 
 SERVICE_NAME = "zlayer.cluster.v1.Enrollment"
 
@@ -58,12 +58,12 @@ async def check_token(state: ControlState, jti: str) -> None:
     await state.read_barrier()  # Another server may have begun a rotation a moment ago.
     is_from_first_release, has_rotated = state.token_origin(jti)
     if not is_from_first_release:
-        raise refused() from fault(
+        raise generic_token_error() from invalid_token_error(
             "it is signed with this cluster's token.key in the format of release 2d6d296, but that"
             " release is not known to have made a token of its id"
         )
     if has_rotated:
-        raise not_admitted(
+        raise unusable_token_error(
             jti,
             "was made by release 2d6d296, and expired when a rotation of the CA began: make "
             "a new one",

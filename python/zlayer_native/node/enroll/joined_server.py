@@ -38,7 +38,7 @@ class JoinedServer:
             return None
         try:
             # This runs before start-up repairs the file modes that a mounted volume has changed.
-            with files.judged_as_after_start():
+            with files.accepting_repairable_modes():
                 return cls(**json.loads(files.read_private(path)))
         except (ValueError, TypeError) as error:
             raise IdentityError(f"{path} is damaged (truncated?)") from error

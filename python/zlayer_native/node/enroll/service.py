@@ -172,7 +172,7 @@ class EnrollmentService:
     ) -> grpc.RpcMethodHandler[bytes, bytes]:
         async def handle(content: bytes, context: Context) -> bytes:
             try:
-                response = await self._checked(kind, work, content, context)
+                response = await self._run_with_limits(kind, work, content, context)
             except asyncio.CancelledError:
                 raise
             except Exception as error:
@@ -185,7 +185,7 @@ class EnrollmentService:
 
         return grpc.unary_unary_rpc_method_handler(handle)
 
-    async def _checked(
+    async def _run_with_limits(
         self,
         kind: type[_Request],
         work: Callable[[_Request], Awaitable[_Response]],

@@ -11,7 +11,7 @@ from zlayer_native.node.enroll import compat
 from zlayer_native.node.enroll.control_state import ControlState
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.claims import SignedClaims
-from zlayer_native.node.identity.token import expired, not_admitted
+from zlayer_native.node.identity.token import expired_token_error, unusable_token_error
 
 
 class TokenValidator:
@@ -43,14 +43,14 @@ class TokenValidator:
             await compat.check_token(self._state, token.jti)
         record = await self._record(token)
         if record["revoked"]:
-            raise not_admitted(token.jti, "was revoked")
+            raise unusable_token_error(token.jti, "was revoked")
         created = datetime.fromtimestamp(record["created_ms"] / 1000, UTC)
         self._authority.check_clock(created)
         if self._now() * 1000 >= record["expires_ms"]:
-            raise expired(token.jti, record["expires_ms"] / 1000, self._now())
+            raise expired_token_error(token.jti, record["expires_ms"] / 1000, self._now())
         if record["role"] not in roles:
             wanted = " or ".join(roles)
-            raise not_admitted(
+            raise unusable_token_error(
                 token.jti, f"is for a {record['role']}, but a {wanted} tried to use it"
             )
         return token, record
@@ -62,7 +62,9 @@ class TokenValidator:
             await self._state.read_barrier()
             record = self._state.token(token.jti)
         if record is None:
-            raise not_admitted(token.jti, "is not known to the cluster, or is no longer kept")
+            raise unusable_token_error(
+                token.jti, "is not known to the cluster, or is no longer kept"
+            )
         return record
 
     def check_key(self, token: SignedClaims, record: dict[str, Any], hashed: str) -> None:

@@ -35,7 +35,7 @@ from zlayer_native.node.identity.authority_files import (
     exported_contents,
     has_authority,
     parse_cluster_id,
-    read_whole,
+    read_authority_files,
     write_authority,
 )
 from zlayer_native.node.identity.certificate import (
@@ -83,13 +83,15 @@ class Authority:
         self.secret_key = SecretKey(token_key.private_bytes_raw())
         self._passphrase = passphrase
         self._own_keys: set[str] = set()
-        self._use(issuer, certificates)
+        self._set_issuer_and_trusted_cas(issuer, certificates)
         self._now = now
         #: Time of the latest signature; None once cluster time is used, which needs no such check.
         self._last_signed: datetime | None = issuer.certificate.not_valid_before_utc
         self._lock = threading.Lock()
 
-    def _use(self, issuer: profiles.Issuer, certificates: Sequence[x509.Certificate]) -> None:
+    def _set_issuer_and_trusted_cas(
+        self, issuer: profiles.Issuer, certificates: Sequence[x509.Certificate]
+    ) -> None:
         # Set first: a thread that sees the new certificates must not sign with the old key.
         self._issuer = issuer
         #: Trusted CA certificates, the signing one first.
@@ -206,7 +208,7 @@ class Authority:
                 truncated, encrypted with another passphrase, or does not match the rest. The
                 message names the file.
         """
-        return cls.from_contents(read_whole(folder), folder, now, passphrase)
+        return cls.from_contents(read_authority_files(folder), folder, now, passphrase)
 
     @classmethod
     def from_contents(
@@ -278,7 +280,7 @@ class Authority:
         for certificate in trusted:
             check_ca(certificate, "the next CA")
         files.write_private(folder / CA_PEM, b"".join(map(profiles.pem, trusted)))
-        self._use(self._issuer, trusted)
+        self._set_issuer_and_trusted_cas(self._issuer, trusted)
         return True
 
     def sign_with_next(self, folder: Path, ca: NextCa) -> bool:
@@ -301,7 +303,7 @@ class Authority:
         # atomically.
         files.write_private(folder / CA_KEY, key_pem(key, self._passphrase))
         trusted = sorted(self.certificates, key=lambda certificate: certificate != next_certificate)
-        self._use(profiles.Issuer(next_certificate, key), trusted)
+        self._set_issuer_and_trusted_cas(profiles.Issuer(next_certificate, key), trusted)
         return True
 
     def fingerprints(self) -> tuple[str, ...]:

@@ -27,7 +27,7 @@ def has_authority(folder: Path) -> bool:
     return any(files.exists(folder / name) for name in FILES)
 
 
-def read_whole(folder: Path) -> dict[str, bytes]:
+def read_authority_files(folder: Path) -> dict[str, bytes]:
     """Read the contents of all files, by name.
 
     Raises:

@@ -27,7 +27,7 @@ ROLES = ("worker", "server", "client")
 _TIME_MAX = 253_402_300_799
 
 
-def fault(why: str) -> InvalidRequest:
+def invalid_token_error(why: str) -> InvalidRequest:
     """Return the error for a faulty token, for its holder or for the server's log."""
     return InvalidRequest(why, code="token_invalid")
 
@@ -103,18 +103,18 @@ def parse_claims(content: bytes) -> SignedClaims:
             text, object_pairs_hook=_dict_without_duplicates, parse_constant=_reject_constant
         )
     except (ValueError, RecursionError):
-        raise fault("its claims are not JSON") from None
+        raise invalid_token_error("its claims are not JSON") from None
     if not isinstance(document, dict) or document.keys() != _NAMES:
-        raise fault("its claims are not supported by this version")
+        raise invalid_token_error("its claims are not supported by this version")
     jti, cluster_id = document["jti"], document["cluster"]
     if not isinstance(jti, str) or not _JTI.fullmatch(jti):
-        raise fault("its id is not 32 hex digits")
+        raise invalid_token_error("its id is not 32 hex digits")
     try:
         check_cluster_id(cluster_id if isinstance(cluster_id, str) else "")
     except IdentityError:
-        raise fault("its cluster id is not valid") from None
+        raise invalid_token_error("its cluster id is not valid") from None
     if document["role"] not in ROLES:
-        raise fault("its role is unknown to this version")
+        raise invalid_token_error("its role is unknown to this version")
     created_s = _integer(document, "iat", 0, _TIME_MAX)
     expires_s = _integer(document, "exp", created_s + 1, created_s + TTL_SECS_MAX)
     return SignedClaims(
@@ -143,23 +143,23 @@ def _reject_constant(text: str) -> Any:
 def _integer(document: dict[str, Any], key: str, minimum: int, maximum: int) -> int:
     value = document[key]
     if type(value) is not int or not minimum <= value <= maximum:
-        raise fault(f"its `{key}` is not a whole number within {minimum}..{maximum}")
+        raise invalid_token_error(f"its `{key}` is not a whole number within {minimum}..{maximum}")
     return value
 
 
 def _labels(value: Any) -> dict[str, str]:
     if not isinstance(value, dict):
-        raise fault("its labels are not a map")
+        raise invalid_token_error("its labels are not a map")
     _keys(list(value))
     if not all(isinstance(text, str) and is_label_value(text) for text in value.values()):
-        raise fault("a label's value is not valid")
+        raise invalid_token_error("a label's value is not valid")
     return value
 
 
 def _keys(value: Any) -> tuple[str, ...]:
     if not isinstance(value, list) or len(value) > LABELS_MAX:
-        raise fault(f"its labels are not a list of at most {LABELS_MAX}")
+        raise invalid_token_error(f"its labels are not a list of at most {LABELS_MAX}")
     for key in value:
         if not isinstance(key, str) or not is_label_key(key):
-            raise fault("a label's key is not valid")
+            raise invalid_token_error("a label's key is not valid")
     return tuple(value)

@@ -34,7 +34,7 @@ def check_csr(content: bytes) -> ec.EllipticCurvePublicKey:
         InvalidRequest: code `csr_refused`; the request differs from what `new_csr` creates.
     """
     if len(content) > CSR_BYTES_MAX:
-        raise _refused(f"it is longer than {CSR_BYTES_MAX} bytes")
+        raise _csr_error(f"it is longer than {CSR_BYTES_MAX} bytes")
     try:
         return _check(content)
     except InvalidRequest:
@@ -43,17 +43,17 @@ def check_csr(content: bytes) -> ec.EllipticCurvePublicKey:
         raise
     # The bytes are hostile and the parser is native code, whose panics are no `Exception`.
     except BaseException as error:
-        raise _refused("it is not a DER-encoded PKCS #10 request") from error
+        raise _csr_error("it is not a DER-encoded PKCS #10 request") from error
 
 
 def _check(content: bytes) -> ec.EllipticCurvePublicKey:
     request = x509.load_der_x509_csr(content)
     key = request.public_key()
     if not (isinstance(key, ec.EllipticCurvePublicKey) and is_p256(key)):
-        raise _refused("the key is not P-256")
+        raise _csr_error("the key is not P-256")
     _check_encoding(content, key)
     if request.is_signature_valid is not True:
-        raise _refused("the signature does not match the key")
+        raise _csr_error("the signature does not match the key")
     return key
 
 
@@ -61,21 +61,21 @@ def _check_encoding(content: bytes, key: ec.EllipticCurvePublicKey) -> None:
     """Refuse what the parser tolerates: a compressed point, explicit parameters, attributes."""
     _, _, body, end = element(content)
     if end != len(content):
-        raise _refused("it has trailing bytes")
+        raise _csr_error("it has trailing bytes")
     (_, _, information), (_, algorithm, _), (_, _, signature) = elements(body)
     _version, _subject, (_, public, _), *attributes = elements(information)
     if public != public_der(key):
-        raise _refused("the key is not an uncompressed point on a named curve")
+        raise _csr_error("the key is not an uncompressed point on a named curve")
     if [encoded for _, encoded, _ in attributes] != [_NO_ATTRIBUTES]:
-        raise _refused("it requests an extension or an attribute")
+        raise _csr_error("it requests an extension or an attribute")
     if algorithm != _ECDSA_WITH_SHA256:
-        raise _refused("the signature is not ecdsa-with-SHA256")
+        raise _csr_error("the signature is not ecdsa-with-SHA256")
     # The first byte of a bit string counts its unused bits; a signature has none.
     if not signature.startswith(b"\0"):
-        raise _refused("the signature is malformed: its bit string has unused bits")
+        raise _csr_error("the signature is malformed: its bit string has unused bits")
 
 
-def _refused(reason: str) -> InvalidRequest:
+def _csr_error(reason: str) -> InvalidRequest:
     return InvalidRequest(
         f"the certificate signing request (CSR) is refused: {reason}", code="csr_refused"
     )

@@ -13,8 +13,8 @@ from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.authority_files import (
     exported_contents,
     has_authority,
+    read_authority_files,
     read_cluster_id,
-    read_whole,
 )
 from zlayer_native.node.identity.passphrase import Passphrase
 from zlayer_native.system.files import private_files as files
@@ -29,7 +29,7 @@ def export_key_file(folder: Path) -> bytes:
     Raises:
         IdentityError: the authority's files can't be read.
     """
-    contents = {name: content.decode() for name, content in read_whole(folder).items()}
+    contents = {name: content.decode() for name, content in read_authority_files(folder).items()}
     return json.dumps(contents).encode() + b"\n"
 
 

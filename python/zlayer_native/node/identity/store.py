@@ -98,7 +98,7 @@ class IdentityStore:
     """The folder of one worker's identity. One process uses it at a time."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder = files.behind_link(folder)
+        self.folder = files.resolve_trusted_link(folder)
 
     def check(self) -> bool:
         """Check that the folder, and an identity in it, can be used; change nothing.

@@ -38,7 +38,7 @@ from zlayer_native.node.identity.claims import (
     Claims,
     SignedClaims,
     claims_json,
-    fault,
+    invalid_token_error,
     parse_claims,
 )
 from zlayer_native.node.identity.names import check_cluster_id
@@ -136,7 +136,7 @@ def verify(
         # Another cluster's signature can't be checked here. A token of ours with an altered cluster
         # id still carries our CA, and gets no special error.
         if token.cluster_id != cluster_id and not set(carried) & set(ca_ders):
-            raise _wrong_cluster()
+            raise _wrong_cluster_error()
         signed, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
         is_first_format = token.jti != _jti(carried, secret)
         if not hmac.compare_digest(signature, _signature(signer, signed)):
@@ -145,17 +145,19 @@ def verify(
             )
 
             if not compat.is_signed_token(signer, content):
-                raise fault("it was not signed by this cluster")
+                raise invalid_token_error("it was not signed by this cluster")
         elif is_first_format:
-            raise fault(
+            raise invalid_token_error(
                 "the token has this cluster's signature, but its id does not match its content"
             )
     except InvalidRequest as error:
-        raise refused() from error
+        raise generic_token_error() from error
     if token.cluster_id != cluster_id:
-        raise _wrong_cluster()
+        raise _wrong_cluster_error()
     if ca_ders[0] not in carried:
-        raise not_admitted(token.jti, "belongs to a CA that has been replaced: make a new token")
+        raise unusable_token_error(
+            token.jti, "belongs to a CA that has been replaced: make a new token"
+        )
     check_time(token, now_s)
     return token, is_first_format
 
@@ -166,12 +168,12 @@ def has_first_format(line: str) -> bool:
     return parse_claims(claims).jti != _jti(ca_ders, secret)
 
 
-def refused() -> TokenInvalid:
+def generic_token_error() -> TokenInvalid:
     """Return the error for a forged or malformed token. Its text never reveals the cause."""
     return TokenInvalid(_REFUSED, code="token_invalid")
 
 
-def not_admitted(jti: str, reason: str) -> TokenInvalid:
+def unusable_token_error(jti: str, reason: str) -> TokenInvalid:
     """Return the error for a genuine token that can't be used, at least by this machine.
 
     Args:
@@ -181,10 +183,12 @@ def not_admitted(jti: str, reason: str) -> TokenInvalid:
     return TokenInvalid(f"{_REFUSED}: {jti} {reason}", code="token_invalid")
 
 
-def expired(jti: str, expires_s: float, now_s: float) -> TokenInvalid:
+def expired_token_error(jti: str, expires_s: float, now_s: float) -> TokenInvalid:
     """Return the error for a genuine token that has expired. Times are Unix seconds."""
     ended, now = (datetime.fromtimestamp(seconds, UTC) for seconds in (expires_s, now_s))
-    return not_admitted(jti, f"expired at {ended:%F %T}, and it is {now:%F %T} UTC in the cluster")
+    return unusable_token_error(
+        jti, f"expired at {ended:%F %T}, and it is {now:%F %T} UTC in the cluster"
+    )
 
 
 def _encode_cas(ca_ders: Sequence[bytes]) -> bytes:
@@ -200,7 +204,7 @@ def _signature(signer: ed25519.Ed25519PrivateKey, content: bytes) -> bytes:
     return hmac.digest(signer.private_bytes_raw(), _DOMAIN + content, "sha256")
 
 
-def _wrong_cluster() -> TokenInvalid:
+def _wrong_cluster_error() -> TokenInvalid:
     return TokenInvalid("the token is for another cluster", code="wrong_cluster")
 
 
@@ -212,41 +216,43 @@ def check_time(token: SignedClaims, now_s: float) -> None:
     """
     if token.created_s > now_s + _SKEW_SECS:
         made = datetime.fromtimestamp(token.created_s, UTC)
-        raise not_admitted(
+        raise unusable_token_error(
             token.jti, f"is not valid before {made:%F %T} UTC by the cluster's clock"
         )
     if now_s >= token.expires_s:
-        raise expired(token.jti, token.expires_s, now_s)
+        raise expired_token_error(token.jti, token.expires_s, now_s)
 
 
 def _decode_base64(line: str) -> bytes:
     if len(line) > TOKEN_CHARACTERS_MAX:
-        raise fault(f"it is longer than {TOKEN_CHARACTERS_MAX} characters")
+        raise invalid_token_error(f"it is longer than {TOKEN_CHARACTERS_MAX} characters")
     if not _LINE.fullmatch(line):
-        raise fault("it has characters that are not URL-safe base64 (white space, padding?)")
+        raise invalid_token_error(
+            "it has characters that are not URL-safe base64 (white space, padding?)"
+        )
     try:
         content = base64.urlsafe_b64decode(line + "=" * (-len(line) % 4))
     except binascii.Error:
-        raise fault("it is truncated") from None
+        raise invalid_token_error("it is truncated") from None
     # Decoding ignores spare bits in the last character; allow only the canonical encoding.
     if base64.urlsafe_b64encode(content).rstrip(b"=") != line.encode():
-        raise fault("its last character was altered")
+        raise invalid_token_error("its last character was altered")
     return content
 
 
 def _split(content: bytes) -> tuple[bytes, list[bytes], bytes]:
     """Split the bytes into claims, CA certificates and secret, whose lengths must add up."""
     if not content.startswith(_MAGIC):
-        raise fault("it does not begin with zlt1: not a token, or of a newer version")
+        raise invalid_token_error("it does not begin with zlt1: not a token, or of a newer version")
     reader = _Reader(content[len(_MAGIC) : -_SIGNATURE_BYTES])
     claims = reader.take(reader.number(2))
     count = reader.number(1)
     if not 1 <= count <= CA_CERTIFICATES_MAX:
-        raise fault("it carries no CA certificate, or too many")
+        raise invalid_token_error("it carries no CA certificate, or too many")
     ca_ders = [reader.take(reader.number(2)) for _ in range(count)]
     secret = reader.take(_SECRET_BYTES)
     if reader.rest():
-        raise fault("it has unexpected trailing bytes")
+        raise invalid_token_error("it has unexpected trailing bytes")
     return claims, ca_ders, secret
 
 
@@ -260,7 +266,7 @@ class _Reader:
     def take(self, count: int) -> bytes:
         taken = self._content[self._offset : self._offset + count]
         if len(taken) != count:
-            raise fault("it is truncated")
+            raise invalid_token_error("it is truncated")
         self._offset += count
         return taken
 

@@ -50,7 +50,7 @@ def check_token(line: str, role: str, servers: Sequence[str]) -> None:
             code="token_invalid",
         )
     trust = _trust_from_token(line)
-    errors = [error for error in asyncio.run(reach(servers, trust)) if error is not None]
+    errors = [error for error in asyncio.run(probe_servers(servers, trust)) if error is not None]
     if len(errors) == len(servers):
         errors[0].add_note("hint: --server is the worker port of a server, usually HOST:3670")
         raise errors[0]
@@ -61,10 +61,10 @@ def _trust_from_token(line: str) -> Trust:
     return Trust(token.claims.cluster_id, "".join(profiles.pem(ca).decode() for ca in token.cas))
 
 
-async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | None]:
+async def probe_servers(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | None]:
     """Probe each server with a TLS handshake; return an error or None for each."""
 
-    async def reach_one(server: str) -> EnrollmentError | None:
+    async def probe_server(server: str) -> EnrollmentError | None:
         try:
             async with time_limit(_HANDSHAKE_SECS):
                 await check_server(normal_address(server), trust)
@@ -78,7 +78,7 @@ async def reach(servers: Sequence[str], trust: Trust) -> list[EnrollmentError | 
             return error
         return None
 
-    return await asyncio.gather(*map(reach_one, servers))
+    return await asyncio.gather(*map(probe_server, servers))
 
 
 def join(daemon: Daemon, line: str, servers: Sequence[str]) -> None:

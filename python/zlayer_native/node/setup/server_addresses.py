@@ -20,7 +20,7 @@ from zlayer_native.system.network.own_addresses import resolve
 _RAFT_PORT, API_PORT = 3671, 3669
 _LISTENERS = ("cluster.raft_bind", "cluster.worker_grpc_addr", "http.bind")
 #: Keys that are updated when a server moves, if they name its former host.
-_MOVING = (*_LISTENERS, "cluster.worker_advertise", "http.advertise", "dns.bind")
+_ADDRESS_KEYS = (*_LISTENERS, "cluster.worker_advertise", "http.advertise", "dns.bind")
 
 
 def own_peer(resolved: Resolved, state: State) -> RaftPeer | None:
@@ -54,7 +54,7 @@ def place_server(
         ConfigError: an option is missing, or does not suit the mode.
     """
     cluster = resolved.config.cluster
-    requested_host = _host(request.advertise)
+    requested_host = _parse_advertised_host(request.advertise)
     wants_to_join = bool(request.servers or request.token_file)
     if not isinstance(cluster, WorkerTierServer):
         if wants_to_join:
@@ -81,7 +81,7 @@ def place_server(
     api_addr = f"{host}:{split(before.api_addr)[1]}"
     values: dict[str, Any] = to_values(resolved.config)
     old_host = host_of(former.raft_addr if former else cluster.worker_advertise or "")
-    changes = _moved(values, old_host, host)
+    changes = _replace_host_in_addresses(values, old_host, host)
     if present is not this_peer or host != host_of(this_peer.raft_addr):
         if not cluster.worker_advertise or is_loopback(split(cluster.worker_advertise)[0]):
             changes["cluster.worker_advertise"] = f"{host}:{split(cluster.worker_grpc_addr)[1]}"
@@ -103,10 +103,12 @@ def place_server(
     return changes, raft_addr if is_joining else None
 
 
-def _moved(values: Mapping[str, Any], old_host: str, host: str) -> dict[str, Any]:
+def _replace_host_in_addresses(
+    values: Mapping[str, Any], old_host: str, host: str
+) -> dict[str, Any]:
     if old_host == host or is_loopback(old_host.strip("[]")):
         return {}
-    named = (key for key in _MOVING if values[key] and host_of(values[key]) == old_host)
+    named = (key for key in _ADDRESS_KEYS if values[key] and host_of(values[key]) == old_host)
     return {key: f"{host}:{split(values[key])[1]}" for key in named}
 
 
@@ -145,7 +147,7 @@ def _single_node_changes(resolved: Resolved, host: str) -> dict[str, str]:
     return changes
 
 
-def _host(advertise: str | None) -> str | None:
+def _parse_advertised_host(advertise: str | None) -> str | None:
     if advertise is None:
         return None
     try:

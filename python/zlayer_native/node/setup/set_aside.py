@@ -33,7 +33,7 @@ class SetAside:
             owner = folder.status()
             ensure_folder(without_links(self.place), 0o700, (owner.st_uid, owner.st_gid))
             with folder.folder(self.place.name) as aside:
-                for name in _movable(folder):
+                for name in _names_to_move(folder):
                     os.rename(name, name, src_dir_fd=folder.fd, dst_dir_fd=aside.fd)
         sync_dir(self.place)
         sync_dir(self.place.parent)
@@ -42,7 +42,7 @@ class SetAside:
         """Move the files back, replacing any that a refused join has created."""
         with Folder(without_links(self.place.parent)) as folder:
             with folder.folder(self.place.name) as aside:
-                for name in reversed(_movable(aside)):
+                for name in reversed(_names_to_move(aside)):
                     folder.delete(name)
                     os.rename(name, name, src_dir_fd=aside.fd, dst_dir_fd=folder.fd)
             with contextlib.suppress(OSError):
@@ -50,7 +50,7 @@ class SetAside:
         sync_dir(self.place.parent)
 
 
-def _movable(folder: Folder) -> list[str]:
+def _names_to_move(folder: Folder) -> list[str]:
     names = (name for name in folder.names() if not name.startswith((SET_ASIDE, ".", "lost+found")))
     return sorted(names, key=lambda name: _ORDER.get(name, 0))
 

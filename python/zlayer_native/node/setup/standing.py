@@ -48,7 +48,7 @@ def rejoin_of(
     unit = systemctl.state_of(target.daemon.unit)
     if request.role == "server":
         if request.as_new:
-            _check_ended(target.daemon.unit)
+            _check_server_stopped(target.daemon.unit)
         return Rejoin.EMPTY if request.as_new or unit.is_refused else None
     if not is_same_cluster or isinstance(failure, WorkerRemoved):
         return Rejoin.WITH_VOLUMES
@@ -70,7 +70,7 @@ def _cluster_of_token(request: Request) -> str | None:
         return None
 
 
-def _check_ended(unit: str) -> None:
+def _check_server_stopped(unit: str) -> None:
     """Check that the server has stopped.
 
     A running server may vote, even without a leader. A removed server soon exits.

@@ -26,7 +26,7 @@ _PAGE = 1000
 def wait_leader(servers: Sequence[_Server], timeout: float) -> _Server:
     """Wait until the responding servers agree that one of them is the leader; return it."""
 
-    def agreed() -> _Server | None:
+    def agreed_leader() -> _Server | None:
         statuses = {}
         for server in servers:
             if server.is_active:
@@ -34,7 +34,7 @@ def wait_leader(servers: Sequence[_Server], timeout: float) -> _Server:
                     statuses[server] = _get(server, _STATUS)
         return _leader(statuses)
 
-    return wait_until(agreed, timeout, "a leader")
+    return wait_until(agreed_leader, timeout, "a leader")
 
 
 def wait_settled(
@@ -62,7 +62,7 @@ def wait_settled(
         for daemon in (*servers, *workers):
             daemon.check_up()
         try:
-            missing = _missing(servers, workers, level)
+            missing = _unmet_condition(servers, workers, level)
         except httpx.HTTPError as error:
             missing = f"an answer from {error.request.url}: {error}"
         if missing is None:
@@ -70,7 +70,7 @@ def wait_settled(
     raise WaitTimeout.after(timeout, str(missing))
 
 
-def _missing(
+def _unmet_condition(
     servers: Sequence[LocalServer], workers: Sequence[LocalWorker], level: int
 ) -> str | None:
     """Return the first condition that is not met yet, or None if the cluster has settled."""

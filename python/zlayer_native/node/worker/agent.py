@@ -396,7 +396,7 @@ class Agent:
         # removed, or another process has taken over its identity, and leaving would end the session
         # of that process.
         if not self._left_by_thread and not _is_refused(session) and not self._keeps_replicas:
-            _log_goodbye(await session.leave(self._leave_secs(session)))
+            _log_departure(await session.leave(self._leave_secs(session)))
 
     def leave_blocking(self, secs: float) -> None:
         """Leave the cluster from another thread. The caller must then cancel `run`.
@@ -409,7 +409,7 @@ class Agent:
         session = self._session
         if session is not None and self.error is None and not self._left_by_thread:
             self._left_by_thread = True
-            _log_goodbye(session.leave_blocking(min(secs, self._leave_secs(session))))
+            _log_departure(session.leave_blocking(min(secs, self._leave_secs(session))))
 
     def _leave_secs(self, session: SessionLike) -> float:
         is_connected = session.state()["state"] == Phase.CONNECTED.value
@@ -463,7 +463,7 @@ class Agent:
         )
 
 
-def _log_goodbye(is_acknowledged: bool) -> None:
+def _log_departure(is_acknowledged: bool) -> None:
     _log.info(
         "left" if is_acknowledged else "stopped; the cluster may not know that this worker has left"
     )

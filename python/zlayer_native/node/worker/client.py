@@ -32,7 +32,7 @@ from zlayer_native.system.supervision import spawn
 _LOCK_RETRY_SECS = 0.05
 #: Seconds between polls of the identity folder. Short, so that during a CA rotation all processes
 #: switch soon after the first one has renewed.
-_FOLLOW_SECS = 5.0
+_IDENTITY_POLL_SECS = 5.0
 #: Time limit of one renewal call, in seconds. Later retries are scheduled separately.
 _RENEW_SECS = 60.0
 
@@ -176,24 +176,24 @@ class Client(ClusterAccess):
                     return stored
                 return await enroller.renew(_RENEW_SECS)
 
-        def use(new: Identity) -> None:
+        def use_identity(new: Identity) -> None:
             current[0] = new
             core.set_identity(new.cert_pem, new.key_pem, new.ca_pem)
 
-        async def follow() -> None:
+        async def reload_renewed_identity() -> None:
             """Pick up a certificate that another process with this identity has renewed."""
             while True:
-                await asyncio.sleep(_FOLLOW_SECS)
+                await asyncio.sleep(_IDENTITY_POLL_SECS)
                 with contextlib.suppress(IdentityError):  # `renew` reports such errors.
                     # Not `load`, which would rename the files that a renewal is about to rename.
                     stored = await asyncio.to_thread(IdentityStore(folder).peek)
                     if stored is not None and stored.not_after > current[0].not_after:
-                        use(stored)
+                        use_identity(stored)
 
         current = [identity]
-        renewer = CertificateRenewer(renew, use, timing)
+        renewer = CertificateRenewer(renew, use_identity, timing)
         self._tasks = [
-            spawn(follow(), "zlayer-client-identity"),
+            spawn(reload_renewed_identity(), "zlayer-client-identity"),
             spawn(_keep_renewing(renewer, identity), "zlayer-client-renewal"),
             spawn(_renew_when_asked(core, renewer), "zlayer-client-rotation"),
             spawn(_save_server_lists(core, server_list), "zlayer-client-servers"),

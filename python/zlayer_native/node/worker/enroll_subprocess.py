@@ -118,9 +118,9 @@ async def _stop_child(child: subprocess.Popen[bytes], exit_secs: float) -> str:
         with contextlib.suppress(BrokenPipeError):
             cast("IO[bytes]", pipe).close()
     try:
-        if not await _exits(child, exit_secs):
+        if not await _wait_for_exit(child, exit_secs):
             child.kill()
-            await _exits(child, _KILL_SECS)
+            await _wait_for_exit(child, _KILL_SECS)
     finally:
         # The wait was cancelled, or the child is stuck in the kernel, such as on a hung disk. Reap
         # it in the background.
@@ -132,7 +132,7 @@ async def _stop_child(child: subprocess.Popen[bytes], exit_secs: float) -> str:
     return f"signal {-code}" if code < 0 else f"exit code {code}"
 
 
-async def _exits(child: subprocess.Popen[bytes], seconds: float) -> bool:
+async def _wait_for_exit(child: subprocess.Popen[bytes], seconds: float) -> bool:
     """Wait for the exit of the child, `seconds` at most, without blocking the event loop."""
     # This polls, because a pidfd needs Linux 5.3 and the child is gone after a poll or two.
     loop = asyncio.get_running_loop()

@@ -69,7 +69,7 @@ class InstanceLock:
             files.make_private_dir(folder)
         self._path = folder.resolve() / resource.file
         if self._path in _held:
-            raise _in_use(folder, "another Worker of this process", resource)
+            raise _in_use_error(folder, "another Worker of this process", resource)
         _held[self._path] = _lock(folder / resource.file, resource)
         self._process: int | None = os.getpid()
 
@@ -84,7 +84,7 @@ class InstanceLock:
             os.close(descriptor)
 
 
-def _in_use(folder: Path, holder: str, resource: Resource) -> FolderInUse:
+def _in_use_error(folder: Path, holder: str, resource: Resource) -> FolderInUse:
     return FolderInUse(
         f"{folder}: {holder} {resource.held}: stop it first, or give each its own"
         f" {resource.setting}"
@@ -104,7 +104,7 @@ def _lock(path: Path, resource: Resource) -> int:
         os.close(descriptor)
         if error.errno not in (errno.EACCES, errno.EAGAIN):
             raise IdentityError(f"{path}: can't be locked: {error.strerror}") from error
-        raise _in_use(path.parent, holder, resource) from error
+        raise _in_use_error(path.parent, holder, resource) from error
     # The kernel does not report the holder of an OFD lock.
     with contextlib.suppress(OSError):
         os.ftruncate(descriptor, os.write(descriptor, b"%d" % os.getpid()))

@@ -196,7 +196,7 @@ class Worker(WorkerCoordination):
             TokenInvalid: the token is malformed.
             EnrollmentError: the cluster did not admit this machine, or not in time.
         """
-        agent = self._begin()
+        agent = self._create_agent()
         thread = self._thread = LoopThread(agent.run)
         thread.start()
         try:
@@ -265,7 +265,7 @@ class Worker(WorkerCoordination):
 
     async def start_async(self) -> None:
         """Asynchronous version of `start`."""
-        agent = self._begin()
+        agent = self._create_agent()
         task = self._task = spawn(agent.run(), "zlayer-worker")
         try:
             await _wait_for_event_or_task(agent.enrolled, task)
@@ -311,7 +311,7 @@ class Worker(WorkerCoordination):
 
     # --- internals ----------------------------------------------------------------------------
 
-    def _begin(self) -> Agent:
+    def _create_agent(self) -> Agent:
         pid = os.getpid()
         if self._process != pid:  # Inherited through a fork; they only run in the parent.
             self._thread = self._task = None

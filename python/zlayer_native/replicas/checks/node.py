@@ -30,7 +30,7 @@ async def check_node(**fields: Any) -> list[Check]:
     """Run all checks for the `Subject` with these fields."""
     subject = Subject(**fields)
     checks = [check_restart(subject)] if subject.pid else []
-    checks += [_check_data_folder(subject), _disk(Path(subject.data_dir))]
+    checks += [_check_data_folder(subject), _check_free_space(Path(subject.data_dir))]
     if subject.runs_replicas:
         checks += [check_executables(subject.guard_folder), *await check_replicas(subject)]
     return checks
@@ -50,7 +50,7 @@ def check_executables(folder: Path) -> Check:
 
 async def check_replicas(subject: Subject) -> list[Check]:
     """Run the checks that concern replicas."""
-    checks = [_guard(), _check_replica_account(subject)]
+    checks = [_check_guard_program(), _check_replica_account(subject)]
     if subject.replica_user and os.geteuid() == 0:
         checks.append(check_installation(subject.replica_user))
     sandboxes, images = await check_containers(subject)
@@ -68,7 +68,7 @@ def useradd(name: str) -> list[str]:
 
 
 def _check_data_folder(subject: Subject) -> Check:
-    folder = files.behind_link(Path(subject.data_dir))
+    folder = files.resolve_trusted_link(Path(subject.data_dir))
     if not files.exists(folder) and subject.unit:
         return failed("data-folder", f"{folder} is missing")
     try:
@@ -100,7 +100,7 @@ def _folder_fix(subject: Subject, folder: Path) -> str:
     return subject.and_restart(*commands) if commands else ""
 
 
-def _disk(folder: Path) -> Check:
+def _check_free_space(folder: Path) -> Check:
     _, used, free = shutil.disk_usage(next(filter(os.path.exists, (folder, *folder.parents))))
     if free < min(_FREE_MIN, (used + free) // _FREE_SHARE):
         detail = f"the disk of {folder} is full ({free >> 20} MiB free): delete files, or grow it"
@@ -108,7 +108,7 @@ def _disk(folder: Path) -> Check:
     return passed("disk", f"{free / 2**30:.1f} GiB are free")
 
 
-def _guard() -> Check:
+def _check_guard_program() -> Check:
     try:
         find_guard()
     except ZLayerError as error:
@@ -125,7 +125,9 @@ def _check_replica_account(subject: Subject) -> Check:
     try:
         account = account_of(user)
     except ZLayerError as error:
-        return failed(name, str(error), "" if _exists(user) else command(*useradd(str(user))))
+        return failed(
+            name, str(error), "" if _account_exists(user) else command(*useradd(str(user)))
+        )
     if account.ids is None or account.ids.uid == os.geteuid():
         fix = command("zlayerd", "setup", subject.role, "--set", "services.user=zlayer-apps")
         detail = "replicas run as the daemon's account, and can read its keys"
@@ -133,7 +135,7 @@ def _check_replica_account(subject: Subject) -> Check:
     return passed(name, f"replicas run as {user}")
 
 
-def _exists(user: str | None) -> bool:
+def _account_exists(user: str | None) -> bool:
     try:
         return bool(pwd.getpwnam(user or ""))
     except KeyError:

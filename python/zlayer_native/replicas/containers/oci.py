@@ -150,14 +150,14 @@ def launcher(
 
     The second value is a file descriptor that the command must inherit.
     """
-    with in_memory(
+    with json_memfd(
         {"container": container_spec, "role": "alone", "argv": argv, "env": env}
     ) as descriptor:
         yield [str(find_guard()), "launch", str(descriptor)], descriptor
 
 
 @contextlib.contextmanager
-def in_memory(document: object) -> Iterator[int]:
+def json_memfd(document: object) -> Iterator[int]:
     """Yield the descriptor of an anonymous in-memory file with this JSON."""
     descriptor = syscalls.memfd_create("zlayer")
     try:

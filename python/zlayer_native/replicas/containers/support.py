@@ -94,7 +94,7 @@ async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
     marker = folder / ".containers-tested"
     cache_key = ""
     with contextlib.suppress(OSError, ValueError):
-        cache_key = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
+        cache_key = f"{_boot_id()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
         if marker.read_text() == cache_key:
             return ""
     with contextlib.suppress(OSError):
@@ -107,7 +107,7 @@ async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
     return reason
 
 
-def _boot() -> str:
+def _boot_id() -> str:
     return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 

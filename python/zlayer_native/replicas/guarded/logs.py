@@ -43,14 +43,16 @@ async def read_logs(
     response = no_logs(request, "")
     slot = f"{request['service']}.{request['slot']}"
     if guard is None:
-        return _missing(response, f"no log of {local_name(slot)} is here", had_log), b""
+        return _missing_log_response(
+            response, f"no log of {local_name(slot)} is here", had_log
+        ), b""
     try:
         chunk = await _read(guard, f"{slot}.{request['fence']}", request, options)
     except GuardRefused as error:
         # The guard does not know about projects.
         reason = str(error).replace(slot, local_name(slot), 1)
         if error.code == "not_found":
-            return _missing(response, reason, had_log), b""
+            return _missing_log_response(response, reason, had_log), b""
         return {**response, "error": reason}, b""
     except ZLayerError as error:  # The guard is unavailable; the next read may succeed.
         return {**response, "error": str(error), "ended": False}, b""
@@ -67,7 +69,7 @@ async def read_logs(
     return result, b"".join(record.data for record in chunk.records)
 
 
-def _missing(response: LogsAnswer, reason: str, had_log: bool) -> LogsAnswer:
+def _missing_log_response(response: LogsAnswer, reason: str, had_log: bool) -> LogsAnswer:
     if had_log:
         return {**response, "error": DELETED, "error_code": "deleted"}
     return {**response, "error": reason, "error_code": "unknown"}

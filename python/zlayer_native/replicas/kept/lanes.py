@@ -194,7 +194,7 @@ class KeptFiles:
                     record.save(self.store.records)
 
     async def _count_files(self, record: Record, stored: Sequence[str] = ()) -> None:
-        def count(root: Any) -> scans.Figures:
+        def count(root: Any) -> scans.FileStats:
             return record.count(root, self.store.records, stored, _COUNT_SECS)
 
         with contextlib.suppress(OSError):  # Includes the timeouts.

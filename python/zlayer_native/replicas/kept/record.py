@@ -13,7 +13,7 @@ from typing import Any, Literal, Self, TypeAlias, TypeVar
 
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.kept import scans
-from zlayer_native.replicas.kept.scans import Figures
+from zlayer_native.replicas.kept.scans import FileStats
 from zlayer_native.system.files.folders import Entry, Folder
 from zlayer_native.system.files.state_files import read_state
 
@@ -60,7 +60,7 @@ class Record:
     top: str = ""
     since_ns: int = 0
     state: Literal["used", "kept", "deleted"] = "used"
-    figures: Figures = Figures()  # noqa: RUF009 - a tuple
+    figures: FileStats = FileStats()  # noqa: RUF009 - a tuple
     is_counted: bool = False
     disk: int = 0
     ended: float = 0
@@ -83,7 +83,7 @@ class Record:
             known = {
                 attribute.name: fields[attribute.name] for attribute in dataclasses.fields(cls)
             }
-            return cls(**known | {"figures": Figures(*known["figures"])})
+            return cls(**known | {"figures": FileStats(*known["figures"])})
         return None
 
     def save(self, records: Path) -> None:
@@ -126,11 +126,11 @@ class Record:
         if self.top:
             return _has_content
         try:
-            return scans.not_in(self.manifest(records).read_bytes())
+            return scans.differs_from_manifest(self.manifest(records).read_bytes())
         except FileNotFoundError:
-            return scans.not_in(b"")
+            return scans.differs_from_manifest(b"")
 
-    def count(self, root: Folder, records: Path, stored: Sequence[str], secs: float) -> Figures:
+    def count(self, root: Folder, records: Path, stored: Sequence[str], secs: float) -> FileStats:
         """Count the new files in the tasks' start folder that match no pattern in `stored`.
 
         Blocks.
@@ -140,11 +140,11 @@ class Record:
         try:
             start = root.folder(f"{self.top}/{self.start or ''}".strip("/"))
         except OSError:  # A container has changed nothing there.
-            return Figures()
+            return FileStats()
         with start:
             skipped = {real for pattern in stored for real in matches(start, pattern, {}).values()}
             if "" in skipped:
-                return Figures()
+                return FileStats()
             figures = scans.count(start, self.is_new(records), skipped, secs)
         if self.start is not None:
             return figures

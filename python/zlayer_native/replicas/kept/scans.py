@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeAlias
 from zlayer_native.system.files.folders import Entry, Folder
 
 _HASH_BYTES = 8
-#: Maximum names in `Figures`, and maximum bytes of each; the servers have the same limits.
+#: Maximum names in `FileStats`, and maximum bytes of each; the servers have the same limits.
 NAMES_MAX, _NAME_BYTES_MAX = 3, 200
 #: Nanoseconds by which the times of files may lag behind the clock.
 _TICK_NS = 12_000_000
@@ -45,7 +45,7 @@ _BY_TOOLS = frozenset(
 IsNew: TypeAlias = Callable[[Entry], bool]
 
 
-class Figures(NamedTuple):
+class FileStats(NamedTuple):
     """The number, size and names of the files that are worth reporting."""
 
     files: int = 0
@@ -90,7 +90,7 @@ def manifest_of(root: Folder) -> bytes:
     return bytes(hashes)
 
 
-def not_in(manifest: bytes) -> IsNew:
+def differs_from_manifest(manifest: bytes) -> IsNew:
     """Return a predicate for the entries that differ from a manifest."""
     known = {
         manifest[offset : offset + _HASH_BYTES] for offset in range(0, len(manifest), _HASH_BYTES)
@@ -100,7 +100,7 @@ def not_in(manifest: bytes) -> IsNew:
 
 def count(
     root: Folder, is_new: IsNew, skipped: Container[str] = (), within_secs: float = math.inf
-) -> Figures:
+) -> FileStats:
     """Count the new files within a time limit, excluding `skipped` and everything below it."""
     files = size = 0
     deadline = time.monotonic() + within_secs
@@ -119,7 +119,7 @@ def count(
                 )
         if time.monotonic() > deadline:
             break
-    return Figures(files, size, [name for _, name in largest])
+    return FileStats(files, size, [name for _, name in largest])
 
 
 def prune(root: Folder, is_new: IsNew) -> None:

@@ -26,7 +26,7 @@ from zlayer_native.replicas import workdir
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Outcome, Record
-from zlayer_native.replicas.kept.scans import Figures
+from zlayer_native.replicas.kept.scans import FileStats
 from zlayer_native.system.files.folders import Folder, LinkRefused
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
@@ -47,7 +47,7 @@ _CACHES_SECS = 60.0
 _log = get_logger(__name__)
 
 
-class _Disk(NamedTuple):
+class _DiskUsage(NamedTuple):
     """A disk's used bytes, and how many more bytes must be freed."""
 
     used: int
@@ -146,10 +146,10 @@ class Store:
         lane.has_lost |= record.state == "deleted"
         if record.kind == "slot" and record.state != "deleted":
             self._records_by_slot_path.setdefault(record.path, {})[record] = None
-        figures, record.figures = record.figures, Figures()
+        figures, record.figures = record.figures, FileStats()
         self._update_totals(lane, record, figures)
 
-    def _update_totals(self, lane: KeptLane, record: Record, figures: Figures) -> None:
+    def _update_totals(self, lane: KeptLane, record: Record, figures: FileStats) -> None:
         lane.files += figures.files - record.figures.files
         lane.size += figures.size - record.figures.size
         record.figures = figures
@@ -157,7 +157,7 @@ class Store:
         if figures.names and (record.start is not None or is_first):
             lane.sample = record
 
-    def set_figures(self, record: Record, figures: Figures) -> None:
+    def set_figures(self, record: Record, figures: FileStats) -> None:
         """Record the count, size and names of a folder's files that are worth reporting."""
         lane = self.lanes.get(record.lane)
         if lane and lane.records.get(record.number) is record and figures != record.figures:
@@ -203,7 +203,7 @@ class Store:
             os.rename(name, target, src_dir_fd=parent.fd)
 
     async def _settle(self, record: Record) -> None:
-        def reduce(root: Folder) -> tuple[Figures, int | None]:
+        def reduce(root: Folder) -> tuple[FileStats, int | None]:
             if record.manifest(self.records).exists():
                 scans.prune(root, record.is_new(self.records))
             figures = record.figures
@@ -282,7 +282,7 @@ class Store:
         projects = len(self._by_project)
         reserved = int(self._bytes_max * _RESERVE_SHARE / projects) if projects > 1 else 0
         self._evict(self._oldest_to_evict(self._total - self._bytes_max, reserved))
-        if (self._relieving is None or self._relieving.done()) and self._disk().lacking:
+        if (self._relieving is None or self._relieving.done()) and self._read_disk_usage().lacking:
             self._relieving = self._in_background(self._relieve_disk())
 
     async def _relieve_disk(self) -> None:
@@ -294,20 +294,20 @@ class Store:
                     await self.empty_caches()
             self._evict(self._victims_for_disk())
 
-    def _disk(self) -> _Disk:
+    def _read_disk_usage(self) -> _DiskUsage:
         try:
             disk = os.statvfs(self._folder)
         except OSError:
-            return _Disk(used=0, lacking=0)
+            return _DiskUsage(used=0, lacking=0)
         wanted = min(_FREE_BYTES_MIN, int(disk.f_blocks * disk.f_frsize * _FREE_SHARE))
-        return _Disk(
+        return _DiskUsage(
             used=(disk.f_blocks - disk.f_bfree) * disk.f_frsize,
             lacking=max(wanted - disk.f_bavail * disk.f_frsize, 0),
         )
 
     def _victims_for_disk(self) -> list[Record]:
         """Return the folders to evict for a nearly full disk; none if that wouldn't help."""
-        used, lacking = self._disk()
+        used, lacking = self._read_disk_usage()
         if self._deleting or not lacking:
             return []
         if lacking <= sum(record.disk for _, record in self._deletable()):
@@ -368,7 +368,7 @@ class Store:
             return
         record.state = "deleted"
         lane.has_lost = True
-        self.set_figures(record, Figures())
+        self.set_figures(record, FileStats())
 
     def forget(self, record: Record) -> None:
         """Delete a record, and its folder if that was moved aside and no other record shares it."""
@@ -377,7 +377,7 @@ class Store:
         lane = self.lanes.get(record.lane)
         if lane is None or lane.records.get(record.number) is not record:
             return
-        self.set_figures(record, Figures())
+        self.set_figures(record, FileStats())
         del lane.records[record.number]
         if not lane.records:
             del self.lanes[lane.name]

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from zlayer_native.model.workload.variables import fill, named_in
+from zlayer_native.model.workload.variables import fill, referenced_variables
 from zlayer_native.replicas.account import Account
 from zlayer_native.replicas.inherited import only_utf8, worker_variables
 from zlayer_native.replicas.preparing.cache import Cache
@@ -47,7 +47,7 @@ class Build:
         packages: Packages | None,
         account: Account,
     ) -> None:
-        named = named_in(spec["build"]) | {"PATH"}
+        named = referenced_variables(spec["build"]) | {"PATH"}
         secrets = spec.get("env_from_secret", {})
         self._declared = {name: spec["env"][name] for name in sorted(named & spec["env"].keys())}
         self._secrets = {name: secrets[name] for name in sorted(named & secrets.keys())}

@@ -177,7 +177,7 @@ async def install(
         environments = [
             {**cache.notes(known_key), "folder": folder} for known_key, folder in known.items()
         ]
-        reminder = start(_remind(progress), "zlayer-install")
+        reminder = start(_log_still_running(progress), "zlayer-install")
         try:
             async with time_limit(_INSTALL_SECS):
                 arguments = {"order": order, "known": environments}
@@ -196,7 +196,7 @@ async def install(
         cache.publish(wanted.key, code, done["code_bytes"], {**notes, "environment": used or key})
 
 
-async def _remind(progress: Progress) -> None:
+async def _log_still_running(progress: Progress) -> None:
     """Log a sign of life now and then: uv is silent while it builds, or waits for a host."""
     waited, delay = 0, _REMIND_FIRST_SECS
     while True:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.model.scalars.sizes import size_text
-from zlayer_native.replicas.containers.oci import in_memory
+from zlayer_native.replicas.containers.oci import json_memfd
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.files.deletion import delete_tree, temporary_folder
@@ -94,7 +94,7 @@ class _Podman:
     def run(self, *words: str, watch: Callable[[int], None] = lambda _: None) -> str:
         """Run Podman and return its output. `watch` gets its pid periodically, and may raise."""
         with (
-            in_memory({"auths": self._logins()}) as logins,
+            json_memfd({"auths": self._logins()}) as logins,
             subprocess.Popen(  # noqa: S603 - the reference was checked
                 [*self._command, *words],
                 cwd=self._folder,

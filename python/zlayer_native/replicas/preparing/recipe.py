@@ -78,11 +78,11 @@ class Recipe:
 
     def has(self, name: str | Path) -> bool:
         """Return whether the artifact has this file."""
-        return (path := self._inside(name)) is not None and path.is_file()
+        return (path := self._find_in_tree(name)) is not None and path.is_file()
 
     def read(self, name: str | Path) -> bytes:
         """Return a file of the artifact."""
-        if (path := self._inside(name)) is None or not path.is_file():
+        if (path := self._find_in_tree(name)) is None or not path.is_file():
             raise Failure(f"requirements: there is no file {name} in the artifact", "version")
         if path.stat().st_size > FILE_BYTES_MAX:
             raise Failure(f"requirements: {name} has more than {FILE_BYTES_MAX} bytes", "version")
@@ -154,7 +154,7 @@ class Recipe:
                     self._add_path(base / name, is_links=line.startswith(("-f", "--find")))
 
     def _add_path(self, name: str | Path, *, is_links: bool = False) -> None:
-        if (path := self._inside(name)) is None:
+        if (path := self._find_in_tree(name)) is None:
             return
         if path.is_file():
             self.hashes[os.path.normpath(name)] = file_hash(path)
@@ -165,7 +165,7 @@ class Recipe:
         else:
             self.has_code = True
 
-    def _inside(self, name: str | Path) -> Path | None:
+    def _find_in_tree(self, name: str | Path) -> Path | None:
         name = os.path.normpath(name)
         if self._tree is None or name.startswith("/") or name.split("/")[0] == "..":
             return None

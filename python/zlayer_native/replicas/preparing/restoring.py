@@ -57,9 +57,11 @@ def restore(
         with Folder.own(staged) as new, Folder(folder) as top:
             _make_folders(top, below, ids, layers)
             with top.folder(below) as start:
-                for real in _matched(start, patterns).values():
+                for real in _matching_names(start, patterns).values():
                     start.delete(real)
-                for name in _outermost({*_matched(new, patterns), *checkpoint_links.targets(new)}):
+                for name in _outermost(
+                    {*_matching_names(new, patterns), *checkpoint_links.targets(new)}
+                ):
                     above, _, base = name.rpartition("/")
                     above = start.resolve(above)
                     _make_folders(top, f"{below}/{above}", ids, layers)
@@ -72,7 +74,7 @@ def restore(
         delete_tree(staged)
 
 
-def _matched(root: Folder, patterns: Sequence[str]) -> dict[str, str]:
+def _matching_names(root: Folder, patterns: Sequence[str]) -> dict[str, str]:
     """Return the names that the patterns match. `.` expands to everything in the folder."""
     matched = {
         name: real
@@ -109,7 +111,7 @@ def _make_folders(
             owner = ids and (ids["uid"], ids["gid"])
             if layers and depth == 1:
                 owner = None
-            elif status := _in_image(layers, "/".join(parts[1:depth])):
+            elif status := _stat_in_image(layers, "/".join(parts[1:depth])):
                 mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
             if owner and os.geteuid() == 0:
                 os.fchown(descriptor, *owner)
@@ -118,7 +120,7 @@ def _make_folders(
             os.close(descriptor)
 
 
-def _in_image(layers: Sequence[str], name: str) -> os.stat_result | None:
+def _stat_in_image(layers: Sequence[str], name: str) -> os.stat_result | None:
     """Return the status of a folder in an image, if it exists."""
     for layer in layers:
         with contextlib.suppress(OSError), Folder.own(layer) as root:

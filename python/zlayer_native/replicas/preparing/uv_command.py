@@ -87,7 +87,7 @@ class Uv:
         """
         lines: deque[str] = deque(maxlen=_LINES_KEPT)
         # Standard input and output are kept in memory, since either may contain a password.
-        with _in_memory() as stdin, _in_memory() as stdout:
+        with _open_memory_file() as stdin, _open_memory_file() as stdout:
             stdin.writelines(f"{line}\n" for line in given)
             stdin.seek(0)
             try:
@@ -145,5 +145,5 @@ class Uv:
         return f"{match[1]}, line {number}"
 
 
-def _in_memory() -> TextIO:
+def _open_memory_file() -> TextIO:
     return os.fdopen(syscalls.memfd_create("uv"), "w+", encoding="utf-8", errors="surrogateescape")

@@ -44,7 +44,7 @@ def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
             message = f"{shown(first)} is not a valid HTTP URL, or redirects to one that is not"
             raise Failure(message, "version") from None
         if parts.username is not None:
-            logins[origin] = _basic(parts.username, parts.password)
+            logins[origin] = _basic_auth_header(parts.username, parts.password)
         # A login is only sent to the scheme, host and port that it was given for.
         login = logins.get(origin) or _netrc_login(parts.hostname or "")
         request_headers = {"User-Agent": "zlayerd", "Accept": "*/*", **headers}
@@ -72,7 +72,7 @@ def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
 
 def _pool(url: str) -> urllib3.PoolManager:
     proxy = find_proxy(url)
-    tls = _tls() if url.startswith("https:") or (proxy or "").startswith("https:") else None
+    tls = _tls_context() if url.startswith("https:") or (proxy or "").startswith("https:") else None
     if proxy is None:
         return urllib3.PoolManager(ssl_context=tls)
     parts = urlsplit(proxy)
@@ -81,12 +81,14 @@ def _pool(url: str) -> urllib3.PoolManager:
         user, password = (part and unquote(part) for part in (parts.username, parts.password))
         return SOCKSProxyManager(plain, user, password, ssl_context=tls)
     login = (
-        {"Proxy-Authorization": _basic(parts.username, parts.password)} if parts.username else {}
+        {"Proxy-Authorization": _basic_auth_header(parts.username, parts.password)}
+        if parts.username
+        else {}
     )
     return urllib3.ProxyManager(plain, proxy_headers=login, ssl_context=tls, proxy_ssl_context=tls)
 
 
-def _tls() -> ssl.SSLContext:
+def _tls_context() -> ssl.SSLContext:
     """Return a context that trusts what curl does. Python's default rejects some corporate CAs."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -98,7 +100,7 @@ def _tls() -> ssl.SSLContext:
     return context
 
 
-def _basic(user: str, password: str | None) -> str:
+def _basic_auth_header(user: str, password: str | None) -> str:
     """Return the `Basic` authorization value for a percent-encoded user and password."""
     pair = unquote_to_bytes(f"{user}:{password or ''}")
     return f"Basic {base64.b64encode(pair).decode()}"
@@ -112,7 +114,7 @@ def _netrc_login(host: str) -> str | None:
     with contextlib.suppress(OSError, RuntimeError, KeyError, netrc.NetrcParseError, UnicodeError):
         file = os.environ.get("NETRC") or Path.home() / ".netrc"
         user, _, password = netrc.netrc(file).hosts[host]
-        return _basic(quote(user), quote(password or ""))
+        return _basic_auth_header(quote(user), quote(password or ""))
     return None
 
 

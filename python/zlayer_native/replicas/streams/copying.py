@@ -69,7 +69,7 @@ async def serve(stream: Stream, call: Call) -> None:
     request, _ = await stream.receive()
     excluded = Excludes(request.get("exclude", ())).patterns
     if "left" in request:
-        await _from_ended(stream, call, request, excluded)
+        await _copy_from_ended_task(stream, call, request, excluded)
         return
     direction = "from" if "from" in request else "to"
     path = request[direction]
@@ -77,7 +77,7 @@ async def serve(stream: Stream, call: Call) -> None:
     path = path if path.startswith("/") else f"./{path}"
     arguments = excluded if direction == "from" else [request.get("name", "")]
     if (replica := call.assignment(call.fence)) and replica["spec"].get("image"):
-        await _in_image(stream, call, [direction, path, *arguments])
+        await _copy_in_container(stream, call, [direction, path, *arguments])
         return
     if direction == "from":  # Match below the top entry, at any depth.
         arguments = ["--exclude=./*/" + pattern.replace("\\", "\\\\") for pattern in excluded]
@@ -85,7 +85,7 @@ async def serve(stream: Stream, call: Call) -> None:
     await run(stream, call, ["/bin/sh", "-c", script, "cp", path, *arguments])
 
 
-async def _in_image(stream: Stream, call: Call, arguments: list[str]) -> None:
+async def _copy_in_container(stream: Stream, call: Call, arguments: list[str]) -> None:
     folder = container_folder(call.processes.folder, call.replica)
     while not (folder / "started").is_symlink():
         if call.fence not in call.processes.main_pids():
@@ -94,7 +94,9 @@ async def _in_image(stream: Stream, call: Call, arguments: list[str]) -> None:
     await _run_program(stream, "containers", [str(folder), *arguments])
 
 
-async def _from_ended(stream: Stream, call: Call, request: Head, excluded: list[str]) -> None:
+async def _copy_from_ended_task(
+    stream: Stream, call: Call, request: Head, excluded: list[str]
+) -> None:
     job, task, fences = call.replica.rsplit(".", 2)[0], request["task"], request["fences"]
     fences = [fence for fence in fences if call.lanes is None or fence in call.lanes]
     root, name, ids = await reading.find(call.processes.kept, (job, task, fences), request["left"])

@@ -38,7 +38,7 @@ def account_for(name: object, spec: Mapping[str, Any], container: Path, label: s
         reason = f"in project {project} it runs as {project_user} alone: leave the user out"
         raise Refused(f"{label}: {reason}", code="not_granted")
     try:
-        account = _in_image(name, container) if spec.get("image") else account_of(name)
+        account = _look_up_image_user(name, container) if spec.get("image") else account_of(name)
     except Unsupported as error:
         raise Refused(f"{label}: {error}", code="invalid") from None
     except (FileNotFoundError, ProcessLookupError):
@@ -51,7 +51,7 @@ def account_for(name: object, spec: Mapping[str, Any], container: Path, label: s
     )
 
 
-def _in_image(name: str, container: Path) -> Account:
+def _look_up_image_user(name: str, container: Path) -> Account:
     """Look up a user in a running container's image.
 
     The launcher's working directory has the configuration, and a numbered link to each layer.

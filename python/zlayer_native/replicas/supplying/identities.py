@@ -79,7 +79,9 @@ class IdentityProvider:
             raise CannotStart(
                 f"waiting for the replica's certificate: {error}", is_early=True
             ) from None
-        servers = _for_network(before[1]) if "network" in replica["spec"] else before[1]
+        servers = (
+            _servers_for_private_network(before[1]) if "network" in replica["spec"] else before[1]
+        )
         files = {IDENTITY_FILE: identity, SERVERS_FILE: servers}
         write = self._open_folders().write
         path = await Bulkhead.of(replica).call("writing its identity", write, fence, files, ids)
@@ -160,7 +162,7 @@ class IdentityProvider:
         bulkhead = Bulkhead(str(fence), claims=[f"identity {fence}"])
         replace = self._open_folders().replace
         if name == SERVERS_FILE and os.access(Places(self._folder).namespace(fence), os.F_OK):
-            content = _for_network(content)
+            content = _servers_for_private_network(content)
         await bulkhead.call("renewing an identity", replace, fence, name, content, secs=_WRITE_SECS)
 
     async def _fetch(self, fence: int) -> tuple[bytes, float]:
@@ -171,7 +173,7 @@ class IdentityProvider:
         return identity, time.time() + json.loads(identity)["renew_after_secs"]
 
 
-def _for_network(servers: bytes) -> bytes:
+def _servers_for_private_network(servers: bytes) -> bytes:
     """Rewrite the servers file for a replica whose loopback is not its node's."""
     listed = [
         f"{NODE_NAME}:{local[1]}" if (local := on_loopback(server)) else server

@@ -16,7 +16,7 @@ SHRANK = "it became shorter while it was read"
 _NAMED_MAX = 10
 
 
-def why_not(error: OSError) -> str:
+def skip_reason(error: OSError) -> str:
     """Return the reason to report for a file that can't be read or written."""
     if isinstance(error, FileNotFoundError):
         return "it was deleted before it was read"

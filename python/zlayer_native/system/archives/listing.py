@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from zlayer_native.errors import InvalidRequest, Refused
-from zlayer_native.system.archives.left_out import LeftOut, outward_links, why_not
+from zlayer_native.system.archives.left_out import LeftOut, outward_links, skip_reason
 from zlayer_native.system.files.folders import Entry, Folder, LinkRefused
 from zlayer_native.system.windows.attributes import linux_mode, linux_target
 
@@ -160,7 +160,7 @@ def entries(
             try:
                 _add_tree(root, name, real, items, left_out, excludes)
             except OSError as error:
-                left_out[name] = why_not(error)
+                left_out[name] = skip_reason(error)
     links = {name: item.target for name, item in items.items() if stat.S_ISLNK(item.mode)}
     left_out |= (outward := outward_links(links))
 
@@ -196,7 +196,7 @@ def _add_tree(
             )
 
     def record_error(inner: str, error: OSError) -> None:
-        left_out[name_of(inner)] = why_not(error)
+        left_out[name_of(inner)] = skip_reason(error)
 
     with root.at(real) as (parent, base):
         add(first := Entry(real, os.lstat(base, dir_fd=parent), parent, base))

@@ -13,7 +13,7 @@ from collections.abc import Container, Iterator, Mapping
 from typing import BinaryIO
 
 from zlayer_native.errors import Refused
-from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe, why_not
+from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe, skip_reason
 from zlayer_native.system.archives.listing import Excludes, Item, entries
 from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.open_flags import NOCTTY, NONBLOCK
@@ -68,7 +68,7 @@ def _pack_file(
             size = os.fstat(file.fileno()).st_size
             chunk = file.read(CHUNK_BYTES)
         except OSError as error:
-            left_out[name] = why_not(error)
+            left_out[name] = skip_reason(error)
             return
         member.size = len(chunk) if len(chunk) < CHUNK_BYTES else max(size, len(chunk))
         yield member.tobuf(tarfile.GNU_FORMAT) + chunk

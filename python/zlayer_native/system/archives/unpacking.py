@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from zlayer_native.errors import Refused
-from zlayer_native.system.archives.left_out import LeftOut, outward_links, why_not
+from zlayer_native.system.archives.left_out import LeftOut, outward_links, skip_reason
 from zlayer_native.system.archives.listing import ENTRIES_MAX, NO_EXCLUDES, Excludes
 from zlayer_native.system.archives.member_paths import safe_parts
 from zlayer_native.system.archives.packing import CHUNK_BYTES, LEFT_OUT_MARK, UNCHANGED
@@ -148,11 +148,11 @@ class _Writer:
             if getattr(error, "winerror", None) == _PRIVILEGE_NOT_HELD:
                 self.left_out[name] = _NO_LINKS
             elif error.errno in _BAD_NAME:
-                self.left_out[name] = why_not(error)
-            elif error.errno in _TAKEN and _has_twin(self._folder, name):
+                self.left_out[name] = skip_reason(error)
+            elif error.errno in _TAKEN and _has_name_collision(self._folder, name):
                 self.left_out[name] = _TWIN
             elif sys.platform == "win32" and len(str(self._folder / name)) > _WINDOWS_PATH_MAX:
-                self.left_out[name] = f"its path is too long for Windows ({why_not(error)})"
+                self.left_out[name] = f"its path is too long for Windows ({skip_reason(error)})"
             else:
                 raise
 
@@ -219,7 +219,7 @@ class _Writer:
                 self.left_out[name] = "it is a link that leads outside"
 
 
-def _has_twin(folder: Path, name: str) -> bool:
+def _has_name_collision(folder: Path, name: str) -> bool:
     """Whether the file system confuses a component of this name with an existing one."""
     for part in name.split("/"):
         if not os.path.lexists(folder / part):
@@ -255,7 +255,9 @@ def discard(folder: Path, names: Iterable[str]) -> None:
     with local_folder(folder) as root:
         for name in names:
             with contextlib.suppress(OSError):
-                if stat.S_ISREG(root.status(name).st_mode) and not _has_twin(folder, name):
+                if stat.S_ISREG(root.status(name).st_mode) and not _has_name_collision(
+                    folder, name
+                ):
                     root.delete(name)
 
 

@@ -109,7 +109,7 @@ class Folder:
             if not stat.S_ISREG(os.fstat(handle).st_mode):
                 raise OSError(errno.EINVAL, "Not a regular file", str(self.path / name))
             try:
-                readable = os.open(_by_descriptor(handle), os.O_RDONLY | NONBLOCK)
+                readable = os.open(_descriptor_path(handle), os.O_RDONLY | NONBLOCK)
             except OSError as error:
                 raise OSError(error.errno, error.strerror, str(self.path / name)) from None
         return os.fdopen(readable, "rb")
@@ -154,7 +154,7 @@ class Folder:
         """Return the names of the mount points at or below a name; this folder's own is `.`."""
         path = self.path
         with contextlib.suppress(OSError):  # It may have been moved.
-            path = Path(_by_descriptor(self.fd)).readlink()
+            path = Path(_descriptor_path(self.fd)).readlink()
         return [str(mount.relative_to(path)) for mount in mounts_within(path / name)]
 
     def resolve(self, name: str | Path) -> str:
@@ -313,8 +313,8 @@ class Folder:
                 status = os.fstat(opened)
                 has_one_name = stat.S_ISDIR(status.st_mode) or status.st_nlink == 1
                 if status.st_uid == former or (has_one_name and not only_owners_files):
-                    os.chown(_by_descriptor(opened), uid, gid)
-        os.chown(_by_descriptor(self.fd), uid, gid)
+                    os.chown(_descriptor_path(opened), uid, gid)
+        os.chown(_descriptor_path(self.fd), uid, gid)
 
 
 def _is_same_mount(first: int, second: int | None) -> bool:
@@ -336,7 +336,7 @@ def _skip_mount(_name: str, error: OSError) -> None:
         raise error
 
 
-def _by_descriptor(descriptor: int) -> str:
+def _descriptor_path(descriptor: int) -> str:
     """Return a path of exactly the file that is open, for calls that refuse `O_PATH`."""
     return f"/proc/self/fd/{descriptor}" if sys.platform == "linux" else f"/dev/fd/{descriptor}"
 
@@ -360,7 +360,7 @@ def _unlock(entry: Entry) -> bool:
             contextlib.suppress(OSError),
             _closing(os.open(entry.base, flags, dir_fd=entry.parent)) as folder,
         ):
-            Path(_by_descriptor(folder)).chmod(0o700)
+            Path(_descriptor_path(folder)).chmod(0o700)
     return True
 
 

@@ -113,7 +113,7 @@ def survey(folder: Path) -> Survey:
     """Check the modes of this user's folder and of everything below it; change nothing."""
     problems = Survey()
     if _is_own_dir(folder) and _holds_only_our_files(folder):
-        for path in (folder, *_below(folder)):
+        for path in (folder, *_walk_own_files(folder)):
             with contextlib.suppress(FileNotFoundError):
                 _check_path(path, problems)
     return problems
@@ -188,14 +188,14 @@ def _is_own_dir(path: Path) -> bool:
     return stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
 
 
-def _below(folder: Path) -> Iterator[Path]:
+def _walk_own_files(folder: Path) -> Iterator[Path]:
     for path in sorted(folder.iterdir()):
         if _FOREIGN.fullmatch(path.name):
             continue
         yield path
         if _is_own_dir(path) and path.name != _REPLICAS:
             with contextlib.suppress(FileNotFoundError):
-                yield from _below(path)
+                yield from _walk_own_files(path)
 
 
 def _check_path(path: Path, problems: Survey) -> None:

@@ -30,7 +30,7 @@ _as_after_start: ContextVar[bool] = ContextVar("as_after_start", default=False)
 
 
 @contextlib.contextmanager
-def judged_as_after_start() -> Iterator[None]:
+def accepting_repairable_modes() -> Iterator[None]:
     """Within the block, accept the modes that the daemon would repair when it starts."""
     token = _as_after_start.set(True)
     try:
@@ -47,9 +47,9 @@ def make_private_dir(path: Path) -> None:
     Raises:
         IdentityError: it can't be made, or is not private to us.
     """
-    path = behind_link(path)
+    path = resolve_trusted_link(path)
     try:
-        for folder in reversed(_missing(path)):
+        for folder in reversed(_missing_directories(path)):
             with contextlib.suppress(FileExistsError):
                 folder.mkdir(mode=_PRIVATE_DIR)
                 sync_dir(folder.parent)
@@ -65,11 +65,11 @@ def check_usable_dir(path: Path) -> None:
     Raises:
         IdentityError: `path` can't be made, is not private to us, or can't be written to.
     """
-    path = behind_link(path)
-    above = _missing(path)[-1].parent
+    path = resolve_trusted_link(path)
+    above = _missing_directories(path)[-1].parent
     if exists(path):
         modes.survey(path).check()
-        with judged_as_after_start():
+        with accepting_repairable_modes():
             check_private_dir(path)
         above = path
     elif not above.is_dir():
@@ -79,7 +79,7 @@ def check_usable_dir(path: Path) -> None:
         raise IdentityError(f"{path}: can't be {verb}: {os.strerror(errno.EACCES)}: {above}")
 
 
-def behind_link(path: Path) -> Path:
+def resolve_trusted_link(path: Path) -> Path:
     """Resolve a link to a directory if this user or root owns it; otherwise return `path`."""
     with contextlib.suppress(PermissionError):  # The code that uses the path reports this error.
         if path.is_symlink() and path.is_dir() and path.lstat().st_uid in (0, os.geteuid()):
@@ -87,7 +87,7 @@ def behind_link(path: Path) -> Path:
     return path
 
 
-def _missing(path: Path) -> list[Path]:
+def _missing_directories(path: Path) -> list[Path]:
     """Return the directories to create, innermost first: `path` and its missing parents."""
     missing = [path]
     while not exists(missing[-1].parent):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.node.identity.authority_files import read_whole
+from zlayer_native.node.identity.authority_files import read_authority_files
 
 
 def test_one_file_carries_the_keys(alone: Zlayerd, tmp_path: Path) -> None:
@@ -17,7 +17,7 @@ def test_one_file_carries_the_keys(alone: Zlayerd, tmp_path: Path) -> None:
     assert keys.stat().st_mode & 0o777 == 0o600
     for _ in range(2):
         alone("init", "--data-dir", str(second), "--keys", str(keys))
-    assert read_whole(second / "cluster") == read_whole(first / "cluster")
+    assert read_authority_files(second / "cluster") == read_authority_files(first / "cluster")
 
     other = str(tmp_path / "other")
     assert (

@@ -10,7 +10,11 @@ import pytest
 import typer
 
 from zlayer_native.cli.verbs.job import local_files, removing, results
-from zlayer_native.cli.verbs.job.run_keys import keeping, look_up, requirements_of
+from zlayer_native.cli.verbs.job.run_keys import (
+    requirements_of,
+    resolve_node_and_like,
+    retention_keys,
+)
 from zlayer_native.cli.verbs.job.submitting import submit
 from zlayer_native.errors import ApiError
 
@@ -70,7 +74,7 @@ def test_a_local_file_is_read_as_it_was_saved(tmp_path: Path, data: bytes, meant
 def test_keep_for_is_also_the_longest_time_of_a_run_without_results(
     given: str | None, is_detached: bool, times: tuple[str, str]
 ) -> None:
-    keys = keeping(given, is_detached=is_detached)
+    keys = retention_keys(given, is_detached=is_detached)
     assert (keys["keep_for"], keys["keep_results_for"]) == times
 
 
@@ -109,7 +113,7 @@ def test_like_takes_the_network_but_no_names_or_published_ports(
 ) -> None:
     service = {"image": "web", "ports": {}, "network": "shop", "aliases": ["a"], "publish": ["80"]}
     job = {"env": {}, "env_from_secret": {}, **given}
-    look_up(Mock(services_show=lambda _: {"spec": service}), job, None, "web")
+    resolve_node_and_like(Mock(services_show=lambda _: {"spec": service}), job, None, "web")
     assert job["network"] == network
     assert not job.keys() & {"aliases", "publish"}
 

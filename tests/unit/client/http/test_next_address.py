@@ -103,5 +103,5 @@ def test_a_recovery_finds_a_running_server_behind_a_silent_address(
     port = free_port()
     with socket.create_server((GOOD, port)), bad_address(port, "drops"):
         began = time.monotonic()
-        assert recovery._answers(f"{NAME}:{port}")
+        assert recovery._accepts_connections(f"{NAME}:{port}")
         assert time.monotonic() - began < TIMEOUT

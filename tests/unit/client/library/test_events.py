@@ -8,7 +8,7 @@ from tests.unit.api.fake_core import FakeCore
 from tests.unit.cli.fake_state import node_view
 from zlayer_native import Node, NodeChanged, NodeEvent, NodeRemoved
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.operations.feeds import events_of_core
+from zlayer_native.api.operations.feeds import watch_core_events
 from zlayer_native.client.library.events import follow
 
 
@@ -30,7 +30,7 @@ def has_gpu(node: Node) -> bool:
 
 async def test_a_node_that_stops_matching_is_reported_once() -> None:
     fleet = Fleet()
-    events = follow(events_of_core(cast("Server", fleet), 0), has_gpu, [1000])
+    events = follow(watch_core_events(cast("Server", fleet), 0), has_gpu, [1000])
 
     async def told() -> tuple[type[Any], int, bool, str]:
         event = await anext(events)

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from zlayer_native.client.apply.parts import of_files
+from zlayer_native.client.apply.parts import read_file_parts
 from zlayer_native.model.services import Service
 
 
 def warnings(folder: Path, lines: str, keys: str = "") -> list[str]:
     (folder / "a.env").write_text(f"D=dom\n{lines}\n")
     (folder / "web.yaml").write_text(f"name: web\nexec: [serve]\nenv_file: a.env\n{keys}")
-    (part,) = of_files([str(folder / "web.yaml")], Service)
+    (part,) = read_file_parts([str(folder / "web.yaml")], Service)
     return part.warnings
 
 

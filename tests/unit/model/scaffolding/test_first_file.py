@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from zlayer_native.client.apply.parts import of_application
+from zlayer_native.client.apply.parts import read_application_parts
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.sources import Sources
 from zlayer_native.model.scaffolding.first_file import first_file
@@ -33,7 +33,7 @@ def declared(folder: Path, files: dict[str, str], *, is_job: bool = False) -> di
     """Return the generated document, once `apply` has accepted it without a warning."""
     text = first_file(write(folder, files), is_job=is_job).text
     (folder / "zlayer.yaml").write_text(text)
-    (part,) = of_application(Sources([str(folder / "zlayer.yaml")], {}, []), "")
+    (part,) = read_application_parts(Sources([str(folder / "zlayer.yaml")], {}, []), "")
     assert part.warnings == []
     return dict(yaml.safe_load(text))
 

@@ -10,7 +10,7 @@ from typing import Any
 from hypothesis import given, settings
 
 from tests.unit.model.services.declared import DECLARED
-from zlayer_native.api.operations.services import noted
+from zlayer_native.api.operations.services import with_version_note
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.model.services import declaration_of, normalized, parse_service, to_spec
@@ -139,7 +139,7 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     of_job = job_to_spec(Job(name="batch", exec=["batch"]))
     assert of_job.keys() - spec.keys() == {"job"}
     for path, struct, fields in (
-        ("service/spec.rs", "Spec", {**noted(spec, {"message": "why"}), **of_job}),
+        ("service/spec.rs", "Spec", {**with_version_note(spec, {"message": "why"}), **of_job}),
         ("service/spec.rs", "Disconnect", spec["disconnect"]),
         ("service/process.rs", "Restart", spec["restart"]),
         ("service/process.rs", "Logs", spec["logs"]),

@@ -11,7 +11,7 @@ from zlayer_native.node.cluster import ca_rotation
 
 @pytest.mark.parametrize("failures", [0, 1])
 def test_the_ports_drop_the_old_ca_as_soon_as_the_rotation_ends(failures, tmp_path, monkeypatch):
-    monkeypatch.setattr(ca_rotation, "_LOOK_SECS", 0)
+    monkeypatch.setattr(ca_rotation, "_POLL_SECS", 0)
     core, steps = Mock(is_stopped=False, read_barrier=AsyncMock()), Mock()
 
     def ended():

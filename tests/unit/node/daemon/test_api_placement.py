@@ -52,7 +52,7 @@ def shake_hands(tls, ca_pem, host):
 
 
 def test_the_certificate_follows_its_age_its_names_and_the_ca(tmp_path, monkeypatch):
-    monkeypatch.setattr(issued_tls, "_LOOK_SECS", 0)
+    monkeypatch.setattr(issued_tls, "_CHECK_SECS", 0)
     folder, hosts, now = tmp_path / "ca", {"10.0.0.1"}, datetime.now(UTC) - timedelta(days=16)
     authority = Authority.create(folder, now=lambda: now)
     first_ca = authority.ca_pem

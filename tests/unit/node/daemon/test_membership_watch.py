@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from zlayer_native.node.daemon.membership_watch import missing, unreachable_name
+from zlayer_native.node.daemon.membership_watch import membership_problem, unreachable_name
 
 ADDR = "10.0.0.1:3671"
 OTHER = {"id": 2, "raft_addr": "10.0.0.2:3671", "refused": None}
@@ -25,7 +25,7 @@ OTHER = {"id": 2, "raft_addr": "10.0.0.2:3671", "refused": None}
 def test_missing_membership_is_reported_in_one_line(
     leader: int | None, members: list[dict[str, Any]], says: str
 ) -> None:
-    told = missing({"leader": leader, "items": members}, 1, ADDR)
+    told = membership_problem({"leader": leader, "items": members}, 1, ADDR)
     assert says in told
     assert bool(told) is bool(says)
     assert "\n" not in told

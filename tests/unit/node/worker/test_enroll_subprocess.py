@@ -135,7 +135,7 @@ async def test_a_child_that_does_not_end_after_its_answer_blocks_no_loop(
 ):
     monkeypatch.setattr(enroll_subprocess, "_EXIT_SECS", 0.3)
     child("import time; print('{\"done\": {}}', flush=True); time.sleep(600)")
-    real_exits, has_turned = enroll_subprocess._exits, []
+    real_exits, has_turned = enroll_subprocess._wait_for_exit, []
 
     async def exits(popen: subprocess.Popen[bytes], seconds: float) -> bool:
         turn = asyncio.Event()
@@ -144,7 +144,7 @@ async def test_a_child_that_does_not_end_after_its_answer_blocks_no_loop(
         has_turned.append(turn.is_set())
         return has_exited
 
-    monkeypatch.setattr(enroll_subprocess, "_exits", exits)
+    monkeypatch.setattr(enroll_subprocess, "_wait_for_exit", exits)
     assert await run_enroll_subprocess({}, no_failure) == {}
     assert has_turned[0]  # It went on while the child was waited for.
 
@@ -162,14 +162,14 @@ async def test_cancelling_during_its_exit_leaves_no_subprocess(
     child: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
 ):
     """Its answer has come, so the child is waited for, and the worker is stopped just then."""
-    is_waited_for, real_exits = asyncio.Event(), enroll_subprocess._exits
+    is_waited_for, real_exits = asyncio.Event(), enroll_subprocess._wait_for_exit
 
     async def exits(popen: subprocess.Popen[bytes], seconds: float) -> bool:
         is_waited_for.set()
         return await real_exits(popen, seconds)
 
     monkeypatch.setattr(enroll_subprocess, "_EXIT_SECS", 600.0)
-    monkeypatch.setattr(enroll_subprocess, "_exits", exits)
+    monkeypatch.setattr(enroll_subprocess, "_wait_for_exit", exits)
     child("import time; print('{\"done\": {}}', flush=True); time.sleep(600)")
     task = asyncio.create_task(run_enroll_subprocess({}, no_failure))
     await is_waited_for.wait()

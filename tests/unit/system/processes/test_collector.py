@@ -18,9 +18,9 @@ def is_collected_within(objects):
     kept = [[] for _ in range(objects)]
     return garbage() is None
 
-collector.starting()
+collector.throttle_for_startup()
 print(is_collected_within(20_000), is_collected_within(250_000))
-collector.started()
+collector.restore_after_startup()
 print(is_collected_within(20_000))
 """
 

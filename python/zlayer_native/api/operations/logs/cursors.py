@@ -9,16 +9,16 @@ from typing import NamedTuple
 STREAMS = ("stdout", "stderr")
 
 _BYTES = "(?:[0-9a-f]{2}){0,3}"
-_SHOWN = "_[0-9]{1,9}_[0-9]{1,10}"
-_ONE = f"[0-9]{{1,19}}:[0-9]{{1,19}}(?::end|:{_BYTES}-{_BYTES})?(?:{_SHOWN})?"
+_DELIVERED_PREFIX = "_[0-9]{1,9}_[0-9]{1,10}"
+_CURSOR = f"[0-9]{{1,19}}:[0-9]{{1,19}}(?::end|:{_BYTES}-{_BYTES})?(?:{_DELIVERED_PREFIX})?"
 
 #: Comma-separated cursors, such as `17:4096,18:0`. Each is `FENCE:POSITION`, optionally followed by
 #: `:end` if the log is finished, or by `:HEX-HEX` with the incomplete UTF-8 bytes of stdout and
 #: stderr. The suffix `_CHARACTERS_CHECKSUM` records that a read was only partly delivered.
-PATTERN = f"^(?:{_ONE}(?:,{_ONE})*)?$"
+PATTERN = f"^(?:{_CURSOR}(?:,{_CURSOR})*)?$"
 
 
-class Shown(NamedTuple):
+class DeliveredPrefix(NamedTuple):
     """The prefix of a log read that the client has already received.
 
     A log position can only point between two reads, so progress within a read is recorded here.
@@ -43,7 +43,7 @@ class Cursor:
     position: int = 0
     unfinished: dict[str, bytes] = field(default_factory=dict)
     is_done: bool = False
-    shown: Shown = field(default_factory=Shown)
+    shown: DeliveredPrefix = field(default_factory=DeliveredPrefix)
 
     def __str__(self) -> str:
         if self.is_done:
@@ -75,7 +75,7 @@ class Cursors:
             place, *shown = entry.split("_")
             fence, position, *rest = place.split(":")
             cursor = by_fence[int(fence)] = Cursor(int(position), is_done=rest == ["end"])
-            cursor.shown = Shown(*map(int, shown))
+            cursor.shown = DeliveredPrefix(*map(int, shown))
             if rest and not cursor.is_done:
                 partial = map(bytes.fromhex, rest[0].split("-"))
                 cursor.unfinished = dict(zip(STREAMS, partial, strict=True))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from pydantic_core import to_json
 
-from zlayer_native.api.operations.logs.cursors import Shown
+from zlayer_native.api.operations.logs.cursors import DeliveredPrefix
 from zlayer_native.model.output.lines import Piece
 
 #: Maximum size of a character in JSON, as in `\u001b`.
@@ -19,7 +19,7 @@ def json_bytes(piece: Piece) -> int:
     return len(to_json(piece)) + 1
 
 
-def fitting(pieces: Sequence[Piece], room: int) -> list[Piece]:
+def truncate_to_fit(pieces: Sequence[Piece], room: int) -> list[Piece]:
     """Return the first pieces that fit into `room` bytes; the last one may be truncated."""
     taken: list[Piece] = []
     for piece in pieces:
@@ -34,13 +34,15 @@ def fitting(pieces: Sequence[Piece], room: int) -> list[Piece]:
     return taken
 
 
-def shown_with(before: Shown, pieces: Sequence[Piece]) -> Shown:
+def extend_prefix(before: DeliveredPrefix, pieces: Sequence[Piece]) -> DeliveredPrefix:
     """Return the shown prefix after these pieces are appended to `before`."""
     text = "".join(piece["text"] for piece in pieces)
-    return Shown(before.characters + len(text), zlib.crc32(text.encode(), before.checksum))
+    return DeliveredPrefix(
+        before.characters + len(text), zlib.crc32(text.encode(), before.checksum)
+    )
 
 
-def after(shown: Shown, pieces: Sequence[Piece]) -> list[Piece] | None:
+def strip_prefix(shown: DeliveredPrefix, pieces: Sequence[Piece]) -> list[Piece] | None:
     """Return the pieces without the shown prefix; None if they start with other text."""
     start: list[Piece] = []
     rest: list[Piece] = []
@@ -52,4 +54,4 @@ def after(shown: Shown, pieces: Sequence[Piece]) -> list[Piece] | None:
         if left < len(text):
             rest.append({**piece, "text": text[left:]})
         left = max(left - len(text), 0)
-    return rest if shown_with(Shown(), start) == shown else None
+    return rest if extend_prefix(DeliveredPrefix(), start) == shown else None

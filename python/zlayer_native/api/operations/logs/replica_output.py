@@ -8,7 +8,7 @@ import re
 from typing import TYPE_CHECKING, cast
 
 from zlayer_native.api.operations.logs import piece_runs
-from zlayer_native.api.operations.logs.cursors import Cursor, Shown
+from zlayer_native.api.operations.logs.cursors import Cursor, DeliveredPrefix
 from zlayer_native.model.output import missing_logs
 from zlayer_native.model.output.lines import MISSING, Piece, Progress, RawPiece
 
@@ -23,16 +23,16 @@ if TYPE_CHECKING:
     )
 
 #: A position beyond the end of every log. Reading there returns the position of the log's end.
-BEYOND = (1 << 63) - 1
+END_OF_LOG = (1 << 63) - 1
 
 #: States of a replica that may have no log yet.
-_NEW = ("fetching", "installing", "starting")
+_STARTING_STATES = ("fetching", "installing", "starting")
 
 #: The guard's message about output that could not be written to disk.
 _DROPPED = re.compile(r"[0-9]+ bytes of output were dropped")
 
 
-def raw_of(record: LogLine) -> bytes:
+def raw_bytes_of(record: LogLine) -> bytes:
     """Return the bytes of a record that came over a stream; empty for a polled record."""
     return cast("bytes", record.get("raw", b""))
 
@@ -75,7 +75,7 @@ class ReplicaOutput:
         self._is_over = is_over
         self._with_bytes = with_bytes
         self._task = task
-        self._may_lack_log = may_lack_log or replica.get("state") in _NEW
+        self._may_lack_log = may_lack_log or replica.get("state") in _STARTING_STATES
         self._core = core
         self._service = service
         self._since_ms = since_ms
@@ -115,7 +115,7 @@ class ReplicaOutput:
         if part is None or part["error"]:
             return part
         if part["records"] and self._end is None:
-            last = await self._read_at(BEYOND, self._since_ms)
+            last = await self._read_at(END_OF_LOG, self._since_ms)
             if last is not None and not last["error"]:
                 self._end = last["next"]
         if part["skipped"] and self._since_ms:
@@ -136,13 +136,13 @@ class ReplicaOutput:
         if part is None:
             self.error = "its worker is not connected"
         elif not part["error"]:
-            self._take_new(part, room)
+            self._add_unseen_pieces(part, room)
         elif not part["ended"]:
             self.error = part["error"]
         else:
-            self._take_refusal(part["error"], missing_logs.code_of(part))
+            self._handle_permanent_error(part["error"], missing_logs.code_of(part))
 
-    def _take_refusal(self, error: str, code: str) -> None:
+    def _handle_permanent_error(self, error: str, code: str) -> None:
         """Handle an error that a retry would not change."""
         if code == "unknown" and not self.cursor.position and self._may_lack_log:
             self._end = 0  # It has no log yet.
@@ -150,25 +150,25 @@ class ReplicaOutput:
             self.error = self._why_gone if code in ("unknown", "deleted") else error
             self._has_gap = True
 
-    def _take_new(self, part: LogsPart, room: int | None) -> None:
+    def _add_unseen_pieces(self, part: LogsPart, room: int | None) -> None:
         """Add the unseen pieces of a read. If they don't all fit, the read will be repeated."""
         cursor, first = self.cursor, len(self.pieces)
         before = (cursor.position, dict(cursor.unfinished), self._end)
-        shown, cursor.shown = cursor.shown, Shown()
-        self._take_records(part)
+        shown, cursor.shown = cursor.shown, DeliveredPrefix()
+        self._add_records(part)
         new = self.pieces[first:]
-        if shown.characters and (rest := piece_runs.after(shown, new)) is not None:
+        if shown.characters and (rest := piece_runs.strip_prefix(shown, new)) is not None:
             new = rest
         else:
-            shown = Shown()
-        taken = self.pieces[first:] = new if room is None else piece_runs.fitting(new, room)
+            shown = DeliveredPrefix()
+        taken = self.pieces[first:] = new if room is None else piece_runs.truncate_to_fit(new, room)
         self.is_cut = taken != new
         if self.is_cut:
             cursor.position, cursor.unfinished, self._end = before
-            cursor.shown = piece_runs.shown_with(shown, taken)
+            cursor.shown = piece_runs.extend_prefix(shown, taken)
             cursor.is_done = self._has_ended = False
 
-    def _take_records(self, part: LogsPart) -> None:
+    def _add_records(self, part: LogsPart) -> None:
         records, position = part["records"], self.cursor.position
         at_ms = records[0]["at_ms"] if records else 0
         if part["skipped"]:
@@ -185,11 +185,11 @@ class ReplicaOutput:
                 self._has_gap = True
             elif self._is_raw and record["stream"] != "guard" and "raw" in record:
                 self._finish_characters()
-                self._add(record["at_ms"], record["stream"], "?", record.get("task"))
-                cast("RawPiece", self.pieces[-1]).update({"text": "", "raw": raw_of(record)})
+                self._add_piece(record["at_ms"], record["stream"], "?", record.get("task"))
+                cast("RawPiece", self.pieces[-1]).update({"text": "", "raw": raw_bytes_of(record)})
             else:
                 text, data = self._content_of(record)
-                self._add(record["at_ms"], record["stream"], text, record.get("task"), data)
+                self._add_piece(record["at_ms"], record["stream"], text, record.get("task"), data)
         self.cursor.position = part["next"]
         if not records:
             self._end = part["next"]
@@ -203,7 +203,7 @@ class ReplicaOutput:
         """Return the text of a record, and its bytes if they are requested and known."""
         unfinished, stream, encoded = self.cursor.unfinished, record["stream"], record.get("data")
         is_exact = "\ufffd" not in record["text"]
-        if not (raw := raw_of(record)):
+        if not (raw := raw_bytes_of(record)):
             if not self._with_bytes or not (encoded or (is_exact and unfinished.get(stream))):
                 return self._text_of(record), None
             raw = base64.b64decode(encoded) if encoded else record["text"].encode()
@@ -227,14 +227,14 @@ class ReplicaOutput:
     def _finish_characters(self) -> None:
         at_ms = self.pieces[-1]["at_ms"] if self.pieces else 0
         for stream, partial in self.cursor.unfinished.items():
-            self._add(at_ms, stream, partial.decode(errors="replace"), data=partial)
+            self._add_piece(at_ms, stream, partial.decode(errors="replace"), data=partial)
         self.cursor.unfinished.clear()
 
     def _report_gap(self, at_ms: int, text: str) -> None:
         self._finish_characters()
-        self._add(at_ms, MISSING, f"{text}\n")
+        self._add_piece(at_ms, MISSING, f"{text}\n")
 
-    def _add(
+    def _add_piece(
         self, at_ms: int, stream: str, text: str, task: int | None = None, data: bytes | None = None
     ) -> None:
         if not text:

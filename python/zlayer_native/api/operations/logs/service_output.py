@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.api.operations.logs.cursors import Cursor, Cursors
 from zlayer_native.api.operations.logs.piece_runs import json_bytes
-from zlayer_native.api.operations.logs.replica_output import ReplicaOutput, raw_of
+from zlayer_native.api.operations.logs.replica_output import ReplicaOutput, raw_bytes_of
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.output.lines import MISSING, Output
 
@@ -85,7 +85,7 @@ async def read_output(
         wanted = [*found["former"]]
     else:
         wanted = [
-            *(replica for replica in found["former"] if _is_read(replica, before)),
+            *(replica for replica in found["former"] if _should_read(replica, before)),
             *found["replicas"],
         ]
     wanted = [replica for replica in wanted if slot in (None, replica["slot"])]
@@ -138,10 +138,10 @@ async def read_part(
     else:
         reader = _PartReader(_PART_CHARACTERS)
     await reader.read(outputs)
-    return _merged(outputs, cursors)
+    return _merge_outputs(outputs, cursors)
 
 
-def _is_read(former: FormerReplica, cursors: Cursors) -> bool:
+def _should_read(former: FormerReplica, cursors: Cursors) -> bool:
     """Whether an ended replica has existed at any time since the client's first request."""
     is_new = cursors.newest is not None and former["fence"] > cursors.newest
     return is_new or former["fence"] in cursors.by_fence
@@ -193,7 +193,9 @@ class _PartReader:
         if records and self._room <= 0:
             return  # Other reads have filled the part; the next part repeats this read.
         self._room -= sum(
-            _PIECE_CHARACTERS + len(record["text"]) + len(record.get("data") or raw_of(record))
+            _PIECE_CHARACTERS
+            + len(record["text"])
+            + len(record.get("data") or raw_bytes_of(record))
             for record in records
         )
         first = len(output.pieces)
@@ -206,7 +208,7 @@ class _PartReader:
             self._silent[output.replica["node_id"]] = output.error
 
 
-def _merged(outputs: Sequence[ReplicaOutput], cursors: Cursors) -> Output:
+def _merge_outputs(outputs: Sequence[ReplicaOutput], cursors: Cursors) -> Output:
     return {
         # Merged and not sorted, so that a replica's pieces keep their order if its node's clock
         # goes back.

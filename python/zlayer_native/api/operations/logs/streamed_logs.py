@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from zlayer_native.api.operations.logs.replica_output import BEYOND
+from zlayer_native.api.operations.logs.replica_output import END_OF_LOG
 from zlayer_native.api.operations.opening import open_stream
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.output.lines import Progress
@@ -29,10 +29,10 @@ _RESPONSE_SECS, _WAIT_SECS = 10.0, 10.0
 #: Seconds before a failed stream is reopened, and between polls of a worker without a stream.
 _REOPEN_SECS, _POLL_SECS = 3.0, 0.25
 #: Number of log reads to prefetch: enough to fill one response.
-_AHEAD = 4
+_PREFETCHED_READS = 4
 
 
-class _Worker:
+class _WorkerStream:
     """The stream to one worker, and the requests that wait for its responses."""
 
     def __init__(self, core: Server, node_id: int) -> None:
@@ -96,8 +96,8 @@ class StreamedLogs:
         self._common: Head = {"service": service, "since_ms": 0, "task": task, "hold": hold}
         self.tail: int | None = None
         self.reads_ahead = False
-        self._ahead = ReadAhead(self._read, _AHEAD)
-        self._workers: dict[int, _Worker] = {}
+        self._ahead = ReadAhead(self._read, _PREFETCHED_READS)
+        self._workers: dict[int, _WorkerStream] = {}
         #: By fence: the position after which more output is awaited, and the task that waits.
         self._waits: dict[int, tuple[int, asyncio.Task[None]]] = {}
 
@@ -107,11 +107,11 @@ class StreamedLogs:
         cursor, wait = self._waits.get(query["fence"], (None, None))
         if wait and cursor == query["cursor"] and not wait.done():
             return {"next": cursor, "skipped": 0, "ended": False, "error": "", "records": []}
-        message = {**query, "hold": self._common["hold"] and query["cursor"] != BEYOND}
+        message = {**query, "hold": self._common["hold"] and query["cursor"] != END_OF_LOG}
         message["service"] = self._common["service"]
         if not query["cursor"]:
             message["tail"] = self.tail
-        if self.reads_ahead and query["cursor"] != BEYOND:
+        if self.reads_ahead and query["cursor"] != END_OF_LOG:
             response = await self._ahead.read({**message, "ahead": True})
         else:
             response = await self._read(message)
@@ -154,10 +154,10 @@ class StreamedLogs:
         if await self._worker(replica["node_id"]).ask(message, _WAIT_SECS + _RESPONSE_SECS) is None:
             await asyncio.sleep(_POLL_SECS)
 
-    def _worker(self, node_id: int) -> _Worker:
+    def _worker(self, node_id: int) -> _WorkerStream:
         worker = self._workers.get(node_id)
         if worker is None or time.monotonic() - (worker.ended_at or math.inf) > _REOPEN_SECS:
-            worker = self._workers[node_id] = _Worker(self._core, node_id)
+            worker = self._workers[node_id] = _WorkerStream(self._core, node_id)
         return worker
 
 

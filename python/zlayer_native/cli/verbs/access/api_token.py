@@ -119,7 +119,7 @@ def create(
         request["user"] = user
     with secret_sink(out) as sink, remote.connect() as api:
         created = api.api_tokens_create(request)
-        _hand_over(created, sink, output_format, is_printed=out is None)
+        _output_secret(created, sink, output_format, is_printed=out is None)
     if api.project_query and remote.project is None:
         output.note(f"{name} is limited to the project {api.project_query['project']}")
     if access := created.get("access"):
@@ -203,7 +203,7 @@ def rotate(
         request["ttl_secs"] = options.seconds(ttl, "--ttl")
     with secret_sink(out) as sink, remote.connect() as api:
         created = api.api_tokens_rotate(name, request)
-        _hand_over(created, sink, output_format, is_printed=out is None)
+        _output_secret(created, sink, output_format, is_printed=out is None)
 
 
 @app.command()
@@ -241,7 +241,7 @@ def _describe_owned(item: OwnedItem, chosen: str) -> str:
     return f"job {name}: {'; '.join(parts)}"
 
 
-def _hand_over(
+def _output_secret(
     created: ApiTokenMade, sink: Callable[[str], None], output_format: Format, *, is_printed: bool
 ) -> None:
     """Output a new secret once. If it is written to a file, the printed document omits it."""

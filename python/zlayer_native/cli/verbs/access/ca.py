@@ -11,7 +11,7 @@ import typer
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
-from zlayer_native.client.following.backend import Trouble
+from zlayer_native.client.following.backend import TransientErrors
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError
@@ -89,7 +89,7 @@ def _wait_for_end(api: Api, begun: CaAnswer, limit: int) -> tuple[CaAnswer, str]
 
     Return the last response, and the reason if the CA has not been replaced.
     """
-    trouble = Trouble(output.note)
+    trouble = TransientErrors(output.note)
     end = time.monotonic() + limit
     last, last_message = begun, ""
     while True:
@@ -100,7 +100,7 @@ def _wait_for_end(api: Api, begun: CaAnswer, limit: int) -> tuple[CaAnswer, str]
         if current is not None:
             last, rotation = current, current["rotation"]
             if rotation is None and len(current["certificates"]) == 1:
-                is_replaced = _signing(current) != _signing(begun)
+                is_replaced = _signing_fingerprints(current) != _signing_fingerprints(begun)
                 return current, "" if is_replaced else "the rotation was cancelled"
             if rotation is not None and rotation["stage"] != last_message:
                 last_message = rotation["stage"]
@@ -111,7 +111,7 @@ def _wait_for_end(api: Api, begun: CaAnswer, limit: int) -> tuple[CaAnswer, str]
         time.sleep(_LOOK_SECS)
 
 
-def _signing(response: CaAnswer) -> list[str]:
+def _signing_fingerprints(response: CaAnswer) -> list[str]:
     return [
         certificate["fingerprint"]
         for certificate in response["certificates"]
@@ -180,11 +180,11 @@ def _print(response: CaAnswer) -> None:
     if rotation is not None:
         facts.append(("rotation", Cell(_STAGES.get(rotation["stage"], rotation["stage"]))))
         facts.append(("began", Cell(text.since(rotation["started_ms"]))))
-        facts.append(("waits for", Cell(_missing(rotation["missing"]))))
+        facts.append(("waits for", Cell(_describe_missing(rotation["missing"]))))
     output.facts(facts)
 
 
-def _missing(missing: RotationMissing) -> str:
+def _describe_missing(missing: RotationMissing) -> str:
     parts = []
     if missing["servers"]:
         parts.append("servers " + ", ".join(map(str, missing["servers"])))

@@ -67,20 +67,20 @@ def _row(item: CertificateView, wide: bool) -> list[Cell]:
         Cell(item["kind"]),
         Cell("" if item["id"] is None else item["id"]),
         Cell(item["name"] if wide or item["kind"] != "ca" else item["name"][:16]),
-        _end(item),
-        Cell(_renewal(item)),
+        _expiry_cell(item),
+        Cell(_renewal_text(item)),
     ]
     return [*cells, Cell(text.local_time(item["not_after_ms"]))] if wide else cells
 
 
-def _end(item: CertificateView) -> Cell:
+def _expiry_cell(item: CertificateView) -> Cell:
     end_ms = item["not_after_ms"]
     if end_ms is None:
         return Cell(item["error"], "red")
     return Cell(text.until(end_ms), "red" if end_ms < cluster_clock.now() * 1000 else "")
 
 
-def _renewal(item: CertificateView) -> str:
+def _renewal_text(item: CertificateView) -> str:
     if item["renewed_by"] != "itself":
         return str(_RENEWED_BY.get(item["renewed_by"], item["renewed_by"]))
     renewed_ms = item["renewed_ms"]

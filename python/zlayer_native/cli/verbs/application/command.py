@@ -100,9 +100,9 @@ def command(
     """
     from zlayer_native.cli.following import backend_of, complete
     from zlayer_native.cli.verbs.application.waiting import wait_for_each, wait_for_release
-    from zlayer_native.cli.verbs.service.applying import outcomes, released
+    from zlayer_native.cli.verbs.service.applying import apply_as_release, outcomes
     from zlayer_native.client.apply.left_over import left_over
-    from zlayer_native.client.apply.parts import How, of_application
+    from zlayer_native.client.apply.parts import ApplyOptions, read_application_parts
     from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.applications.sources import Sources
 
@@ -117,15 +117,15 @@ def command(
         output.note(f"warning: {warning}")
     if sources.skipped:
         output.note(f"skipped, with no service or job: {', '.join(sources.skipped)}")
-    parts = of_application(sources, message)
+    parts = read_application_parts(sources, message)
     done: list[Applied] = []
     if pull:
         pull_again(parts)
-    apply_options = How(dry_run=dry_run, force=force, converges=True)
+    apply_options = ApplyOptions(dry_run=dry_run, force=force, converges=True)
     began = time.monotonic()
     with remote.connect() as api:
         if application is not None:
-            done, begun = released(api, application, parts, apply_options, prune=prune)
+            done, begun = apply_as_release(api, application, parts, apply_options, prune=prune)
             _show_release(output_format, begun, done, dry_run)
             if wait:
                 wait_for_release(api, begun, limit)

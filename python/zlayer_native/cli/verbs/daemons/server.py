@@ -136,7 +136,7 @@ def server(
 
         if join is not None:
             join_cluster.join(loaded, cluster, token_file=join, servers=servers or ())
-        joined = join_cluster.as_joined(loaded, cluster, raft=raft)
+        joined = join_cluster.config_after_join(loaded, cluster, raft=raft)
         check_raft(joined, raft, knows_id=True)
         _run(joined, live)
     elif join is not None:
@@ -224,7 +224,7 @@ def _serve(config: Config, live: LiveConfig[Config]) -> None:
         process = await ServerProcess.start(config)
         running.append(process)
         try:
-            collector.started()
+            collector.restore_after_startup()
             process.announce(config)
             notify.ready()
             await process.wait(stopping)

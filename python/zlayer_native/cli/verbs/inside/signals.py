@@ -42,7 +42,7 @@ class Signals:
         plus the signal's number.
         """
         before = {
-            number: signal.signal(number, self._take)
+            number: signal.signal(number, self._handle_signal)
             for number in STOP_SIGNALS
             if signal.getsignal(number) is not signal.SIG_IGN
         }
@@ -64,7 +64,7 @@ class Signals:
         if self._first is not None:
             raise Signalled(self._first[0])
 
-    def _take(self, number: int, _: object) -> None:
+    def _handle_signal(self, number: int, _: object) -> None:
         if self._first is None:
             self._first = (number, time.monotonic())
             if self._is_holding:

@@ -107,7 +107,7 @@ class AttachedRun:
         """
         try:
             signals.release()
-            self._tell_placement_fix(self._said)
+            self._print_placement_fix(self._said)
             if on_start and self._wait_for_start():
                 on_start()
             return self._follow()
@@ -136,7 +136,7 @@ class AttachedRun:
             for run in map(run_of, jobs):
                 if run["started_ms"] or runs.has_ended(run):
                     break
-                self._tell_wait(run)
+                self._print_wait_reason(run)
         return bool(run["started_ms"])
 
     def _follow(self) -> int:
@@ -180,7 +180,7 @@ class AttachedRun:
             part = _without_lanes(whole, self._earlier_fences)
             blocks = self._reader.take(part)
             if as_it_comes:
-                self._pass_on(part["items"])
+                self._forward_output(part["items"])
             for block in blocks:
                 self._print(block, with_lines=not as_it_comes)
             for line in self._reader.take_waiting(
@@ -191,12 +191,12 @@ class AttachedRun:
                         writer_of(line), self._prefix(line), line["text"], stream
                     )
             if (run := part["run"]) is not None:
-                self._tell_wait(run)
+                self._print_wait_reason(run)
             if self._reader.is_done:
                 self._wait_for_unread(part)
         return run
 
-    def _pass_on(self, pieces: Iterable[Piece]) -> None:
+    def _forward_output(self, pieces: Iterable[Piece]) -> None:
         """Copy each chunk of the task's standard output or error to the same local stream."""
         for piece in pieces:
             if (stream := _stream_of(piece)) is None:
@@ -244,7 +244,7 @@ class AttachedRun:
             else:
                 self._reader.has_gap = True
 
-    def _tell_wait(self, run: RunSummary) -> None:
+    def _print_wait_reason(self, run: RunSummary) -> None:
         """Print why the run is waiting, and poll more often while no task runs."""
         is_waiting = not run["running"] and not runs.has_ended(run)
         if is_waiting:
@@ -261,9 +261,9 @@ class AttachedRun:
             self._said = run["message"]
             for reason in reasons_in(self._said):
                 self._printer.note(f"{self._name}: {reason}")
-            self._tell_placement_fix(self._said)
+            self._print_placement_fix(self._said)
 
-    def _tell_placement_fix(self, message: str) -> None:
+    def _print_placement_fix(self, message: str) -> None:
         """Print the fix for a task that would wait for ever."""
         remedy = remedy_for(message, (), {}, as_options=True)
         if remedy and "no node can run it" in message and not self._is_slurm:
@@ -354,7 +354,7 @@ class InteractiveRun(AttachedRun):
                     return
                 if ready := [lane for lane in job["lanes"] if lane["state"] == "healthy"]:
                     break
-                self._tell_wait(run_of(job))
+                self._print_wait_reason(run_of(job))
         try:
             self._converse(ready[0])
         except ZLayerError as error:
@@ -371,7 +371,7 @@ class InteractiveRun(AttachedRun):
         super()._print_output()
         self._reader.has_gap = False
 
-    def _pass_on(self, pieces: Iterable[Piece]) -> None:
+    def _forward_output(self, pieces: Iterable[Piece]) -> None:
         """Print nothing: the log only has the output of the installation, which is over."""
 
     def _print(self, block: Piece, *, with_lines: bool) -> None:

@@ -74,8 +74,8 @@ def apply(
         zlayerd job apply -f shards.yaml --only failed
         zlayerd job apply -f nightly.yaml --dry-run
     """
-    from zlayer_native.cli.verbs.service.applying import one_after_another
-    from zlayer_native.client.apply.parts import How, of_files
+    from zlayer_native.cli.verbs.service.applying import apply_sequentially
+    from zlayer_native.client.apply.parts import ApplyOptions, read_file_parts
     from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.jobs.declaration import Job
     from zlayer_native.model.jobs.only import only_text
@@ -83,10 +83,10 @@ def apply(
     limit = time_limit(timeout)
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    apply_options = How(
+    apply_options = ApplyOptions(
         dry_run=dry_run, force=force, only=None if only is None else only_text(only)
     )
-    parts = of_files(options.files(paths, file), Job)
+    parts = read_file_parts(options.files(paths, file), Job)
     if pull:
         pull_again(parts)
 
@@ -94,7 +94,7 @@ def apply(
         job = cast("Job", outcome.part.workload)
         response = cast("JobChanged", outcome.answer)
         if not output.is_document(output_format):
-            display.change(output_format, response, _applied(api, job, response, dry_run))
+            display.change(output_format, response, _apply_message(api, job, response, dry_run))
             if job.schedule is None and outcome.applied.action == "unchanged":
                 output.note(
                     f"{job.name}: unchanged; `zlayerd job trigger {job.name}` runs it again"
@@ -103,10 +103,10 @@ def apply(
             waiting.wait_for_success(api, job.name, response["run"], limit, response["notes"])
 
     with remote.connect() as api:
-        one_after_another(api, parts, apply_options, output_format, follow_up)
+        apply_sequentially(api, parts, apply_options, output_format, follow_up)
 
 
-def _applied(api: Api, job: Job, response: JobChanged, dry_run: bool) -> str:
+def _apply_message(api: Api, job: Job, response: JobChanged, dry_run: bool) -> str:
     new_mark = " (new)" if response["is_new"] else ""
     would = "would be " if dry_run else ""
     message = f"{job.name}{new_mark}: {would}version {response['version']}"

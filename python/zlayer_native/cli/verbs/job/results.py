@@ -56,7 +56,7 @@ def _files(left: LeftView) -> str:
     return ", ".join(names) + (f" and {count - len(names)} more" if count > len(names) else "")
 
 
-def note_short_life(api: Api, name: str) -> None:
+def warn_if_retention_ignored(api: Api, name: str) -> None:
     """Warn if the servers ignore `--keep-for` for a new run."""
     with contextlib.suppress(ApiError):
         spec = api.jobs_show(name, max_lanes=0)["spec"]
@@ -67,7 +67,7 @@ def note_short_life(api: Api, name: str) -> None:
             )
 
 
-def fetch_here(
+def download_outputs(
     api: Api, name: str, which: tuple[int, int], artifact: Path | None, *, has_failed: bool
 ) -> None:
     """Download the outputs of a run, given by its number and its count, to the current folder."""

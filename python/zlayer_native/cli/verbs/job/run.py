@@ -306,7 +306,7 @@ def run(
         "user": user,
         "workdir": workdir,
         "logs": {"files": _LOG_FILES} if count == 1 and not detach else {},
-        **run_keys.keeping(keep_for, is_detached=detach),
+        **run_keys.retention_keys(keep_for, is_detached=detach),
     }
     outputs = [item.replace(os.sep, "/") for item in fetch or ()]
     saved = [item.replace(os.sep, "/") for item in checkpoint or ()]
@@ -330,7 +330,7 @@ def run(
     local_files.note_directives(command or ())
     local_files.note_backslashes(command or ())
     with remote.connect() as api, contextlib.nullcontext() if has_input else _noting_unused_input():
-        run_keys.look_up(api, job, node, like)
+        run_keys.resolve_node_and_like(api, job, node, like)
         repeat = None if only is None else repeat_of(api, chosen, only)
         if volume:
             job["volumes"] = job.get("volumes", {}) | run_keys.volumes_of(volume, job)
@@ -349,7 +349,7 @@ def run(
             submit(api, chosen, job, is_generated=name is None, repeat=repeat)
             output.plain_line(chosen)
             if keep_for or fetch:
-                results.note_short_life(api, chosen)
+                results.warn_if_retention_ignored(api, chosen)
             return
         signals = Signals()
         with signals.handled():
@@ -376,7 +376,7 @@ def run(
                 " only the failed tasks"
             )
         if fetch:
-            results.fetch_here(api, chosen, (new.run, count), artifact, has_failed=code != 0)
+            results.download_outputs(api, chosen, (new.run, count), artifact, has_failed=code != 0)
         if attached.run is not None:
             results.note(chosen, attached.run, are_outputs_fetched=True)
             if repeat is not None and count > 1:

@@ -28,7 +28,7 @@ _KEPT_SECS = (3600, 86_400)
 SPLITTER = ("sh", "-c", r'eval exec \"\$@\" "$TASK_INPUT"', "sh")
 
 
-def keeping(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
+def retention_keys(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
     """Return the keys that set how long the job is retained."""
     wanted = None if keep_for is None else options.seconds(keep_for, "--keep-for")
     plain = "1d" if is_detached else "1h"
@@ -37,7 +37,9 @@ def keeping(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
     return {"temporary": True, "keep_for": plain, "keep_results_for": keep_for or "7d"}
 
 
-def look_up(api: Api, job: dict[str, Any], node: str | None, like: str | None) -> None:
+def resolve_node_and_like(
+    api: Api, job: dict[str, Any], node: str | None, like: str | None
+) -> None:
     """Resolve `--node` and `--like` into job keys. Other options override the service's keys."""
     if node is not None:
         job["place"]["node"] = Directory(api).node(node)["id"]

@@ -50,12 +50,12 @@ class _WithSlurmOptions(TyperCommand):
         return super().parse_args(ctx, [*read.own, "--", *slurm, "--", *read.rest])
 
 
-def _honoured() -> str:
+def _honoured_options_help() -> str:
     names = (entry.name for group in GROUPS for entry in group if entry.treatment == "honoured")
     return f"Slurm's options that are honoured: --{', --'.join(names)}."
 
 
-@app.command(cls=_WithSlurmOptions, epilog=_honoured())
+@app.command(cls=_WithSlurmOptions, epilog=_honoured_options_help())
 def sbatch(
     remote: ChangingRemote,
     words: Annotated[
@@ -89,7 +89,7 @@ def main(words: list[str], remote: Remote) -> None:
     """
     line = arguments.read_words(words, own=["--usage"])
     if line.own:
-        print(f"Usage: sbatch [OPTIONS] [SCRIPT [ARGS]]\n\n{_honoured()}")
+        print(f"Usage: sbatch [OPTIONS] [SCRIPT [ARGS]]\n\n{_honoured_options_help()}")
     else:
         _submit(replace(remote, timeout=SERVICE_CHANGE_SECS), line, as_slurm=True)
 

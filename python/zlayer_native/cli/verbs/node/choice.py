@@ -111,7 +111,7 @@ class Found(Generic[_Identity]):
         Raises:
             ApiError: there are no other nodes, or the error affects all nodes.
         """
-        if self.is_one or _is_common(error):
+        if self.is_one or _affects_all_nodes(error):
             raise error
         output.note(f"error: {id_and_name(node)}: {error}" if node else f"error: {error}")
         self.errors.append(error)
@@ -221,7 +221,7 @@ def change_each(
         try:
             response, message = change(node)
         except ApiError as error:
-            if not selection.is_one and _is_common(error):
+            if not selection.is_one and _affects_all_nodes(error):
                 remaining = named(selection.nodes[index + 1 :]) or "none"
                 error.add_note(f"stopped at {id_and_name(node)}; not tried: {remaining}")
                 end = error
@@ -253,7 +253,7 @@ def named(nodes: Sequence[_Identity], name: Callable[[_Identity], str] = id_and_
     return ", ".join([*map(name, nodes[:_NAMED_MAX]), *more])
 
 
-def _is_common(error: ApiError) -> bool:
+def _affects_all_nodes(error: ApiError) -> bool:
     """Whether the error would affect every node: no server, no leader, or no permission."""
     is_refusal = HTTPStatus.BAD_REQUEST <= error.status < HTTPStatus.INTERNAL_SERVER_ERROR
     return not is_refusal or error.status in _COMMON

@@ -83,7 +83,7 @@ def _state(node: Node) -> Cell:
     return Cell(f"{cell.text},cordoned", cell.style) if node["cordoned"] else cell
 
 
-def _drain(drain: Drain) -> str:
+def _describe_drain(drain: Drain) -> str:
     """Say who drains a node, how, and why."""
     verb = "drained by force" if drain["force"] else "drained"
     if drain.get("keep_serving"):
@@ -97,7 +97,7 @@ def _cause(node: Node) -> str:
     verdict = node.get("verdict")
     if verdict and verdict["health"] == "degraded" and node["state"] in ("Ready", "Draining"):
         return str(verdict["reason"])
-    return _drain(node["drain"]) if node["drain"] else str(node["reason"])
+    return _describe_drain(node["drain"]) if node["drain"] else str(node["reason"])
 
 
 def _since_ms(node: Node) -> int:
@@ -264,9 +264,9 @@ def _print(node: Node, now_ms: float) -> None:
             ("health", verdict_cell(node)),
             ("state", _state(node)),
             ("reason", Cell(_reason(node, now_ms))),
-            ("since", _moment(_since_ms(node))),
-            ("enrolled", _moment(node["enrolled_ms"])),
-            ("draining", Cell(_draining(node))),
+            ("since", _timestamp_cell(_since_ms(node))),
+            ("enrolled", _timestamp_cell(node["enrolled_ms"])),
+            ("draining", Cell(_drain_status(node))),
             ("labels", Cell(text.labels(node["labels"]))),
             ("connected", Cell(_CONNECTED[node["connected"]])),
             ("address", Cell(node["address"])),
@@ -304,13 +304,13 @@ def _reason(node: Node, now_ms: float) -> str:
     return f"{reason}, {text.span(silent_ms)} after its last beat" if silent_ms >= 0 else reason
 
 
-def _draining(node: Node) -> str:
+def _drain_status(node: Node) -> str:
     if node["drain"] is None:
         return "yes" if node["draining"] else "no"
-    return f"{_drain(node['drain'])} ({text.since(node['drain']['since_ms'])})"
+    return f"{_describe_drain(node['drain'])} ({text.since(node['drain']['since_ms'])})"
 
 
-def _moment(unix_ms: float) -> Cell:
+def _timestamp_cell(unix_ms: float) -> Cell:
     return Cell(f"{text.since(unix_ms)} ({text.local_time(unix_ms)})")
 
 

@@ -72,7 +72,7 @@ def remove(
     with remote.connect() as api:
         selection = choice.find(api)
         selection.check()
-        with_volumes, unreported = pruning.data_on(api, selection.nodes)
+        with_volumes, unreported = pruning.nodes_with_data(api, selection.nodes)
         if unreported:
             output.note(
                 f"warning: nothing was heard of {named(unreported)} since the restore. A volume"

@@ -55,7 +55,7 @@ def recover_server(server: StoppedServer, *, insists: bool, is_copy: bool = Fals
             f"server {own_id} is already the only server of its cluster: start it. If this folder"
             " is an old copy, add --from-copy"
         )
-    if reachable := _reachable(others):
+    if reachable := _describe_reachable(others):
         raise ConfigError(
             f"{reachable}: start this server normally to restore quorum; use recover only if the"
             " other servers are permanently lost"
@@ -112,7 +112,7 @@ def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
 def _server(folder: Path, node_id: int | None) -> tuple[int, str]:
     """Return the id of the server that owns a CA folder, and the id of its cluster."""
     joined = JoinedServer.read(folder)
-    with files.judged_as_after_start():
+    with files.accepting_repairable_modes():
         return node_id or (1 if joined is None else joined.node_id), read_cluster_id(folder)
 
 
@@ -124,7 +124,7 @@ def _check_authority(folder: Path, cluster_id: str, header: BackupHeader, cas: l
             f" {header['cluster_id']}"
         )
     path = folder / CA_PEM
-    with files.judged_as_after_start():
+    with files.accepting_repairable_modes():
         own_certificate, *_ = parse_pem(files.read_public(path), str(path))
     if any(cas) and all(own_certificate != parse_pem(ca.encode(), "the backup")[0] for ca in cas):
         raise ConfigError(
@@ -137,7 +137,7 @@ def _check_stopped(servers: Mapping[int, Sequence[str]]) -> None:
     """Raise if any of these servers is running, or may be running."""
     untold = []
     for server_id, addrs in servers.items():
-        answers = [_answers(addr) for addr in addrs]
+        answers = [_accepts_connections(addr) for addr in addrs]
         if True in answers:
             raise ConfigError(
                 f"server {server_id} can be reached at {addrs[answers.index(True)]}: two clusters"
@@ -154,15 +154,15 @@ def _check_stopped(servers: Mapping[int, Sequence[str]]) -> None:
         )
 
 
-def _reachable(servers: Mapping[int, str]) -> str:
+def _describe_reachable(servers: Mapping[int, str]) -> str:
     """Say which of the servers can be reached, by their Raft addresses; empty if none can."""
     for server_id, addr in servers.items():
-        if _answers(addr):
+        if _accepts_connections(addr):
             return f"server {server_id} can be reached at {addr}"
     return ""
 
 
-def _answers(addr: str) -> bool | None:
+def _accepts_connections(addr: str) -> bool | None:
     """Whether an address accepts connections; None if it does not, but that proves nothing.
 
     A loopback address, or a name that resolves to one, may have meant another machine.

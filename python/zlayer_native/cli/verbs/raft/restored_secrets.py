@@ -35,11 +35,13 @@ class RestoredSecrets:
         self._key = None if keys is None else _open(keys, ca).secret_key
         #: Names of the secrets that can't be decrypted, and have to be stored again.
         self.lost = [
-            record["name"] for record in self._records if not self._opens(record, record["value"])
+            record["name"]
+            for record in self._records
+            if not self._can_decrypt(record, record["value"])
         ]
         #: Whether a lost secret belongs to a job, and so can't be stored again.
         self.is_any_lost_for_job = any(
-            record["value"].get("for_job") and not self._opens(record, record["value"])
+            record["value"].get("for_job") and not self._can_decrypt(record, record["value"])
             for record in self._records
         )
         if self.lost and not may_lose:
@@ -54,7 +56,7 @@ class RestoredSecrets:
         """Return the secrets, with each readable one re-encrypted under the new cluster's key."""
 
         def resealed(record: SecretRecord, value: SealedSecret) -> SealedSecret:
-            if self._key is None or not self._opens(record, value):
+            if self._key is None or not self._can_decrypt(record, value):
                 return value
             name = record["name"]
             # Keep the id, because versions of services refer to a secret's value by it.
@@ -69,7 +71,7 @@ class RestoredSecrets:
             for record in self._records
         ]
 
-    def _opens(self, record: SecretRecord, value: SealedSecret) -> bool:
+    def _can_decrypt(self, record: SecretRecord, value: SealedSecret) -> bool:
         try:
             return self._key is not None and self._key.open(record["name"], value) is not None
         except IdentityError:

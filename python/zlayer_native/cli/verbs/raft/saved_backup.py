@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.admin import BackupHeader
 
 
-def checked(file: Path, api: Api) -> BackupHeader:
+def verify_backup(file: Path, api: Api) -> BackupHeader:
     """Verify a backup and return its header.
 
     If a newer server wrote the backup, only its checksum is verified.
@@ -26,7 +26,7 @@ def checked(file: Path, api: Api) -> BackupHeader:
     header: BackupHeader
     if (backup := optional_core.bridge("backup")) is None:
         header = backup_frame.read_header(file)
-        _note_volumes(_volumes_now(api))
+        _note_volumes(_current_volume_names(api))
         return header
     try:
         header = backup.inspect_backup(file)
@@ -41,7 +41,7 @@ def checked(file: Path, api: Api) -> BackupHeader:
     return header
 
 
-def _volumes_now(api: Api) -> list[str]:
+def _current_volume_names(api: Api) -> list[str]:
     try:
         return [item["name"] for item in api.everywhere().volumes_index()["items"]]
     except ApiError as error:

@@ -78,7 +78,7 @@ def save(
     backups.check_new(file)
     with remote.connect() as api:
         size = backups.download(api, file, artifacts, output.note)
-        header = saved_backup.checked(file, api)
+        header = saved_backup.verify_backup(file, api)
     summary = f"{file}: {text.size(size)}, {_summary(header)}"
     output.outcome(output_format, {"file": str(file), "bytes": size, **header}, file, summary)
 
@@ -94,7 +94,7 @@ def _save_to_stream(file: Path, remote: Remote, artifacts: Path | None) -> None:
     ):
         copy = folder / "backup"
         size = backups.download(api, copy, artifacts, output.note)
-        summary = _summary(saved_backup.checked(copy, api))
+        summary = _summary(saved_backup.verify_backup(copy, api))
         with (
             copy.open("rb") as content,
             contextlib.nullcontext(sys.stdout.buffer) if is_output else file.open("wb") as target,

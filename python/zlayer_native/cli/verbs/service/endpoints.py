@@ -144,7 +144,7 @@ def _run_at_each_change(
     wanted, done = "", None
     retry: float | None = None
     while True:
-        if (endpoints := _latest(updates, retry)) is not None:
+        if (endpoints := _wait_for_latest_update(updates, retry)) is not None:
             wanted = _input(output_format, endpoints)
         if wanted == done:
             continue
@@ -155,7 +155,7 @@ def _run_at_each_change(
             done, retry = wanted, None
 
 
-def _latest(
+def _wait_for_latest_update(
     updates: queue.SimpleQueue[EndpointsShown | Exception], secs: float | None
 ) -> EndpointsShown | None:
     """Wait for updates, and return the latest; None after `secs`. Re-raises the reader's error."""

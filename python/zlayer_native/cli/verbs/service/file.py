@@ -76,15 +76,15 @@ def apply(
         zlayerd service apply -f web.yaml --wait
         zlayerd service apply -f db.yaml -f services/ --dry-run
     """
-    from zlayer_native.cli.verbs.service.applying import one_after_another
-    from zlayer_native.client.apply.parts import How, of_files
+    from zlayer_native.cli.verbs.service.applying import apply_sequentially
+    from zlayer_native.client.apply.parts import ApplyOptions, read_file_parts
     from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.services.declaration import Service
 
     seconds = options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
-    parts = of_files(options.files(paths, file), Service)
+    parts = read_file_parts(options.files(paths, file), Service)
     if pull:
         pull_again(parts)
 
@@ -97,7 +97,7 @@ def apply(
             wait_until_done(api, outcome.answer, seconds, "apply")
 
     with remote.connect() as api:
-        one_after_another(api, parts, How(dry_run=dry_run), output_format, follow_up)
+        apply_sequentially(api, parts, ApplyOptions(dry_run=dry_run), output_format, follow_up)
 
 
 def diff(remote: ChangingRemote, paths: options.FileArguments = None, file: _Files = None) -> None:
@@ -127,10 +127,10 @@ def _print_differences(files: list[str], remote: Remote) -> list[str]:
     from zlayer_native.cli.following import backend_of, each
     from zlayer_native.cli.verbs.service import uploading
     from zlayer_native.client.apply.diff import differences
-    from zlayer_native.client.apply.parts import of_files
+    from zlayer_native.client.apply.parts import read_file_parts
     from zlayer_native.model.services.declaration import Service
 
-    parts = of_files(files, Service)
+    parts = read_file_parts(files, Service)
     differing = []
     with remote.connect() as api:
         for part, lines in each(differences(backend_of(api), parts)):

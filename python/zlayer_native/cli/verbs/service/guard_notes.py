@@ -20,12 +20,12 @@ def _readable_line(line: str) -> str:
         return line
     try:
         end = json.loads(line.removeprefix(ENDED))
-        return f"ended after {span(end['ran_ms'])}: {_why(end)}"
+        return f"ended after {span(end['ran_ms'])}: {_detailed_reason(end)}"
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return line  # Cut short, or of another version.
 
 
-def _why(end: dict[str, Any]) -> str:
+def _detailed_reason(end: dict[str, Any]) -> str:
     """Say why, with the figures that the short text of a status leaves out."""
     match end:
         case {"reason": "timeout", "after_ms": limit_ms}:

@@ -102,7 +102,7 @@ class ReplicaCauses:
                 self._last_line = failure.detail
                 cause, *reasons = reasons_in(_cause(failure))
                 remedy = self._remedy(cause, failure.output)
-                lines = self._unless_printed(failure.output)
+                lines = self._drop_repeated_output(failure.output)
                 FailureReport(cause, failure.replica["name"], lines, reasons, remedy).print()
 
     def show_remarks(self, service: ServiceShown) -> None:
@@ -143,7 +143,7 @@ class ReplicaCauses:
         is_above = shown and shown.output and shown is self._shown.get(self._last_line)
         if culprit and not is_above:
             report.writer = culprit.replica["name"]
-            report.output = self._unless_printed(culprit.output)
+            report.output = self._drop_repeated_output(culprit.output)
         if report.remedy:
             report.hint = explain_hint("service", report.remedy)
         elif service:
@@ -153,7 +153,7 @@ class ReplicaCauses:
     def _remedy(self, cause: str, lines: Sequence[str]) -> Remedy | None:
         return remedy_for(cause, lines, self._declared or {}, has_exited=self._has_exited)
 
-    def _unless_printed(self, lines: Sequence[str]) -> Sequence[str]:
+    def _drop_repeated_output(self, lines: Sequence[str]) -> Sequence[str]:
         """Return output that is about to be printed; nothing if the same was printed before."""
         if (key := output_key(lines)) in self._printed:
             return ()
@@ -197,7 +197,7 @@ class ReplicaCauses:
 
     def _failures(self, service: ServiceShown) -> Iterator[_Failure]:
         """Yield current failures whose cause is new, and failures since the last read."""
-        troubled = cast("list[ReplicaView]", rollout.in_trouble(service))
+        troubled = cast("list[ReplicaView]", rollout.unhealthy_replicas(service))
         for replica in troubled:
             is_starting = replica["state"] == "starting" and not replica["restarts"]
             if is_starting and (replica["since_ms_ago"] or 0) < _STARTING_MS:
@@ -207,12 +207,12 @@ class ReplicaCauses:
                 yield _Failure(replica, detail, _output_for(detail, attempts))
         if self._first_former is None:
             self._first_former = {replica["fence"] for replica in service["former"]}
-        for past in self._unchecked(service)[:_LOGS_MAX]:
+        for past in self._unchecked_replicas(service)[:_LOGS_MAX]:
             self._checked.add(_key(past))
             if failure := self._past_failure(service, past):
                 yield failure
 
-    def _unchecked(self, service: ServiceShown) -> list[ReplicaView | FormerReplica]:
+    def _unchecked_replicas(self, service: ServiceShown) -> list[ReplicaView | FormerReplica]:
         """Return the replicas that may have failed since they were last looked at."""
         waited_ms = (time.monotonic() - self._began) * 1000
         replicas: list[ReplicaView | FormerReplica] = [

@@ -81,13 +81,13 @@ class _Attempts:
             self._attempts[0].output.extend(line["text"] for line in self._lines.take([piece], ()))
         elif piece["stream"] == "guard":
             for note in piece["text"].splitlines():
-                self._take_note(note, piece["at_ms"])
+                self._handle_guard_note(note, piece["at_ms"])
 
     def end(self) -> list[Attempt]:
         self._attempts[0].output.extend(line["text"] for line in self._lines.end())
         return [attempt for attempt in self._attempts if attempt.at_ms or attempt.output]
 
-    def _take_note(self, note: str, at_ms: int) -> None:
+    def _handle_guard_note(self, note: str, at_ms: int) -> None:
         if note.startswith(_STARTED):
             self.end()
             self._attempts.appendleft(Attempt())

@@ -20,7 +20,7 @@ def warn(label: str, packed: Packed) -> None:
         output.note(f"{label}: warning: {warning}")
 
 
-def described(packed: Packed) -> dict[str, Any]:
+def dry_run_document(packed: Packed) -> dict[str, Any]:
     """Return the document of a dry run: files, links, and the folders that are empty."""
     import tarfile
 
@@ -36,7 +36,7 @@ def described(packed: Packed) -> dict[str, Any]:
 
 def show_files(label: str, packed: Packed) -> None:
     """Print what would be sent, a line for each file."""
-    files = described(packed)["files"]
+    files = dry_run_document(packed)["files"]
     count = f"{len(files)} {'entry' if len(files) == 1 else 'entries'}"
     facts = f"{count}, {text.size(packed.size)}, sha256 {packed.sha256[:12]}"
     output.plain_line(f"{label}: would send {packed.source} ({facts})")

@@ -81,12 +81,12 @@ class GuardedCommand:
         ignored = [number for number in _PASSED_ON if signal.getsignal(number) == signal.SIG_IGN]
         # Handlers for the signals that the caller ignores are installed only after the command has
         # started, so that the command inherits them as ignored.
-        with self._channel, self._passing_on(set(_PASSED_ON) - set(ignored)):
+        with self._channel, self._forwarding_signals(set(_PASSED_ON) - set(ignored)):
             inherited = _adopt_orphans()
             last: dict[str, Any] = {"type": ""}
             try:
                 guard = self._start()
-                with self._passing_on(set(ignored)):
+                with self._forwarding_signals(set(ignored)):
                     last = self._follow(guard)
                     guard.send_signal(signal.SIGCONT)
                     guard.wait()
@@ -161,11 +161,11 @@ class GuardedCommand:
             self._channel.send(json.dumps(request).encode())
 
     @contextlib.contextmanager
-    def _passing_on(self, numbers: set[signal.Signals]) -> Iterator[None]:
-        def pass_on(number: int, frame: object) -> None:
+    def _forwarding_signals(self, numbers: set[signal.Signals]) -> Iterator[None]:
+        def forward_signal(number: int, frame: object) -> None:
             self._send({"signal": number})
 
-        before = {number: signal.signal(number, pass_on) for number in numbers}
+        before = {number: signal.signal(number, forward_signal) for number in numbers}
         try:
             yield
         finally:

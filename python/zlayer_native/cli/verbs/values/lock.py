@@ -97,7 +97,7 @@ def _run(
     guard = find_guard()
     with remote.connect(min(remote.timeout, ttl_secs / 3)) as api:
         try:
-            with _ended_by_signals():
+            with _exit_on_signals():
                 held = acquire(api, name, ttl_secs, wait)
         except LockTaken as taken:
             output.note(str(taken))
@@ -110,7 +110,7 @@ def _run(
 
 
 @contextlib.contextmanager
-def _ended_by_signals() -> Iterator[None]:
+def _exit_on_signals() -> Iterator[None]:
     """Within the block, make SIGTERM and SIGHUP raise `SystemExit`, so that cleanup runs."""
 
     def end(number: int, frame: object) -> None:

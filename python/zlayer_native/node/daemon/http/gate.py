@@ -110,12 +110,14 @@ class HttpGate:
         from_source = [connection for connection in regular if connection.source == source]
         has_capacity = True
         if len(from_source) >= self._source_max:
-            has_capacity = self._replace(from_source, "source_limit")
+            has_capacity = self._evict_oldest_idle(from_source, "source_limit")
         elif len(regular) >= self._total_max:
             has_capacity = self._evict_from_largest_source(regular)
         if not has_capacity:
             reserved = [connection for connection in self._open if connection.is_reserve]
-            if len(reserved) >= self._reserve_max and not self._replace(reserved, "reserve_limit"):
+            if len(reserved) >= self._reserve_max and not self._evict_oldest_idle(
+                reserved, "reserve_limit"
+            ):
                 self.closed["refused"] += 1
                 return None
         admitted = Connection(source, now, abort, is_reserve=not has_capacity)
@@ -129,9 +131,9 @@ class HttpGate:
         for connection in regular:
             by_source.setdefault(connection.source, []).append(connection)
         greediest = sorted(by_source.values(), key=len, reverse=True)
-        return any(self._replace(from_source, "port_limit") for from_source in greediest)
+        return any(self._evict_oldest_idle(from_source, "port_limit") for from_source in greediest)
 
-    def _replace(self, candidates: Iterable[Connection], reason: str) -> bool:
+    def _evict_oldest_idle(self, candidates: Iterable[Connection], reason: str) -> bool:
         """Evict the oldest connection without a request; return False if there is none."""
         victims = [candidate for candidate in candidates if candidate.phase in _REPLACEABLE]
         if not victims:
@@ -157,7 +159,7 @@ class HttpGate:
     def sweep(self, now: float) -> None:
         """Close connections that are beyond a deadline."""
         for connection in list(self._open):
-            reason = _overdue(connection, now)
+            reason = _timeout_reason(connection, now)
             if reason:
                 self.close(connection, reason)
 
@@ -178,7 +180,7 @@ class HttpGate:
         return {"http_connections": len(self._open), **closed}
 
 
-def _overdue(connection: Connection, now: float) -> str:
+def _timeout_reason(connection: Connection, now: float) -> str:
     """Return the reason to close a connection that has missed a deadline, or ""."""
     age = now - connection.since
     seconds, reason = _LIMITS.get(connection.phase, (float("inf"), ""))

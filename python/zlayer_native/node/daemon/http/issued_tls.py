@@ -19,7 +19,7 @@ from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 
 #: Seconds between two checks of the certificate's age and names.
-_LOOK_SECS = 5.0
+_CHECK_SECS = 5.0
 
 _log = get_logger("zlayer.server")
 
@@ -75,7 +75,7 @@ class IssuedTls:
         if time.monotonic() < self._next_check and signer is self._signer:
             return
         self._signer = signer
-        self._next_check = time.monotonic() + _LOOK_SECS
+        self._next_check = time.monotonic() + _CHECK_SECS
         hosts = self._hosts()
         pair = self._pair
         is_fresh = pair is not None and pair.not_before <= self._authority.now() < pair.renew_at
