@@ -44,7 +44,13 @@ def _below(folder: str, *names: str) -> tuple[str, ...]:
 
 _APPLICATION = "test-application-setup"
 SLOW_TESTS = {
-    "slow-releases": SlowTests(("tests/compat", "tests/cluster/projects/test_mixed_releases.py")),
+    "slow-releases": SlowTests(
+        (
+            "tests/compat",
+            "tests/cluster/projects/test_mixed_releases.py",
+            "tests/cluster/network/test_upgrade.py",
+        )
+    ),
     "slow-tutorial": SlowTests(_below("programs", "test_application.py"), _APPLICATION),
     "slow-programs": SlowTests(("tests/programs",), _APPLICATION),
     "slow-engines": SlowTests(
