@@ -1,4 +1,4 @@
-"""The steps of a set-up. Each is skipped if the machine already has its result.
+"""The steps of `zlayerd setup`. A step is skipped if its change is already in place.
 
 An interrupted set-up therefore resumes where it stopped. The order makes a reboot between any two
 steps safe: a unit is installed only once its daemon has its configuration and its identity.
@@ -83,7 +83,7 @@ def carry_out(steps: Sequence[Step], announce: Callable[[str], None]) -> None:
 
 
 def plan_setup(request: Request, target: Target) -> list[Step]:
-    """Check the machine, and return what differs from the target. Nothing is changed.
+    """Check the machine, and return the steps that lead to the target. Nothing is changed.
 
     Raises:
         ZLayerError: the daemon can't be set up as requested.

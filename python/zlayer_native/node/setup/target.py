@@ -33,16 +33,16 @@ from zlayer_native.system.network.own_addresses import is_own
 
 CONFIGS = Path("/etc/zlayer")
 SERVER_USER, REPLICA_USER = "zlayer", "zlayer-apps"
-#: The keys that place a server in its cluster.
+#: The configuration keys that define a server's cluster membership.
 _MEMBERSHIP = ("cluster.mode", "cluster.role", "cluster.node_id", "cluster.peers")
 
 
 class Rejoin(enum.Enum):
-    """How a machine that has an identity becomes a new member."""
+    """Whether a machine keeps its volumes when it rejoins the cluster under a new identity."""
 
-    #: Its node was removed, so its volumes may be the only copies.
+    #: Keep the volumes: the former node was removed, so they may be the only copies.
     WITH_VOLUMES = enum.auto()
-    #: Its data belongs to another member, which may still be running.
+    #: Set all data aside: it belongs to another member, which may still be running.
     EMPTY = enum.auto()
 
 
@@ -81,7 +81,7 @@ class Target:
 
     @property
     def must_join(self) -> bool:
-        """Whether it needs a token."""
+        """Whether the daemon still has to join a cluster, and so needs a token."""
         is_worker = self.daemon.role == "worker"
         return not self.state.is_member and (is_worker or self.joins_at is not None)
 
@@ -236,7 +236,7 @@ def _with_proxy(daemon: Daemon, text: str | None) -> Daemon:
 
 
 def _base_daemon(request: Request, before: Daemon | None) -> tuple[Daemon, Path]:
-    """Return the daemon with the configuration file that it has, and where that is or will be."""
+    """Return the daemon's settings before any changes, and the path of its configuration file."""
     base = before or Daemon(role=request.role)
     file = (request.config or base.config_file or CONFIGS / f"{request.role}.yaml").absolute()
     if file != base.config_file and (request.config or (before is None and file.exists())):

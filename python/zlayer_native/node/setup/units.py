@@ -1,4 +1,4 @@
-"""The units of a daemon with a given configuration, for `systemd print` and for a set-up."""
+"""Builds a daemon's systemd units, for `zlayerd systemd print` and `zlayerd setup`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FIRST_FREE_PORT = 1024
 #: About 30 years, so that a guard never exits while it waits for its daemon.
 _GUARD_IDLE_MS = 10**12
 
-#: It restricts nothing. Ubuntu lets only processes with such a profile use user namespaces.
+#: An AppArmor profile that restricts nothing. Ubuntu requires one for using user namespaces.
 PROFILE = """\
 abi <abi/4.0>,
 include <tunables/global>
