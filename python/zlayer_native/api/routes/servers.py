@@ -115,7 +115,7 @@ class Servers(Handlers):
             removal["even_without_quorum"] = True
         if query.abandon_volumes:
             removal["even_with_volumes"] = True
-        was_member = _has(self._core.members(), server_id)
+        was_member = _has_server(self._core.members(), server_id)
         try:
             await self._core.admin_request({"remove": removal})
         except OutcomeUnknown:
@@ -131,7 +131,7 @@ class Servers(Handlers):
         except ZLayerError:
             return False
         members = self._core.members()
-        return not members["is_changing"] and not _has(members, server_id)
+        return not members["is_changing"] and not _has_server(members, server_id)
 
     async def transfer(self, request: Request, body: Successor) -> Json[admin.Transferred]:
         """Transfer leadership to a given server, or to the most up-to-date voter."""
@@ -178,7 +178,7 @@ class Backup(FileResponse):
             Path(self.path).unlink(missing_ok=True)  # noqa: ASYNC240 - a quick call
 
 
-def _has(members: admin.MembersView, server_id: int) -> bool:
+def _has_server(members: admin.MembersView, server_id: int) -> bool:
     return any(member["id"] == server_id for member in members["items"])
 
 

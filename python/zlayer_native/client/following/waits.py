@@ -90,7 +90,7 @@ async def service_states(
                         changed.set()
         changed.set()
 
-    async def look(_: object) -> ServiceShown:
+    async def read_state(_: object) -> ServiceShown:
         changed.clear()
         return await backend.show("services", name)
 
@@ -104,7 +104,7 @@ async def service_states(
                 await changed.wait()
 
     try:
-        async for service in polled(backend, timeout, look, pause):
+        async for service in polled(backend, timeout, read_state, pause):
             yield service
     finally:
         for task in watching:
@@ -124,7 +124,7 @@ def job_states(
     If `seen` is given, even the first read waits for a revision newer than `seen`.
     """
 
-    async def look(last: JobShown | None) -> JobShown:
+    async def read_state(last: JobShown | None) -> JobShown:
         parameters: dict[str, int | None] = {"max_lanes": 0, "run": run, **query}
         if last is not None:
             parameters |= {"after_revision": last["revision"], "wait_ms": _JOB_MS}
@@ -133,7 +133,7 @@ def job_states(
             parameters |= {"after_revision": seen, "wait_ms": _JOB_MS}
         return await backend.show("jobs", name, **parameters)
 
-    return polled(backend, timeout, look, lambda job: asyncio.sleep(runs.pause(job["run"])))
+    return polled(backend, timeout, read_state, lambda job: asyncio.sleep(runs.pause(job["run"])))
 
 
 def busy_nodes(
@@ -141,11 +141,11 @@ def busy_nodes(
 ) -> AsyncGenerator[list[Node]]:
     """Poll the nodes, and yield those that still have replicas."""
 
-    async def look(_: object) -> list[Node]:
+    async def read_state(_: object) -> list[Node]:
         nodes = [await backend.node(node_id) for node_id in node_ids]
         return [node for node in nodes if node["replicas"]]
 
-    return polled(backend, timeout, look, lambda _: asyncio.sleep(DRAIN_SECS))
+    return polled(backend, timeout, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
 
 
 async def first(items: AsyncGenerator[_T], is_wanted: Callable[[_T], object]) -> _T:

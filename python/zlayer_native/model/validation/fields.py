@@ -44,7 +44,7 @@ class Takes(BeforeValidator):
     values: str = ""
 
 
-class Items(NamedTuple):
+class LengthBounds(NamedTuple):
     """The minimum and maximum length of a list."""
 
     low: int

@@ -30,7 +30,7 @@ _HEARTBEATS_PER_ELECTION_TIMEOUT = 7
 _log = get_logger("zlayer_native.cluster.bootstrap")
 
 
-def reachable(listening: str) -> str:
+def dialable_address(listening: str) -> str:
     """Convert a listen address to one that others can dial: a wildcard becomes the host name."""
     host, port = split(listening)
     return f"{platform.node() or 'localhost'}:{port}" if is_wildcard(host) else listening
@@ -38,7 +38,7 @@ def reachable(listening: str) -> str:
 
 def api_address(config: Config, listening: str) -> str:
     """Return the `host:port` at which others reach this server's HTTP API."""
-    return str(config.http.advertise or reachable(listening))
+    return str(config.http.advertise or dialable_address(listening))
 
 
 def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> RaftOptions:

@@ -31,7 +31,7 @@ from zlayer_native.model.validation.fields import (
     Host,
     IpBindOrNull,
     IpOrNull,
-    Items,
+    LengthBounds,
     LogLevelText,
     Name,
     NameOrNull,
@@ -53,7 +53,7 @@ from zlayer_native.system.files.data_dir import default_data_dir
 #: Version of the document that this version of zlayer-native reads.
 CONFIG_VERSION = 1
 
-_HOSTS = Items(0, 64)
+_HOSTS = LengthBounds(0, 64)
 _RefusableOperation = Annotated[str, choice("exec", "cp", "port-forward")]
 _NAME_CHARACTERS_MAX = 63
 _FALLBACK_NAME = "node"  # Fallback for a host name that has no valid character.
@@ -167,7 +167,7 @@ class ServicesConfig(Model):
     cache_size: Bytes = 5 << 30
     image_cache_size: Bytes = 50 << 30
     kept_files_size: Bytes = 50 << 30
-    refuse: Annotated[tuple[_RefusableOperation, ...], Items(0, 3)] = ()
+    refuse: Annotated[tuple[_RefusableOperation, ...], LengthBounds(0, 3)] = ()
     network: NetworkConfig = NetworkConfig()
 
 

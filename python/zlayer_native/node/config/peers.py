@@ -14,7 +14,13 @@ from zlayer_native.model.reporting.origins import UntypedText
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.scalars.addresses import parse_dial
 from zlayer_native.model.scalars.labels import Labels
-from zlayer_native.model.validation.fields import DialAddress, Items, LabelMap, Name, ServerId
+from zlayer_native.model.validation.fields import (
+    DialAddress,
+    LabelMap,
+    LengthBounds,
+    Name,
+    ServerId,
+)
 from zlayer_native.model.validation.model import Model
 
 if TYPE_CHECKING:
@@ -55,7 +61,7 @@ class StaticPeer(Model):
         def __init__(self, **keys: Unpack[StaticPeerKeywords]) -> None: ...
 
 
-def peer_checks(limits: Items) -> WrapValidator:
+def peer_checks(limits: LengthBounds) -> WrapValidator:
     """Return the validator of `peers`: their number, each peer, and each against the others.
 
     The consistency check runs even if an individual peer is invalid.

@@ -8,7 +8,7 @@ from zlayer_native.model.reporting import registry
 from zlayer_native.model.validation.fields import (
     BindAddressOrNull,
     ElectionTimeout,
-    Items,
+    LengthBounds,
     ServerId,
 )
 from zlayer_native.node.config.cluster_mode import ClusterMode
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 #: core adds no server to a cluster of this size.
 VOTERS_ADVISED_MAX = 7
 
-_VOTERS = Items(1, 99)
+_VOTERS = LengthBounds(1, 99)
 
 
 @registry.mode("raft")

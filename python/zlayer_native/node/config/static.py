@@ -8,14 +8,20 @@ from pydantic import ValidationInfo, field_validator
 
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.reporting.field_errors import field_error
-from zlayer_native.model.validation.fields import SERVER_ID_MAX, ActWith, Items, Seconds, ServerId
+from zlayer_native.model.validation.fields import (
+    SERVER_ID_MAX,
+    ActWith,
+    LengthBounds,
+    Seconds,
+    ServerId,
+)
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.peers import StaticPeer, peer_checks
 
 if TYPE_CHECKING:
     from zlayer_native.node.config.keywords import StaticKeywords
 
-_NODES = Items(1, SERVER_ID_MAX)
+_NODES = LengthBounds(1, SERVER_ID_MAX)
 
 
 @registry.mode("static")

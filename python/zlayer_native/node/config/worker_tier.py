@@ -25,8 +25,8 @@ from zlayer_native.model.validation.fields import (
     ElectionTimeout,
     FilePath,
     FilePathOrNull,
-    Items,
     LabelMap,
+    LengthBounds,
     Rate,
     Seconds,
     SecondsOrZero,
@@ -47,10 +47,10 @@ if TYPE_CHECKING:
         WorkerTierWorkerKeywords,
     )
 
-_SERVERS = Items(1, 7)  # 3-7 servers, or a single one for development.
+_SERVERS = LengthBounds(1, 7)  # 3-7 servers, or a single one for development.
 _SERVERS_MIN = 3
 #: Number of server addresses in a worker's configuration. Several may name the same server.
-_ADDRESSES = Items(1, 64)
+_ADDRESSES = LengthBounds(1, 64)
 #: Maximum lifetime of a join token in seconds. The core has the same limit.
 _TOKEN_TTL_MAX = 365 * 86_400
 #: Ten years, in seconds. To keep nodes for longer, turn retention off.

@@ -20,7 +20,7 @@ from zlayer_native.api.routes.servers import remove_backups
 from zlayer_native.errors import NotSupported
 from zlayer_native.model.scalars.addresses import split
 from zlayer_native.node.backups.schedule import BackupSchedule
-from zlayer_native.node.cluster.bootstrap import api_address, has_leader, reachable
+from zlayer_native.node.cluster.bootstrap import api_address, dialable_address, has_leader
 from zlayer_native.node.cluster.certificates import shown_certificates
 from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.cluster.modes.open import open_cluster
@@ -45,7 +45,7 @@ from zlayer_native.node.daemon.refusal_summary import summarize_refusals
 from zlayer_native.node.identity.hardening import forbid_core_dumps
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.machine.durability import why_passing
+from zlayer_native.system.machine.durability import why_ephemeral
 from zlayer_native.system.processes import soft_limits
 from zlayer_native.system.supervision import background_tasks, restarted, start
 
@@ -84,12 +84,12 @@ class ServerProcess:
             IdentityError: the CA's files, or the data directory, can't be used.
             CoreError: the worker port or the control log can't be used.
         """
-        cluster = supported(config)
+        cluster = require_server_config(config)
         soft_limits.remember()
         forbid_core_dumps(keep_hard_limit=True)
         raise_open_files_limit()
         files.make_private_dir(config.data_dir)
-        if reason := why_passing(config.data_dir):
+        if reason := why_ephemeral(config.data_dir):
             _log.warning(
                 "the state of this server will be lost: put data_dir on a disk or a volume",
                 data_dir=str(config.data_dir),
@@ -269,7 +269,7 @@ class ServerProcess:
             await self._server.close()
 
 
-def supported(config: Config) -> ClusterMode:
+def require_server_config(config: Config) -> ClusterMode:
     """Return the `cluster` block, after checking that it configures a server.
 
     Raises:
@@ -294,4 +294,4 @@ def _join_address(cluster: ClusterMode, listening: str) -> str:
     """Return the `host:port` that workers are told to dial; empty in a mode without workers."""
     if not isinstance(cluster, WorkerTierServer):
         return ""
-    return str(cluster.worker_advertise or reachable(listening))
+    return str(cluster.worker_advertise or dialable_address(listening))

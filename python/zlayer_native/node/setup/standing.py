@@ -25,7 +25,7 @@ from zlayer_native.node.worker.server_list import ServerList
 _EXIT_SECS = 15
 
 
-def rejoin_of(
+def choose_rejoin_mode(
     request: Request, target: Target, failure: ZLayerError | None = None
 ) -> Rejoin | None:
     """Decide whether the machine rejoins empty or with its volumes; None keeps its identity.

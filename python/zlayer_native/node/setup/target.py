@@ -118,7 +118,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     former = _former_config(base)
     if state.is_member and former and (before or base.config_file):
         _check_same_mode(former.config, resolved.config)
-    user = _user(request, before, state, resolved.config)
+    user = _choose_user(request, before, state, resolved.config)
     is_new = before is None and not state.is_member
     lost_cluster = None if state.is_member else resolved.config.cluster_id
     former_peer = _former_peer(base, former, state)
@@ -126,7 +126,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
         _check_rejoin(request, resolved.config, is_moved=is_moved)
         state = State(folder=state.folder)
     if not state.is_member and (stale := _stale_keys(request, resolved, bool(before or rejoin))):
-        base, changes = _without(stale, base, resolved)
+        base, changes = _drop_stale_keys(stale, base, resolved)
         resolved = base.resolve(changes)
     joins_at = None
     if role == "server":
@@ -141,7 +141,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
         _check_new(before, resolved.config, user, is_joining=is_joining, is_lost=bool(lost_cluster))
     options = [pair for pair in base.options if not _is_for_joining(role, pair[0])]
     text = None
-    keeps_file = bool(base.config_file and former and _is_same(former, resolved))
+    keeps_file = bool(base.config_file and former and _is_config_unchanged(former, resolved))
     if _can_record_cluster(role, resolved.config, state):
         changes["cluster_id"] = state.cluster_id
         if not (keeps_file and ManagedFile.read(file).is_edited):
@@ -210,7 +210,9 @@ def _stale_keys(request: Request, resolved: Resolved, was_member: bool) -> set[s
     return stale
 
 
-def _without(stale: set[str], base: Daemon, resolved: Resolved) -> tuple[Daemon, dict[str, Any]]:
+def _drop_stale_keys(
+    stale: set[str], base: Daemon, resolved: Resolved
+) -> tuple[Daemon, dict[str, Any]]:
     """Return a daemon and the changes that reproduce this configuration without `stale`."""
     values = {key: value for key, value in _explicit_values(resolved).items() if key not in stale}
     if stale == {"cluster_id"} and resolved.origin_of(("cluster_id",)).kind == "flag":
@@ -252,7 +254,7 @@ def _former_config(base: Daemon) -> Resolved | None:
     return None
 
 
-def _is_same(former: Resolved, resolved: Resolved) -> bool:
+def _is_config_unchanged(former: Resolved, resolved: Resolved) -> bool:
     before, after = to_values(former.config), to_values(resolved.config)
     if former.origin_of(("cluster_id",)).kind == "flag":  # It is in the unit, not in the file.
         before["cluster_id"] = after["cluster_id"]
@@ -295,7 +297,7 @@ def _check_new(
             )
 
 
-def _user(request: Request, before: Daemon | None, state: State, config: Config) -> str:
+def _choose_user(request: Request, before: Daemon | None, state: State, config: Config) -> str:
     owner = state.owner
     if request.user and owner and request.user not in (owner, before and before.user):
         backups = backup_folder(config)

@@ -239,7 +239,9 @@ class Unit:
             prevent=f"{exits.USAGE} {exits.NOT_ALLOWED}",
         )
         if self.stop_secs is None:
-            body = _WITHOUT_REPLICAS.format(stop_secs=_GOODBYE_SECS, temporary=self._temporary())
+            body = _WITHOUT_REPLICAS.format(
+                stop_secs=_GOODBYE_SECS, temporary=self._private_tmp_setting()
+            )
         else:
             secs = self.stop_secs + _REPLICAS_SECS + STORE_AT_STOP_SECS + _GOODBYE_SECS
             body = _WITH_REPLICAS.format(stop_secs=secs) + self._replica_settings()
@@ -309,7 +311,7 @@ class Unit:
 
     def _folders(self) -> Iterator[str]:
         """Yield the settings for the daemon's folders; systemd creates those below /var/lib."""
-        state_folders = [path for path in self.folders if _is_state(path)]
+        state_folders = [path for path in self.folders if _can_be_state_directory(path)]
         if state_folders:
             yield "StateDirectory=" + " ".join(
                 _plain(path.relative_to(_STATE)) for path in state_folders
@@ -341,7 +343,7 @@ class Unit:
             yield "# It allows the user namespaces that images and sandboxes need without root."
             yield f"AppArmorProfile=-{self.profile}"
 
-    def _temporary(self) -> str:
+    def _private_tmp_setting(self) -> str:
         """Return `PrivateTmp=yes`, unless that would hide a path that the daemon needs."""
         paths = [
             *(word.rpartition("=")[2] for word in self.command),
@@ -359,7 +361,7 @@ class Unit:
             yield r"SetCredential=token:\n"
 
 
-def _is_state(path: Path) -> bool:
+def _can_be_state_directory(path: Path) -> bool:
     """Whether `StateDirectory=` can name the folder: it rejects `..`, and `a:b` makes a link."""
     return _STATE in path.parents and ".." not in path.parts and ":" not in str(path)
 

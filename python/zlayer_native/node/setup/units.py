@@ -19,7 +19,7 @@ from zlayer_native.replicas.guard_program import find_guard
 #: Keys of the folders that can be configured outside the data folder.
 _FOLDERS = ("worker_ca_dir", "identity_dir")
 #: Lowest port that needs no privilege.
-_FIRST_FREE_PORT = 1024
+_FIRST_UNPRIVILEGED_PORT = 1024
 #: About 30 years, so that a guard never exits while it waits for its daemon.
 _GUARD_IDLE_MS = 10**12
 
@@ -104,4 +104,4 @@ def _has_low_port(config: Config) -> bool:
         getattr(cluster, "raft_bind", None),
         *(getattr(peer, key, None) for peer in own_peers for key in ("raft_addr", "api_addr")),
     ]
-    return any(0 < split(address)[1] < _FIRST_FREE_PORT for address in addresses if address)
+    return any(0 < split(address)[1] < _FIRST_UNPRIVILEGED_PORT for address in addresses if address)

@@ -24,7 +24,7 @@ from zlayer_native.node.worker.registrar import Registrar
 from zlayer_native.node.worker.token_source import TokenSource
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import RepeatFilter, get_logger
-from zlayer_native.system.machine.durability import why_passing
+from zlayer_native.system.machine.durability import why_ephemeral
 
 _LABELS = "labels.json"
 
@@ -99,7 +99,7 @@ class Enroller:
     async def _enrol(self, requested: Mapping[str, str]) -> Membership:
         token = self._token.read(self._store.folder)
         _log.info("enrolling")
-        if reason := why_passing(self._store.folder):
+        if reason := why_ephemeral(self._store.folder):
             _log.warning(
                 "the identity will be lost: this machine then enrols again as another node, which"
                 " takes one more use of a token; put the folder on a disk or a volume",

@@ -19,7 +19,7 @@ from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.kernel import why_no_pidfd
 from zlayer_native.system.files import modes
 from zlayer_native.system.files import private_files as files
-from zlayer_native.system.machine.durability import why_passing
+from zlayer_native.system.machine.durability import why_ephemeral
 
 #: A disk counts as full if its free space is below both `_FREE_MIN` bytes and 1/`_FREE_SHARE` of
 #: its size, as in `verdict/disk.rs`.
@@ -75,7 +75,7 @@ def _check_data_folder(subject: Subject) -> Check:
         files.check_usable_dir(folder)
     except IdentityError as error:
         return failed("data-folder", str(error), _folder_fix(subject, folder))
-    if reason := why_passing(folder):
+    if reason := why_ephemeral(folder):
         return warned("data-folder", f"{folder} will be lost: {reason}")
     return passed("data-folder", f"{folder} is private to the daemon")
 

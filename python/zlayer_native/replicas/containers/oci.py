@@ -39,10 +39,10 @@ def bind(source: str | Path, at: str | None = None, *, read_only: bool = False) 
     options = ["rbind", "ro"] if read_only else ["rbind"]
     if read_only and os.path.isdir(source):  # noqa: PTH112 - it never raises
         options.append("rro")  # Also the mounts below it; crun refuses that for a file.
-    return {**special("bind", at or str(source), *options), "source": str(source)}
+    return {**virtual_mount("bind", at or str(source), *options), "source": str(source)}
 
 
-def pinned(source: str | Path, at: str | Path, *, read_only: bool = False) -> Mount:
+def pinned_mount(source: str | Path, at: str | Path, *, read_only: bool = False) -> Mount:
     """Return a bind mount whose source the launcher opens without following symbolic links.
 
     Use it for paths that a replica can change.
@@ -51,7 +51,7 @@ def pinned(source: str | Path, at: str | Path, *, read_only: bool = False) -> Mo
 
 
 def anchored(mounts: Iterable[Mount], anchors: Mapping[str, str]) -> list[Mount]:
-    """Make the launcher open the sources of `pinned` mounts with the container user's rights.
+    """Make the launcher open the source of each `pinned_mount` as the container's user.
 
     `anchors` maps a source to the folder from which that user must be able to reach it.
     """
@@ -63,7 +63,7 @@ def anchored(mounts: Iterable[Mount], anchors: Mapping[str, str]) -> list[Mount]
     ]
 
 
-def special(kind: str, at: str, *options: str) -> Mount:
+def virtual_mount(kind: str, at: str, *options: str) -> Mount:
     """Return the mount of a file system without a device."""
     return {"type": kind, "source": kind, "destination": at, "options": [*options]}
 
@@ -93,10 +93,10 @@ def configuration(
     held = allowed if user.uid == 0 else []
     size = f"size={memory_bytes or '50%'}"
     standard = [
-        special("proc", "/proc", "nosuid", "noexec", "nodev"),
-        special("tmpfs", "/dev", "nosuid", "mode=755", "size=1m"),
-        special("devpts", "/dev/pts", "nosuid", "newinstance", "ptmxmode=0666", "mode=0620"),
-        special("tmpfs", "/dev/shm", "nosuid", "nodev", "mode=1777", size),  # noqa: S108
+        virtual_mount("proc", "/proc", "nosuid", "noexec", "nodev"),
+        virtual_mount("tmpfs", "/dev", "nosuid", "mode=755", "size=1m"),
+        virtual_mount("devpts", "/dev/pts", "nosuid", "newinstance", "ptmxmode=0666", "mode=0620"),
+        virtual_mount("tmpfs", "/dev/shm", "nosuid", "nodev", "mode=1777", size),  # noqa: S108
         bind("/sys", read_only=True),
     ]
     groups = user.groups if os.geteuid() == 0 else []

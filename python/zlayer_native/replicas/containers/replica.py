@@ -89,7 +89,7 @@ def contain(
         if not Path(spec["workdir"]).is_dir():
             raise ZLayerError(f"working directory {cwd}: there is no such folder")
         if cwd != "/":
-            mounts.append(oci.pinned(spec["workdir"], cwd))
+            mounts.append(oci.pinned_mount(spec["workdir"], cwd))
     if spec.get("tasks", {}).pop("tmp_prefix", None):
         mounts.append(oci.bind(run_folder / view.TASK_TMP, _TASK_TMP))
         spec["env"]["TMPDIR"] = _TASK_TMP
@@ -135,7 +135,7 @@ def _network(
         if not replica["spec"].get("image"):
             # Use an overlay, because a mount on a file in the host's /etc would vanish when the
             # host replaces that file.
-            overlay = oci.special("overlay", "/etc", "ro", f"lowerdir={etc}:/etc")
+            overlay = oci.virtual_mount("overlay", "/etc", "ro", f"lowerdir={etc}:/etc")
             mounts.append(overlay | {"source": "/etc"})
         return {"network": str(places.namespace(fence))}, mounts
     if version >= _HOSTS_FROM and (hosts := _hosts(replica, additions)):
@@ -162,17 +162,17 @@ def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci
     declared = replica["spec"]
     slot = work_folder(folder.absolute()) / folder_of(replica)
     has_slot = declared.get("image") or not declared["workdir"]
-    mounts = [oci.pinned(os.path.realpath(slot), slot)] if has_slot else []
+    mounts = [oci.pinned_mount(os.path.realpath(slot), slot)] if has_slot else []
     copies = filter(None, (additions.folder, additions.packages))
-    mounts += [oci.pinned(without_own_links(path), path) for path in copies]
+    mounts += [oci.pinned_mount(without_own_links(path), path) for path in copies]
     provided = (name for name, key in _PROVIDED.items() if declared.get(key))
     trusted = {*provided} & additions.variables.keys() - declared.get("env_from_secret", {}).keys()
     given = (additions.variables[name] for name in sorted(trusted))
-    mounts += [oci.pinned(without_own_links(path), path, read_only=True) for path in given]
+    mounts += [oci.pinned_mount(without_own_links(path), path, read_only=True) for path in given]
     if "REPLICA_FILES" in additions.variables and "files_at" in declared:
         files = without_own_links(additions.variables["REPLICA_FILES"])
         places = declared["files_at"].items()
-        mounts += [oci.pinned(f"{files}/{name}", at, read_only=True) for name, at in places]
+        mounts += [oci.pinned_mount(f"{files}/{name}", at, read_only=True) for name, at in places]
     if additions.environment is not None:
         mounts += view.environment_mounts(additions.environment)
     elif "python" in declared["run"]:
@@ -184,7 +184,7 @@ def _volumes(replica: NewReplica, additions: Additions, folder: Path) -> Iterato
     resolved = {Path(path): real for path, real in additions.host_paths.items()}
     for volume in mounts_of(replica, folder):
         source = os.path.realpath(volume.source) if volume.is_named else resolved.get(volume.source)
-        yield oci.pinned(
+        yield oci.pinned_mount(
             source or volume.source, volume.at or volume.source, read_only=volume.read_only
         )
 

@@ -51,7 +51,7 @@ def configuration(
     around = [
         at for at in hidden if any(mount["destination"].startswith(f"{at}/") for mount in mounts)
     ]
-    mounts += [oci.special("tmpfs", at, "mode=755", "size=4k") for at in around]
+    mounts += [oci.virtual_mount("tmpfs", at, "mode=755", "size=4k") for at in around]
     config = oci.configuration(root.user, cwd, mounts, memory_bytes)
     config["linux"]["maskedPaths"] += [at for at in hidden if at not in around]
     config["root"]["readonly"] = not root.layers
@@ -76,7 +76,9 @@ def environment_mounts(venv: str | Path) -> list[oci.Mount]:
     foreign = {*sources.values()} - {*map(os.path.realpath, (sys.prefix, sys.base_prefix))}
     real = without_own_links(venv)  # A package's build may have replaced the environment.
     sources |= {str(venv): real, real: real}
-    mounts = [oci.pinned(sources[at], at, read_only=True) for at in sorted(sources.keys() - {"/"})]
+    mounts = [
+        oci.pinned_mount(sources[at], at, read_only=True) for at in sorted(sources.keys() - {"/"})
+    ]
     return oci.anchored(mounts, dict.fromkeys(foreign, "/"))
 
 

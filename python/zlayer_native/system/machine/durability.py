@@ -16,7 +16,7 @@ _VOLATILE = {
 _MOUNTS = Path("/proc/self/mountinfo")
 
 
-def why_passing(folder: Path, mounts: Path = _MOUNTS) -> str | None:
+def why_ephemeral(folder: Path, mounts: Path = _MOUNTS) -> str | None:
     """Return why a folder's contents will be lost, or None if they seem to be durable.
 
     Args:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from zlayer_native.system.machine.durability import why_passing
+from zlayer_native.system.machine.durability import why_ephemeral
 
 MOUNTS = """\
 1 0 0:1 / / rw - overlay overlay rw
@@ -31,9 +31,9 @@ what is this
 def test_non_persistent_file_systems_are_detected(tmp_path: Path, folder: str, kind: str | None):
     mounts = tmp_path / "mountinfo"
     mounts.write_text(MOUNTS)
-    why = why_passing(Path(folder), mounts)
+    why = why_ephemeral(Path(folder), mounts)
     assert (why is None) if kind is None else (why is not None and f"({kind})" in why)
 
 
 def test_a_missing_mount_table_gives_no_warning(tmp_path: Path):
-    assert why_passing(tmp_path, tmp_path / "none") is None
+    assert why_ephemeral(tmp_path, tmp_path / "none") is None

@@ -51,7 +51,7 @@ def init(
     """
     from zlayer_native.client.http.target import ADMIN_FILE
     from zlayer_native.node.daemon.admin_token import api_tokens
-    from zlayer_native.node.daemon.server_process import supported
+    from zlayer_native.node.daemon.server_process import require_server_config
     from zlayer_native.node.daemon.settings import resolved, single_server_defaults
     from zlayer_native.node.identity.authority import Authority
     from zlayer_native.node.identity.authority_files import has_authority
@@ -71,7 +71,7 @@ def init(
     content = b"" if keys is None else _read_keys(keys)
     flags = {"data_dir": None if data_dir is None else str(data_dir)}
     loaded = resolved(config, flags, implied=single_server_defaults()).config
-    cluster = supported(loaded)
+    cluster = require_server_config(loaded)
     files.make_private_dir(loaded.data_dir)
     folder: Path = getattr(cluster, "worker_ca_dir", loaded.data_dir / "cluster")
     passphrase = read_passphrase(loaded.ca)

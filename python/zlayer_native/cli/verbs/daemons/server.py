@@ -109,7 +109,7 @@ def server(
     from zlayer_native.node.config import WorkerTierServer
     from zlayer_native.node.config.display.plain import to_values
     from zlayer_native.node.daemon.live_config import LiveConfig
-    from zlayer_native.node.daemon.server_process import supported
+    from zlayer_native.node.daemon.server_process import require_server_config
     from zlayer_native.node.daemon.settings import is_chosen, resolved
 
     flags: dict[str, Any] = {
@@ -129,7 +129,7 @@ def server(
     loaded = read()
     live = LiveConfig(loaded.config, config, lambda: read().config, to_values)
     check_raft(loaded.config, raft, knows_id=is_chosen(loaded, "cluster", "node_id"))
-    cluster = supported(loaded.config)
+    cluster = require_server_config(loaded.config)
     check_known_cluster(loaded.config)
     if isinstance(cluster, WorkerTierServer):
         from zlayer_native.node.daemon import join_cluster

@@ -216,7 +216,7 @@ def _changes(
 def _run(request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: bool) -> None:
     from zlayer_native.node.setup import preflight, steps
     from zlayer_native.node.setup.request import Request
-    from zlayer_native.node.setup.standing import rejoin_of
+    from zlayer_native.node.setup.standing import choose_rejoin_mode
     from zlayer_native.node.setup.target import decide
 
     def set_up(target: Target) -> None:
@@ -238,14 +238,14 @@ def _run(request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: 
                 output.plain_line(kept if plan else _UNCHANGED)
             return
         target = decide(request)
-        if (rejoin := rejoin_of(request, target)) is None:
+        if (rejoin := choose_rejoin_mode(request, target)) is None:
             try:
                 set_up(target)
             except ConfigError:
                 raise
             # That this machine is a clone of another shows only when its daemon starts.
             except ZLayerError as error:
-                if (rejoin := rejoin_of(request, target, error)) is None:
+                if (rejoin := choose_rejoin_mode(request, target, error)) is None:
                     raise
         if rejoin is not None:
             if not request.as_new:

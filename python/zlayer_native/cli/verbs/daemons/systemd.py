@@ -82,7 +82,7 @@ def server(
         zlayerd systemd print server -c /etc/zlayer/server.yaml
     """
     from zlayer_native.cli.verbs.daemons.server import check_join, check_raft
-    from zlayer_native.node.daemon.server_process import supported
+    from zlayer_native.node.daemon.server_process import require_server_config
     from zlayer_native.node.daemon.settings import single_server_defaults
 
     check_join(servers, is_joining=join is not None)
@@ -91,7 +91,7 @@ def server(
     if raft is not None:
         daemon.command += ["--raft", raft]
     daemon.name_servers(servers)
-    supported(daemon.config)
+    require_server_config(daemon.config)
     daemon.print_unit(user, token=("--join", join), guard=guard)
 
 

@@ -17,8 +17,8 @@ from zlayer_native.node.cluster import server_runtime
 from zlayer_native.node.cluster.bootstrap import (
     announce_address,
     bootstrap_single,
+    dialable_address,
     raft_options,
-    reachable,
 )
 from zlayer_native.node.cluster.ca_rotation import follow_ca_rotation
 from zlayer_native.node.cluster.core import CoreCluster
@@ -57,7 +57,7 @@ async def start_worker_tier(
     certificates = ServerCertificates(authority, cluster.worker_ca_dir, cluster.node_id)
     raft: RaftOptions = {
         **raft_options(cluster, api_addr),
-        "worker_addr": str(cluster.worker_advertise or reachable(cluster.worker_grpc_addr)),
+        "worker_addr": str(cluster.worker_advertise or dialable_address(cluster.worker_grpc_addr)),
     }
     async with contextlib.AsyncExitStack() as exits:
         core = await server_runtime.start_core(

@@ -11,7 +11,7 @@ from pydantic.fields import FieldInfo
 
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.scalars.labels import LABELS_MAX, Labels
-from zlayer_native.model.validation.fields import Items, Takes
+from zlayer_native.model.validation.fields import LengthBounds, Takes
 from zlayer_native.node.config import load as _modes  # noqa: F401 - imports every mode.
 from zlayer_native.node.config.display.docstrings import attributes
 from zlayer_native.node.config.display.plain import Data, to_data
@@ -104,7 +104,9 @@ def _kind_and_values(field: FieldInfo) -> tuple[str, str]:
     if item is None:
         return "word", ""  # `mode` and `role`: each class accepts only its own value.
     count = next(
-        f"{marker.low}..{marker.high}" for marker in field.metadata if isinstance(marker, Items)
+        f"{marker.low}..{marker.high}"
+        for marker in field.metadata
+        if isinstance(marker, LengthBounds)
     )
     if typing.get_origin(item) is typing.Annotated:
         takes = next(marker for marker in typing.get_args(item) if isinstance(marker, Takes))
