@@ -315,3 +315,12 @@ def test_a_nodes_page_has_the_replicas_of_all_projects(fleet, tab):
     tab.show(f"nodes/{replica['node_id']}")
     tab.main.get_by_role("link", name="default/beside.0").click()
     expect(tab.page).to_have_url(re.compile(r"\?project=default#/services/beside$"))
+
+
+def test_the_queue_shows_an_expected_start(fleet, tab):
+    fleet.add_workers(["large"], cores=600)
+    for name in ("earlier", "later"):
+        fleet.apply_job(name, "exec sleep 3600", resources={"cpu": 500}, timeout="330m")
+    tab.sign_in(sign_in_link(fleet.leader))
+    tab.show("queue")
+    expect(tab.row("Queue", "later")).to_contain_text("in 5 h")
