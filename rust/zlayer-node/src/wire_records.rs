@@ -41,6 +41,7 @@ pub(crate) fn assignment_from_wire(wire: v1::Assignment) -> Assignment {
                     thousandths: device.thousandths,
                 })
                 .collect(),
+            share: None,
         },
         stopping: wire.stopping,
         stop_cause: StopCause::from_name(&wire.stop_cause),
@@ -367,7 +368,7 @@ mod tests {
             service: 2,
             slot: 3,
             version: 4,
-            grant: Allocation { node: 0, ports: vec![20_000], devices: vec![device] },
+            grant: Allocation { node: 0, ports: vec![20_000], devices: vec![device], share: None },
             stopping: true,
             stop_cause: Some(StopCause::ForcedDrain),
             successor: Some(5),

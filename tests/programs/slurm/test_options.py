@@ -83,6 +83,22 @@ def test_a_whole_node_keeps_its_services_and_takes_no_other_script(
     admin.api.jobs.wait(other, LONG_PATIENCE)
 
 
+def test_a_script_and_a_job_file_learn_the_size_of_their_whole_node(admin: Person) -> None:
+    node = next(node for node in admin.ask("GET", "cluster/nodes")["items"] if node["inventory"])
+    cores = str(node["inventory"]["cpu_millicores"] // 1000)
+    assert printed(admin, "echo $SLURM_CPUS_ON_NODE", "--exclusive") == [cores]
+    job = {
+        "exec": ["test", "${TASK_CPUS} ${THREADS}", "=", f"{cores} {cores}"],
+        "env": {"THREADS": "${TASK_CPUS}"},
+        "resources": {"exclusive": True},
+        "requeue": False,
+        "serial_group": "benchmarks",
+    }
+    admin.ask("PUT", "jobs/whole", job)
+    admin.api.jobs.wait("whole", LONG_PATIENCE)
+    assert admin.ask("GET", "jobs/whole")["run"]["state"] == "succeeded"
+
+
 def test_a_job_follows_one_task_while_another_still_runs(admin: Person) -> None:
     task = "[ $SLURM_ARRAY_TASK_ID = 6 ] || sleep 900; echo $SLURM_JOB_ID >id"
     array = submitted(admin, "--array=3,6", "--wrap", task)

@@ -944,6 +944,9 @@ class Place(TypedDict):
     node: NotRequired[int | None]
     nodes: NotRequired[list[int]]
     exclude: NotRequired[list[int]]
+    partitions: NotRequired[list[str]]
+    features: NotRequired[list[str]]
+    gpu_type: NotRequired[str | None]
 
 
 class PlannedDrain(TypedDict):
@@ -1220,6 +1223,8 @@ class Resources(TypedDict):
     devices: NotRequired[dict[str, int | float]]
     limit: NotRequired[Literal["none", "hard"]]
     pids: NotRequired[int | None]
+    exclusive: NotRequired[bool]
+    all_memory: NotRequired[bool]
 
 
 class Restart(TypedDict):
@@ -2059,6 +2064,7 @@ class Job(TypedDict):
     each: NotRequired[str | list[str] | dict[str, str | int] | None]
     parallel: NotRequired[int]
     retries: NotRequired[int]
+    requeue: NotRequired[bool]
     requeue_on: NotRequired[list[int]]
     backoff: NotRequired[Backoff]
     timeout: NotRequired[str | None]
@@ -2066,8 +2072,9 @@ class Job(TypedDict):
     preemptible: NotRequired[bool]
     gang: NotRequired[bool]
     schedule: NotRequired[JobSchedule | None]
-    needs_end: NotRequired[dict[str, Literal["any", "failure"]]]
+    needs_end: NotRequired[dict[str, Literal["any", "failure", "own_failure"]]]
     needs_tasks: NotRequired[dict[str, str]]
+    serial_group: NotRequired[str | None]
     keep_runs: NotRequired[int]
     keep_for: NotRequired[str]
     temporary: NotRequired[bool]

@@ -71,7 +71,10 @@ class Demand:
         self.node_counts = self._node_counts()
 
     def layout(self, nodes: int, node: Size | None = None) -> Layout:
-        """Divide the job among `nodes` nodes. `node` is their size, if it wants whole nodes."""
+        """Divide the job among `nodes` nodes.
+
+        For whole nodes, the amounts are minimums, unless `node` gives the size of those nodes.
+        """
         gpus = max(self._gpus.get("gres", 0), self._gpus.get("gpus-per-node", 0))
         asked = self._tasks or nodes * (self._per_node or self._per_gpu * gpus)
         item, rest = divmod(asked or nodes, nodes)
@@ -105,6 +108,14 @@ class Demand:
             "SLURM_TASKS_PER_NODE": counts_text(tasks),
         }
         return Layout(nodes, size, {name: str(value) for name, value in variables.items()})
+
+    def whole_keys(self) -> dict[str, bool]:
+        """Return the keys of `resources` that leave an amount to the size of the node."""
+        keys = {"exclusive": True} if "exclusive" in self._given else {}
+        # Memory for each core or GPU grows with a whole node, which no other job can use anyway.
+        if self._memory and (not self._mebibytes or (keys and self._memory.option.name != "mem")):
+            keys["all_memory"] = True
+        return keys
 
     def _count(self, name: str) -> int:
         return values.count(self._given[name]) if name in self._given else 0

@@ -1,13 +1,11 @@
-"""A script's dependencies, as the `needs` of its job."""
+"""A script's dependencies, as the `needs` and the `serial_group` of its job."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
 
-from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.paging import list_jobs
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.facts import read_facts
@@ -15,14 +13,11 @@ from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.only import only_text
 
-#: With `--dependency=singleton`, a job waits for at most this many of the newest jobs with the same
-#: name. Those jobs wait for the older ones.
-_NAMESAKES_MAX = 32
 #: `SLURM_JOB_ID` of an array's task is its job's number times this, plus its index.
 _TASK_ID_FACTOR = 10**7
 
 
-def needs(api: Api, request: Request, owner: str) -> dict[str, Any]:
+def needs(api: Api, request: Request) -> dict[str, Any]:
     """Return the keys for `--dependency`; add to the request's notes if a job has gone.
 
     Raises:
@@ -51,10 +46,9 @@ def needs(api: Api, request: Request, owner: str) -> dict[str, Any]:
         for name, wanted in indices.items()
         if all(wanted)
     }
-    if request.dependencies.is_singleton:
-        ends = dict.fromkeys(_namesakes(api, request.name, owner)[-_NAMESAKES_MAX:], "any") | ends
+    group = request.name if request.dependencies.is_singleton else None
     others = {name: end for name, end in ends.items() if end != "success"}
-    keys = {"needs": [*ends], "needs_end": others, "needs_tasks": tasks}
+    keys = {"needs": [*ends], "needs_end": others, "needs_tasks": tasks, "serial_group": group}
     return {key: value for key, value in keys.items() if value}
 
 
@@ -85,16 +79,3 @@ def _tasks(given: Given, name: str, facts: Mapping[str, str], indices: list[str]
     if missing := wanted - tasks.keys():
         raise given.error(f"job {name} has no task with the index {min(missing)}")
     return only_text(tasks.values())
-
-
-def _namesakes(api: Api, job_name: str, owner: str) -> list[str]:
-    """Return the owner's unfinished jobs that have this name, the oldest first."""
-    jobs = list_jobs(api)
-    namesakes = [
-        job["name"]
-        for job in jobs["items"]
-        if job["active_runs"] and job["name"].isdecimal()
-        if job.get("owner") == owner
-        if run_of(job).get("note", {}).get("message") == job_name
-    ]
-    return sorted(namesakes, key=int)

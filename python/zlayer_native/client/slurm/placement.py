@@ -1,4 +1,9 @@
-"""The nodes that suit a script: by partition, features, type of GPU, name and size."""
+"""The placement keys of a script: its partitions, features, type of GPU and named nodes.
+
+The job stores what the user asked for, and the scheduler matches that against the nodes for as
+long as the job waits. The current nodes serve only to reject a mistyped name, to translate node
+names to ids, and to choose the number of nodes.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ _ALTERNATIVES = r"[\w.-]+(?:\|[\w.-]+)*"
 Nodes = Sequence["Node"]
 
 
-class _Rule(NamedTuple):
+class LabelRule(NamedTuple):
     """One requirement of a selector. Without values, the label only has to exist."""
 
     key: str
@@ -38,6 +43,7 @@ class _Rule(NamedTuple):
         return f"{self.key} in ({','.join(sorted(self.values))})" if self.values else self.key
 
     def selects(self, node: Node) -> bool:
+        """Return whether a node meets the requirement."""
         labels = node["labels"]
         return self.key in labels and (not self.values or labels[self.key] in self.values)
 
@@ -60,68 +66,91 @@ def depends_on_nodes(request: Request) -> bool:
     return bool(is_sized or demand.gpu_type or request.given.keys() & options)
 
 
-def placement(request: Request, nodes: Nodes) -> dict[str, Any]:
-    """Return `select` and `place`, and give the request its partition and its final layout.
+class Placement(NamedTuple):
+    """Where a script may run.
+
+    Attributes:
+        place: the job's key `place`.
+        choices: the same requirements in terms of today's labels; a node meets one rule of each.
+        nodes: the nodes that suit the script today.
+        sizes: what their services leave, by id.
+        layout: the number of nodes, and the least that the script needs on each.
+    """
+
+    place: dict[str, Any]
+    choices: list[list[LabelRule]]
+    nodes: Nodes
+    sizes: Mapping[int, Size]
+    layout: Layout
+
+
+def placement(request: Request, nodes: Nodes) -> Placement:
+    """Check the options against the nodes, and give the request its partition and its layout.
 
     Raises:
         ConfigError: no node has what an option names.
     """
     given = {name: value for name, value in request.given.items() if value.value}
-    choices = _choices(request, given, nodes)
-    # A selector can't express "or" between labels, so such a choice becomes a list of node ids.
-    rules = [choice[0] for choice in choices if len(choice) == 1]
-    selected = [node for node in nodes if all(rule.selects(node) for rule in rules)]
-    place: dict[str, Any] = {}
-    if excluded := _excluded(request, nodes) if "exclude" in given else None:
-        place["exclude"] = sorted(excluded)
-        selected = [node for node in selected if node["id"] not in excluded]
+    place, choices = _requirements(request, given, nodes)
+    excluded = _excluded(request, nodes) if "exclude" in given else set()
     suitable = [
         node
-        for node in selected
+        for node in nodes
+        if node["id"] not in excluded
         if all(any(rule.selects(node) for rule in choice) for choice in choices)
     ]
     if listed := given.get("nodelist"):
-        suitable = _listed_nodes(listed, nodes, suitable, request.demand.node_counts[0])
+        ids = _listed_ids(listed, nodes, suitable, request.demand.node_counts[0]) - excluded
+        suitable = [node for node in suitable if node["id"] in ids]
+        place |= only_nodes(ids)
+    elif excluded:
+        place["exclude"] = sorted(excluded)
+    if not suitable and any(choice[1:] for choice in choices):
+        raise given["constraint"].error("no node has these features and suits the other options")
     sizes = {node["id"]: _size(node) for node in suitable if node.get("inventory")}
     layout = _smallest_layout(request.demand, Counter(sizes.values()))
-    is_narrowed = bool(listed) or len(rules) < len(choices)
-    if whole := request.demand.whole:
-        suitable = _equal_sized_nodes(whole, layout, suitable, sizes)
-        least = min((sizes[node["id"]] for node in suitable), key=lambda size: size.mebibytes)
-        layout = request.demand.layout(layout.nodes, least)
-        is_narrowed |= len(suitable) < len(sizes)
-    if is_narrowed:
-        if not (ids := [node["id"] for node in suitable]):
-            raise given["constraint"].error(
-                "no node has these features and suits the other options"
-            )
-        place = {"nodes": ids} if ids[1:] else {"node": ids[0]}
+    large_enough = sum(size.holds(layout.size) for size in sizes.values())
+    if (whole := request.demand.whole) and large_enough < layout.nodes:
+        which = f"no {layout.nodes} nodes" if large_enough else "no node"
+        raise whole.error(f"{which} can hold this job; ask for less")
     if layout.nodes > 1:
         place["max_per_node"] = 1
     request.set_layout(layout)
-    return {"select": ",".join(map(str, rules)) or None, "place": place}
+    return Placement(place, choices, suitable, sizes, layout)
 
 
-def _choices(request: Request, given: Mapping[str, Given], nodes: Nodes) -> list[list[_Rule]]:
-    """Return lists of rules. A node must meet one rule of each."""
+def only_nodes(ids: Iterable[int]) -> dict[str, Any]:
+    """Return the key of `place` that limits a job to these nodes."""
+    first, *others = sorted(ids)
+    return {"nodes": [first, *others]} if others else {"node": first}
+
+
+def _requirements(
+    request: Request, given: Mapping[str, Given], nodes: Nodes
+) -> tuple[dict[str, Any], list[list[LabelRule]]]:
+    """Return the requirements on labels, as `Placement.place` and as `Placement.choices`."""
     labels: dict[str, set[str]] = {}
     for node in nodes:
         for key, value in node["labels"].items():
             labels.setdefault(key, set()).add(value)
+    place: dict[str, Any] = {}
     choices = []
     partition = given.get(_PARTITION)
     if not partition and (default := default_partition(nodes)):
         partition = Given(BY_NAME[_PARTITION], default, f"the label {DEFAULT_PARTITION}")
     if partition and _PARTITION in labels:
+        place["partitions"] = partition.value.replace(",", " ").split()
         choices.append([_partition(partition, labels[_PARTITION])])
         request.set_partition(partition.value)
     elif partition:
         request.notes.append(partition.about(" is ignored: no node has the label partition"))
     if constraint := given.get("constraint"):
-        choices += _features(constraint, labels)
+        place["features"] = _features(constraint)
+        choices += [_feature(constraint, term.split("|"), labels) for term in place["features"]]
     if gpu_type := request.demand.gpu_type:
+        place["gpu_type"] = gpu_type.value
         choices.append([_gpu_type(gpu_type, labels)])
-    return choices
+    return place, choices
 
 
 def _format_list(words: Iterable[str]) -> str:
@@ -129,7 +158,7 @@ def _format_list(words: Iterable[str]) -> str:
     return ", ".join(names[:_LISTED_MAX]) + (", …" if names[_LISTED_MAX:] else "") or "none"
 
 
-def _partition(given: Given, label_values: set[str]) -> _Rule:
+def _partition(given: Given, label_values: set[str]) -> LabelRule:
     wanted = given.value.split(",")
     # Matching between dots also finds a partition whose name contains dots.
     matching = [
@@ -140,34 +169,34 @@ def _partition(given: Given, label_values: set[str]) -> _Rule:
             {name for value in label_values for name in partitions_of({_PARTITION: value})}
         )
         raise given.error(f"there is no partition {quoted(given.value)}, only {known}")
-    return _Rule(_PARTITION, matching)
+    return LabelRule(_PARTITION, matching)
 
 
-def _features(given: Given, labels: Mapping[str, set[str]]) -> list[list[_Rule]]:
+def _features(given: Given) -> list[str]:
     terms = re.split("[&,]", given.value.strip("[]"))
     bare = r"[\w.-]+" if terms[1:] else _ALTERNATIVES
     if not all(re.fullmatch(rf"{bare}|\({_ALTERNATIVES}\)", term) for term in terms):
         raise values.expected(given, "features such as a&b, a|b or (a|b)&c")
-    return [_feature(given, term.strip("()").split("|"), labels) for term in terms]
+    return [term.strip("()") for term in terms]
 
 
-def _feature(given: Given, names: list[str], labels: Mapping[str, set[str]]) -> list[_Rule]:
+def _feature(given: Given, names: list[str], labels: Mapping[str, set[str]]) -> list[LabelRule]:
     """Return the rules for nodes that have one of these features."""
-    rules = [_Rule(name) for name in names if name in labels]
+    rules = [LabelRule(name) for name in names if name in labels]
     others = {*names} - labels.keys()
     for key, known in labels.items():
         if key != DEFAULT_PARTITION and (matching := known & others):
-            rules.append(_Rule(key, [*matching]))
+            rules.append(LabelRule(key, [*matching]))
     if not rules:
         wanted = quoted("|".join(names))
         raise given.error(f"no node has a label with the key or the value {wanted}")
     return rules
 
 
-def _gpu_type(given: Given, labels: Mapping[str, set[str]]) -> _Rule:
+def _gpu_type(given: Given, labels: Mapping[str, set[str]]) -> LabelRule:
     for key in _GPU_LABELS:
         if matching := [model for model in labels.get(key, ()) if _is_of_type(model, given.value)]:
-            return _Rule(key, matching)
+            return LabelRule(key, matching)
     known = _format_list(model for key in _GPU_LABELS for model in labels.get(key, ()))
     raise given.error(f"no node has GPUs of the type {given.value}; the nodes' types are: {known}")
 
@@ -200,7 +229,7 @@ def _excluded(request: Request, nodes: Nodes) -> set[int]:
     return {node["id"] for matching in named.values() for node in matching}
 
 
-def _listed_nodes(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> list[Node]:
+def _listed_ids(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> set[int]:
     ids = set()
     for name, matching in _nodes_by_name(given, nodes).items():
         if len(matching) != 1:
@@ -212,7 +241,7 @@ def _listed_nodes(given: Given, nodes: Nodes, suitable: Nodes, least: int) -> li
         ids -= {node["id"] for node in listed}
         names = _format_list(node["name"] for node in nodes if node["id"] in ids)
         raise given.error(f"the job's partition, features, GPUs or --exclude rule out {names}")
-    return listed
+    return ids
 
 
 def _size(node: Node) -> Size:
@@ -235,25 +264,3 @@ def _smallest_layout(demand: Demand, sizes: Counter[Size]) -> Layout:
         if sum(nodes for size, nodes in sizes.items() if size.holds(layout.size)) >= count:
             return layout
     return demand.layout(demand.node_counts[0])
-
-
-def _equal_sized_nodes(
-    whole: Given, layout: Layout, nodes: Nodes, sizes: Mapping[int, Size]
-) -> list[Node]:
-    """Return nodes with equal cores and GPUs, because a job reserves the same on every node."""
-    groups: dict[tuple[int, int], list[Node]] = {}
-    for node in nodes:
-        if (size := sizes.get(node["id"])) and size.holds(layout.size):
-            groups.setdefault((size.cores, size.gpus), []).append(node)
-
-    def merit(group: list[Node]) -> tuple[bool, bool, int, int]:
-        ready = sum(node["state"] == "Ready" and not node["cordoned"] for node in group)
-        size = sizes[group[0]["id"]]
-        return ready >= layout.nodes, not size.gpus, ready, size.cores
-
-    if not (enough := [group for group in groups.values() if len(group) >= layout.nodes]):
-        which = f"no {layout.nodes} nodes with equal cores and GPUs" if groups else "no node"
-        raise whole.error(
-            f"{which} can hold this job; ask for a number of cores and a size instead"
-        )
-    return max(enough, key=merit)

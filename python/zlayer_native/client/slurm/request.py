@@ -36,6 +36,9 @@ _OPTIONS_OF_KEYS = {
     ),
     "resources.memory": MEMORY_OPTIONS,
     "resources.devices": (*GPU_OPTIONS, "ntasks-per-gpu", "exclusive"),
+    "place.partitions": ("partition",),
+    "place.features": ("constraint",),
+    "place.gpu_type": GPU_OPTIONS,
     "place.exclude": ("exclude",),
     "place.node": ("nodelist", "exclusive", "constraint", "mem"),
     "gang": ("nodes", "ntasks", "nodelist"),
@@ -206,6 +209,7 @@ class Request:
     def set_layout(self, layout: Layout) -> None:
         """Set the number of nodes and the resources on each. The number must not decrease."""
         self.keys |= layout.keys()
+        self.keys["resources"] |= self.demand.whole_keys()
         self.plan["slurm"] |= layout.variables
         for name in _SHOWN_VARIABLES:
             self.facts[name.lower()] = self.plan["slurm"].get(f"SLURM_{name}", "")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, cast
 from zlayer_native.client.following.backend import key_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
-from zlayer_native.client.slurm import launching
+from zlayer_native.client.slurm import compat, launching
 from zlayer_native.client.slurm.facts import written_facts
 from zlayer_native.client.slurm.needs import needs
 from zlayer_native.client.slurm.placement import DEFAULT_PARTITION, depends_on_nodes, placement
@@ -46,7 +46,8 @@ class Submission:
         self._api, self._request = api, request
         self._new_secrets: list[str] = []
         self._caller = api.sign_in_whoami()
-        placed = placement(request, self._nodes())
+        self._placed = placement(request, self._nodes())
+        requeues = "no-requeue" not in request.given
         self._plan = request.packed_plan()
         label = re.sub(r"[^\w.-]", "_", request.name)
         self._job: dict[str, Any] = {
@@ -54,12 +55,12 @@ class Submission:
             "exec": [*SBATCH_LAUNCHER, label],
             "files": {"sbatch": {"text": ""}},  # A placeholder until the secrets are stored.
             "env": written_facts(request.facts),
-            "requeue_on": [launching.REQUEUE_CODE],
+            **({"requeue_on": [launching.REQUEUE_CODE]} if requeues else {"requeue": False}),
             "temporary": True,
             "keep_for": _KEEP_AWAITED_FOR if "wait" in request.given else _KEEP_FOR,
             **request.keys,
-            **placed,
-            **needs(api, request, self._caller.get("name", "")),
+            "place": self._placed.place,
+            **needs(api, request),
         }
         if (self._caller.get("project") or api.project) not in ("", DEFAULT):
             self._job["workdir"] = without_users_links(self._job["workdir"])
@@ -156,6 +157,12 @@ class Submission:
             key, message = key_of(error)
             if error.code == "outcome_unknown":
                 error.add_note(f"`zlayerd job ps {name}` shows whether it runs")
+            elif compat.is_too_new(self._job, error):
+                owner = self._caller.get("name", "")
+                self._job = compat.without_new_keys(
+                    self._job, self._request, self._placed, self._api, owner
+                )
+                return self._put(name, dry_run=dry_run)
             elif "requeue_on" in self._job and (
                 "requeue_on" in str(error) or error.code == "feature_level_too_low"
             ):

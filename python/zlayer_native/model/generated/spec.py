@@ -184,6 +184,17 @@ Affinity: TypeAlias = Literal["spread", "pack", "pin", "auto"]
 """Preference among suitable nodes."""
 
 
+class NodeTraits(TypedDict):
+    """The kind of node that a replica needs. It is matched against the nodes' current labels."""
+
+    features: NotRequired[list[str]]
+    """The node must have each feature as the key or the value of a label. `a|b` accepts either."""
+    gpu_type: NotRequired[str]
+    """Words of the node's GPU model, such as `a100_80gb`; empty for any node."""
+    partitions: NotRequired[list[str]]
+    """The node must be in at least one of these partitions; empty for any node."""
+
+
 Order: TypeAlias = Literal["start_first", "stop_first"]
 """Which of a slot's two replicas comes first."""
 
@@ -213,7 +224,7 @@ class StoredOutput(TypedDict):
     """Size of the archive, in bytes."""
 
 
-NeededEnd: TypeAlias = Literal["any", "failure"]
+NeededEnd: TypeAlias = Literal["any", "failure", "own_failure"]
 """How a needed run has to end, if not with success."""
 
 
@@ -331,6 +342,8 @@ class Demand(TypedDict):
     """Maximum number of replicas of the service on one node; 0 for any number."""
     max_per_zone: NotRequired[int]
     """Maximum number of replicas of the service in one zone; 0 for any number."""
+    all_memory: NotRequired[bool]
+    """The task gets all memory that services leave on its node, and at least `memory_bytes`."""
     attached: NotRequired[str]
     """
     Name of the service if it is attached, that is, run by the programs that embed the
@@ -338,12 +351,22 @@ class Demand(TypedDict):
     """
     exclude: NotRequired[list[int]]
     """Ids of the nodes that the replica is never placed on."""
+    exclusive: NotRequired[bool]
+    """
+    The task shares its node with no other task that reserves resources, and gets all whole
+    cores and GPUs that services leave. The amounts of this demand are minimums.
+    """
     node: NotRequired[int | None]
     """Id of the only node that the replica may be placed on."""
     nodes: NotRequired[list[int]]
     """
     Ids of the only nodes that the replica may be placed on; empty for any. This field and the
     next are not sent to workers.
+    """
+    traits: NotRequired[NodeTraits]
+    """
+    Partitions, features and GPU type of the node. This field and the next two require feature
+    level 8, and are not sent to workers.
     """
 
 
@@ -521,10 +544,20 @@ class JobSpec(TypedDict):
     The job's tasks may be stopped, and restarted later, to free resources for a higher
     priority.
     """
+    requeue: NotRequired[bool]
+    """
+    Whether an interrupted task starts again without using a retry. If false, the interruption
+    is a failed attempt. Not sent to workers.
+    """
     requeue_on: NotRequired[list[int]]
     """
     Exit codes with which a task requests a restart that does not use a retry. Not sent to
     workers.
+    """
+    serial_group: NotRequired[str | None]
+    """
+    One owner's runs with the same group execute one at a time, oldest first, across all jobs
+    of the project. Not sent to workers.
     """
     wait_for_reader: NotRequired[bool]
     """

@@ -16,7 +16,7 @@ from zlayer_native.model.validation.fields import Name, Switch, choice, whole
 from zlayer_native.model.workload.artifact import SHA256
 from zlayer_native.model.workload.blocks import Block, Place, default
 from zlayer_native.model.workload.defaults import limits_of
-from zlayer_native.model.workload.fields import Duration, Line, PositiveDuration, decimal
+from zlayer_native.model.workload.fields import Duration, Line, PositiveDuration, Text, decimal
 from zlayer_native.model.workload.inputs import check_inputs
 from zlayer_native.model.workload.workload import Errors, Workload, as_list
 
@@ -120,6 +120,8 @@ class Job(Workload):
         parallel: maximum number of tasks that run at once. 0 means as many as fit, or one for each
             core of the cluster if the job asks for no resources.
         retries: how many times a failed task is retried. Losing a node does not use up a retry.
+        requeue: whether a task that is interrupted, as by preemption or a lost node, starts again
+            without using up a retry. If false, the interruption counts as a failed attempt.
         requeue_on: exit codes with which a task asks to be started again, after its `backoff` and
             without using up a retry.
         timeout: time limit of one attempt. The task then gets `stop.signal`, is killed after
@@ -128,9 +130,12 @@ class Job(Workload):
         preemptible: its tasks may be stopped for a higher priority, and start again later.
         gang: all tasks start together or not at all, and if one fails, all start again.
         schedule: when runs start automatically; a string is short for `schedule.cron`.
-        needs_end: for jobs in `needs`, the end to wait for in place of success: `any` or
-            `failure`, as in `{train: any}`.
+        needs_end: for jobs in `needs`, the end to wait for in place of success: `any`, `failure`
+            or `own_failure`, as in `{train: any}`. A run that was cancelled because of its own
+            needs counts as `failure`, but not as `own_failure`.
         needs_tasks: for jobs in `needs`, the only tasks to wait for, as in `{shards: "3,5-7"}`.
+        serial_group: a name. Your runs with the same group execute one at a time, oldest first,
+            across all jobs of the project.
         keep_runs: number of finished runs that are kept. The same number of failed runs is kept,
             however many others follow them.
         keep_for: how long a finished run is kept; the newest is kept regardless.
@@ -156,6 +161,7 @@ class Job(Workload):
     ] = None
     parallel: Annotated[int, whole(*limits_of("parallel"))] = default("job.parallel")
     retries: Annotated[int, whole(*limits_of("retries"))] = default("job.retries")
+    requeue: Switch = True
     requeue_on: tuple[Annotated[int, whole(1, 255)], ...] = ()
     backoff: Backoff = Backoff()
     timeout: PositiveDuration | None = None
@@ -163,10 +169,14 @@ class Job(Workload):
     preemptible: Switch = False
     gang: Switch = False
     schedule: JobSchedule | None = None
-    needs_end: dict[Name, Annotated[Literal["any", "failure"], choice("any", "failure")]] = Field(
-        default_factory=dict
-    )
+    needs_end: dict[
+        Name,
+        Annotated[
+            Literal["any", "failure", "own_failure"], choice("any", "failure", "own_failure")
+        ],
+    ] = Field(default_factory=dict)
     needs_tasks: dict[Name, Annotated[str, BeforeValidator(_tasks)]] = Field(default_factory=dict)
+    serial_group: Text | None = None
     keep_runs: Annotated[int, whole(*limits_of("keep_runs"))] = default("job.keep_runs")
     keep_for: Duration = default("job.keep_for_ms")
     temporary: Switch = False
@@ -246,6 +256,10 @@ class Job(Workload):
             names.append("TASK_INPUT")
         if self.needs:
             names.append("TASK_NEEDS")
+        if self.resources.exclusive:
+            names.append("TASK_CPUS")
+        if self.resources.all_memory:
+            names.append("TASK_MEMORY_MIB")
         names += _TASK_VARIABLES
         if self.gang:
             names += _GANG_VARIABLES

@@ -89,11 +89,16 @@ _FIELDS = (
     ("place.node", "place.node", _SAME),
     ("place.nodes", "place.nodes", _SET),
     ("place.exclude", "place.exclude", _SET),
+    ("place.partitions", "place.traits.partitions", _SET),
+    ("place.features", "place.traits.features", _SET),
+    ("place.gpu_type", "place.traits.gpu_type", _TEXT),
     ("resources.cpu", "place.cpu_millicores", _THOUSANDTHS),
     ("resources.memory", "place.memory_bytes", _BYTES),
     ("resources.devices", "place.devices", _DEVICES),
     ("resources.limit", "limit", _SAME),
     ("resources.pids", "pids", _SAME),
+    ("resources.exclusive", "place.exclusive", _SAME),
+    ("resources.all_memory", "place.all_memory", _SAME),
     ("ports", "place.ports", _PORTS),
     ("health.every", "health.every_ms", _MS),
     ("health.timeout", "health.timeout_ms", _MS),
@@ -182,7 +187,10 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
     spec.setdefault("health", None)
     if not spec["update"]["unready_first_ms"]:
         del spec["update"]["unready_first_ms"]  # As the core writes it.
-    for key in ("node", "nodes", "exclude"):
+    spec["place"]["traits"] = {
+        key: value for key, value in spec["place"]["traits"].items() if value
+    }
+    for key in ("node", "nodes", "exclude", "traits", "exclusive", "all_memory"):
         if not spec["place"][key]:
             del spec["place"][key]
     if spec["pids"] is None:

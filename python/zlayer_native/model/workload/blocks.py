@@ -22,6 +22,7 @@ from zlayer_native.model.workload.fields import (
     HeaderValue,
     IpAddress,
     LabelKey,
+    Line,
     LogFiles,
     LogSize,
     PositiveDuration,
@@ -29,6 +30,7 @@ from zlayer_native.model.workload.fields import (
     RestartsOrNever,
     Signal,
     Size,
+    Text,
     UrlPath,
     Words,
     decimal,
@@ -81,6 +83,11 @@ class Place(Block):
         node: id of the only node that it may run on.
         nodes: ids of the only nodes that it may run on; at most 1,000.
         exclude: ids of nodes that it never runs on; at most 1,000.
+        partitions: the node must be in one of these partitions. Its label `partition` lists them,
+            as in `gpu.long`.
+        features: the node must have each of these as the key or the value of a label; `a|b` accepts
+            either.
+        gpu_type: words of the node's GPU model, such as `a100` or `a100_80gb`.
     """
 
     affinity: Annotated[
@@ -92,6 +99,9 @@ class Place(Block):
     node: _NodeId | None = None
     nodes: tuple[_NodeId, ...] = ()
     exclude: tuple[_NodeId, ...] = ()
+    partitions: tuple[Line, ...] = ()
+    features: tuple[Text, ...] = ()
+    gpu_type: Line | None = None
 
 
 class Resources(Block):
@@ -106,6 +116,10 @@ class Resources(Block):
             limits are not enforced.
         pids: maximum number of processes and threads of a replica; further ones fail to start. It
             is enforced on the same nodes as `limit: hard`, and does not need that key.
+        exclusive: a task has its node to itself, with all cores and GPUs that services leave. `cpu`
+            and `devices` are then minimums. Only for jobs.
+        all_memory: a task gets all memory that services leave on its node. `memory` is then a
+            minimum. Only for jobs.
     """
 
     cpu: Cores = 0
@@ -113,6 +127,8 @@ class Resources(Block):
     devices: dict[Name, Devices] = Field(default_factory=dict)
     limit: Annotated[Literal["none", "hard"], choice("none", "hard")] = "none"
     pids: Annotated[int, whole(1, 4_194_304)] | None = None
+    exclusive: Switch = False
+    all_memory: Switch = False
 
 
 class Health(Block):

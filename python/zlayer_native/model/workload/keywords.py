@@ -105,6 +105,7 @@ class JobKeywords(TypedDict, total=False):
     )
     parallel: int | None
     retries: int | None
+    requeue: bool | None
     requeue_on: Sequence[Any] | None
     backoff: Mapping[str, Any] | BaseModel | None
     timeout: str | float | None
@@ -114,6 +115,7 @@ class JobKeywords(TypedDict, total=False):
     schedule: Mapping[str, Any] | BaseModel | str | None
     needs_end: Mapping[str, Any] | None
     needs_tasks: Mapping[str, Any] | None
+    serial_group: str | None
     keep_runs: int | None
     keep_for: str | float | None
     temporary: bool | None

@@ -27,6 +27,7 @@ OWN_KEYS = {
         "count", "each", "parallel", "retries", "requeue_on", "backoff", "timeout", "priority",
         "preemptible", "gang", "schedule", "needs_end", "needs_tasks", "keep_runs", "keep_for",
         "temporary", "keep_results_for", "outputs", "checkpoint", "interactive", "wait_for_reader",
+        "requeue", "serial_group",
     ),
     "service": (
         "replicas", "singleton", "attached", "aliases", "hostname", "publish", "health", "route",

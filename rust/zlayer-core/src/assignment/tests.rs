@@ -8,7 +8,7 @@ use super::{Assignment, Desired, HISTORY_MAX, NodeAssignments, Update, UpdateErr
 use crate::resources::Allocation;
 
 fn item(fence: u64) -> Assignment {
-    let grant = Allocation { node: 1_000, ports: vec![20_000], devices: Vec::new() };
+    let grant = Allocation { node: 1_000, ports: vec![20_000], devices: Vec::new(), share: None };
     Assignment {
         fence,
         service: 1,

@@ -26,7 +26,10 @@
 //! uses a new key, and gets it after its upgrade.
 
 use crate::desired::{DesiredItem, DesiredState};
-use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL, TASKS_LEVEL};
+use crate::job::{
+    HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, NeededEnd, QUEUE_RULES_LEVEL, RESULTS_LEVEL,
+    TASKS_LEVEL,
+};
 use crate::level_range::FeatureLevel;
 use crate::node::network_support::NETWORKS_LEVEL;
 use crate::record::KEEP_SERVING_LEVEL;
@@ -59,6 +62,7 @@ impl Spec {
             if self.place.affinity == Affinity::Auto { 6 } else { FIRST },
             if self.has_middlewares() { MIDDLEWARES_LEVEL } else { FIRST },
             if self.needs_tasks_level() { TASKS_LEVEL } else { FIRST },
+            if self.has_queue_rules() { QUEUE_RULES_LEVEL } else { FIRST },
         ])
     }
 
@@ -69,6 +73,18 @@ impl Spec {
         self.job.as_deref().is_some_and(uses_task_keys)
             || self.place.lists_nodes()
             || self.needs.len() > NEEDS_MAX
+    }
+
+    /// Whether the spec uses keys of [`QUEUE_RULES_LEVEL`]. Only servers act on those keys.
+    pub(super) fn has_queue_rules(&self) -> bool {
+        let has_job_rules = |job: &JobSpec| {
+            !job.requeue
+                || job.serial_group.is_some()
+                || job.needs_end.values().any(|end| *end == NeededEnd::OwnFailure)
+        };
+        self.job.as_deref().is_some_and(has_job_rules)
+            || self.place.is_sized_by_node()
+            || !self.place.traits.is_empty()
     }
 
     /// Return the feature level that a worker needs to run the spec. It ignores the keys that
@@ -215,8 +231,12 @@ fn demand_level(demand: &Demand) -> FeatureLevel {
         max_per_node: _,
         max_per_zone: _,
         node,
-        nodes: _, // Workers do not get these two: see `Spec::min_level`.
+        nodes: _, // Workers do not get this key or the next ones: see `Spec::min_level`.
         exclude: _,
+        traits: _,
+        exclusive: _,
+        all_memory: _,
+        is_task: _,
     } = demand;
     highest([
         if node.is_none() { FIRST } else { 5 },
@@ -258,13 +278,14 @@ fn update_level(update: &UpdatePolicy) -> FeatureLevel {
 }
 
 impl ServiceVerb {
-    /// Whether all nodes that store the job's record must have [`TASKS_LEVEL`], although any worker
-    /// could run its tasks.
-    pub fn needs_tasks_level(&self) -> bool {
+    /// Return the level that all nodes which store the record must have, if the verb uses features
+    /// that only servers act on. Any worker could still run the replicas.
+    pub fn servers_level(&self) -> Option<FeatureLevel> {
         match self {
-            Self::Apply { spec, .. } => spec.needs_tasks_level(),
-            Self::Job(JobVerb::CancelTasks { .. } | JobVerb::Requeue { .. }) => true,
-            _ => false,
+            Self::Apply { spec, .. } if spec.has_queue_rules() => Some(QUEUE_RULES_LEVEL),
+            Self::Apply { spec, .. } => spec.needs_tasks_level().then_some(TASKS_LEVEL),
+            Self::Job(JobVerb::CancelTasks { .. } | JobVerb::Requeue { .. }) => Some(TASKS_LEVEL),
+            _ => None,
         }
     }
 

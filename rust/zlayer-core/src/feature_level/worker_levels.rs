@@ -6,11 +6,14 @@
 
 use std::borrow::Cow;
 
+use zlayer_collections::SortedMap;
+
+use crate::job::NeededEnd;
 use crate::level_range::{ANNOUNCED_FROM, FeatureLevel, UNANNOUNCED_WORKER};
 use crate::node::container_support::{ContainerDemand, ContainerSupport};
 use crate::node::network_support::NETWORKS_LEVEL;
 use crate::record::Inventory;
-use crate::resources::{Affinity, Demand};
+use crate::resources::{Affinity, Allocation, Demand, NodeTraits};
 use crate::service::{Probe, Run, Spec};
 
 /// Level from which workers set `REPLICA_ADDRESS`.
@@ -84,6 +87,38 @@ impl Spec {
                 job.needs_tasks.clear();
             }
         }
+        if self.has_queue_rules() {
+            let Self { place, job, .. } = spec.to_mut();
+            place.traits = NodeTraits::default();
+            place.exclusive = false;
+            place.all_memory = false;
+            if let Some(job) = job {
+                job.requeue = true;
+                job.serial_group = None;
+                for end in job.needs_end.values_mut().filter(|end| **end == NeededEnd::OwnFailure) {
+                    *end = NeededEnd::Failure;
+                }
+            }
+        }
+        spec
+    }
+
+    /// Return [`Spec::for_workers`] for the node of a grant. A task whose size depends on its node
+    /// gets the granted amounts as its limits and in its variables. A node has at most one such
+    /// replica of a version, so the worker still needs only one spec for each version.
+    pub fn for_worker_of(&self, grant: &Allocation) -> Cow<'_, Self> {
+        let mut spec = self.for_workers();
+        if let Some(share) = &grant.share {
+            let Self { place, env, .. } = spec.to_mut();
+            place.cpu_millicores = share.cpu_millicores;
+            place.memory_bytes = share.memory_bytes;
+            if self.place.exclusive {
+                set_variable(env, "TASK_CPUS", share.cpu_millicores.div_ceil(1_000).into());
+            }
+            if self.place.all_memory {
+                set_variable(env, "TASK_MEMORY_MIB", share.memory_bytes >> 20);
+            }
+        }
         spec
     }
 
@@ -119,6 +154,20 @@ impl Spec {
         !self.env.contains_key("REPLICA_ADDRESS")
             && texts.any(|text| text.contains("${REPLICA_ADDRESS}"))
     }
+}
+
+/// Add a variable, and substitute it in the other values as a worker does with its own variables:
+/// `${NAME}` becomes the number, and `$${NAME}` becomes `${NAME}`.
+fn set_variable(env: &mut SortedMap<String, String>, name: &str, number: u64) {
+    let number = number.to_string();
+    let reference = format!("${{{name}}}");
+    let escaped = format!("${reference}");
+    for value in env.values_mut() {
+        let parts: Vec<_> =
+            value.split(&escaped).map(|part| part.replace(&reference, &number)).collect();
+        *value = parts.join(&reference);
+    }
+    env.insert(name.to_owned(), number);
 }
 
 #[cfg(test)]

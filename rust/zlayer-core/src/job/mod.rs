@@ -49,8 +49,8 @@ pub use results::{FileSample, LEFT_NAMES_MAX, LaneFiles, LeftFiles, RESULTS_LEVE
 pub use retry::RetryPolicy;
 pub use run::{GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
 pub use spec::{
-    COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX, RESUME_LEVEL,
-    TASKS_LEVEL,
+    COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX, QUEUE_RULES_LEVEL,
+    RESUME_LEVEL, TASKS_LEVEL,
 };
 pub use step::{Firing, JobStep, NewLane, OWNERS_LEVEL};
 pub use timeline::{TaskTimes, Timeline};

@@ -7,9 +7,11 @@ use zlayer_collections::SortedMap;
 
 use super::history::History;
 use super::lane::Lane;
+use super::retry::RetryPolicy;
 use super::run::{Halt, RunRecord, RunState};
 use super::spec::JobSpec;
 use super::step::Firing;
+use crate::record::NodeId;
 use crate::schedule::Overlap;
 use crate::time::UnixMs;
 
@@ -129,11 +131,11 @@ impl JobRecord {
 
     /// Put the tasks of a lost replica back into their run. `lane` has the replica's tasks, and
     /// `fence` identifies the replica.
-    pub fn take_back(&mut self, lane: &Lane, fence: u64) {
+    pub fn take_back(&mut self, lane: &Lane, node: NodeId, fence: u64, policy: &RetryPolicy) {
         for range in &lane.tasks {
             if let Some(run) = self.run_mut(lane.run) {
-                run.record_loss(range.tasks());
-                run.lose(range.tasks(), fence);
+                run.record_loss(range.tasks(), policy);
+                run.lose(range.tasks(), node, fence, policy);
             }
         }
     }

@@ -18,12 +18,13 @@ impl RunRecord {
         self.timeline.as_ref().map_or(0, |timeline| timeline.restarts_of(index))
     }
 
-    /// Record the times of tasks that have ended, and count a restart for each interrupted task.
+    /// Record the times of tasks that have ended, and count a restart for each requeued task.
     pub(crate) fn record_end_times(
         &mut self,
         tasks: Tasks,
         outcome: &TaskOutcome,
         node: NodeId,
+        policy: &RetryPolicy,
         at_ms: UnixMs,
     ) {
         if outcome.end == TaskEnd::Succeeded && !self.keeps_finished_times() {
@@ -37,7 +38,10 @@ impl RunRecord {
             if outcome.end.has_run() || busy_ms > 0 {
                 timeline.begin(index, node, at_ms);
             }
-            if timeline.end(index, Some(at_ms), busy_ms) && outcome.end == TaskEnd::Interrupted {
+            if timeline.end(index, Some(at_ms), busy_ms)
+                && outcome.end == TaskEnd::Interrupted
+                && policy.requeues
+            {
                 self.count_restart(index);
             }
         }
@@ -45,9 +49,11 @@ impl RunRecord {
 
     /// Record that the replica that had these tasks was lost. Only the task that was running counts
     /// as restarted.
-    pub(super) fn record_loss(&mut self, tasks: Tasks) {
+    pub(super) fn record_loss(&mut self, tasks: Tasks, policy: &RetryPolicy) {
         if self.timeline.as_mut().is_some_and(|timeline| timeline.end(tasks.first, None, 0)) {
-            self.count_restart(tasks.first);
+            if policy.requeues {
+                self.count_restart(tasks.first);
+            }
             self.trim_timeline(tasks, &TaskEnd::Interrupted);
         }
     }

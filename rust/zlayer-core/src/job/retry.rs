@@ -5,6 +5,8 @@
 pub struct RetryPolicy {
     /// Maximum number of retries.
     pub retries: u32,
+    /// Whether an interrupted task starts again without using a retry.
+    pub requeues: bool,
     /// Delay before the first retry, in milliseconds.
     pub delay_ms: u64,
     /// Factor of the delay after each further failure, thousandths.

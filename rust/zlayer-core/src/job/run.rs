@@ -15,6 +15,7 @@ use super::results::Results;
 use super::retry::RetryPolicy;
 use super::timeline::Timeline;
 use crate::record::NodeId;
+use crate::resources::Amounts;
 use crate::time::UnixMs;
 use crate::workload::needs::{Needs, NeedsState};
 use crate::workload::stop_cause::StopCause;
@@ -106,6 +107,10 @@ pub struct RunRecord {
     /// their tasks.
     #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
     pub requeued: SortedSet<u64>,
+    /// The resources of the run's newest replica, if they depend on its node. This field needs
+    /// [`super::QUEUE_RULES_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub granted: Option<Box<Amounts>>,
 }
 
 /// The lane that an outcome comes from. A lane is a replica of a job, which runs tasks one after
@@ -242,6 +247,7 @@ impl RunRecord {
             timeline: None,
             cancelled: IndexSet::default(),
             requeued: SortedSet::new(),
+            granted: None,
         }
     }
 
@@ -328,19 +334,43 @@ impl RunRecord {
                 self.history.iter_mut().for_each(|history| history.add_success(tasks, node));
             }
             (None, None) if *end == TaskEnd::Returned => self.pending.put_back(tasks, UnixMs(0)),
-            (_, None) => self.lose(tasks, fence),
+            (_, None) => self.lose(tasks, node, fence, policy),
         }
     }
 
-    /// Take back tasks that will get no outcome, without using a retry. They may have started in
-    /// the replica that `fence` identifies.
-    pub fn lose(&mut self, tasks: Tasks, fence: u64) {
+    /// Take back tasks that will get no outcome. They may have started in the replica that `fence`
+    /// identifies. This uses a retry only if the policy forbids requeues.
+    pub fn lose(&mut self, tasks: Tasks, node: NodeId, fence: u64, policy: &RetryPolicy) {
         if let Some(gang) = &mut self.gang {
             gang.is_lost = true;
             return;
         }
-        self.pending.put_back(tasks, UnixMs(0));
+        if self.survives_interruption(tasks, policy) {
+            self.pending.put_back(tasks, UnixMs(0));
+        } else if !self.fail_interrupted(tasks, node, policy) {
+            self.history.iter_mut().for_each(|history| history.pasts.set(tasks, None));
+            return;
+        }
         self.history.iter_mut().for_each(|history| history.add_interruption(tasks, fence));
+    }
+
+    /// Whether interrupted tasks become pending again. Cancelled tasks always do, so that they end
+    /// as cancelled and not as failed.
+    fn survives_interruption(&self, tasks: Tasks, policy: &RetryPolicy) -> bool {
+        policy.requeues
+            || self.halt == Some(Halt::Cancelled)
+            || self.cancelled.contains(tasks.first)
+    }
+
+    /// Count an interruption as a failed attempt, and return whether a retry follows. The node is
+    /// not blamed, and there is no back-off.
+    fn fail_interrupted(&mut self, tasks: Tasks, node: NodeId, policy: &RetryPolicy) -> bool {
+        let Tasks { first: task, attempt, .. } = tasks;
+        let failure = FailedAttempt { end: TaskEnd::Interrupted, task, attempt, node };
+        let past = self.history.as_ref().and_then(|history| history.pasts.get(task));
+        let excused = past.map_or(0, |past| past.excused);
+        let at_once = RetryPolicy { delay_ms: 0, ..*policy };
+        self.fail(tasks, excused, &failure, &at_once, UnixMs(0)).is_some()
     }
 
     /// Record the failure of a gang's member. Later failures usually result from the first, unless
@@ -457,9 +487,15 @@ impl RunRecord {
             self.gang.clone()
         {
             let all_tasks = Tasks { first: 0, count: self.count, attempt };
-            match failure.filter(|_| !is_lost) {
+            let is_requeued = self.survives_interruption(all_tasks, policy);
+            match failure.filter(|_| !is_lost || !is_requeued) {
                 _ if finished == self.count => self.succeeded = self.count,
                 Some(failure) => _ = self.fail(all_tasks, 0, &failure, policy, at_ms),
+                None if !is_requeued => {
+                    let first_member = self.traces.iter().rfind(|trace| trace.span.0 == 0);
+                    let node = first_member.map_or(0, |trace| trace.node);
+                    self.fail_interrupted(all_tasks, node, policy);
+                }
                 None => {
                     self.pending.put_back(all_tasks, ready_ms.unwrap_or_default());
                     if let (Some(timeline), None) = (&mut self.timeline, &self.halt) {

@@ -36,6 +36,13 @@ pub const RESUME_LEVEL: FeatureLevel = 6;
 /// `requeue_on` and `needs_tasks`.
 pub const TASKS_LEVEL: FeatureLevel = 7;
 
+/// Feature level that introduced partitions and features, whole nodes, `requeue`, `serial_group`
+/// and [`NeededEnd::OwnFailure`].
+pub const QUEUE_RULES_LEVEL: FeatureLevel = 8;
+
+/// Maximum number of characters in `serial_group`, the same as in the name of a batch script.
+const SERIAL_GROUP_MAX: usize = 200;
+
 /// Maximum number of exit codes in `requeue_on`.
 const REQUEUE_CODES_MAX: usize = 16;
 
@@ -114,6 +121,14 @@ pub struct JobSpec {
     /// Not sent to workers.
     #[serde(skip_serializing_if = "SortedMap::is_empty")]
     pub needs_tasks: SortedMap<String, Vec<[u32; 2]>>,
+    /// Whether an interrupted task starts again without using a retry. If false, the interruption
+    /// is a failed attempt. Not sent to workers.
+    #[serde(skip_serializing_if = "Clone::clone")]
+    pub requeue: bool,
+    /// One owner's runs with the same group execute one at a time, oldest first, across all jobs of
+    /// the project. Not sent to workers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serial_group: Option<String>,
 }
 
 /// How a needed run has to end, if not with success.
@@ -125,6 +140,8 @@ pub enum NeededEnd {
     Any,
     /// The run has to fail or be cancelled.
     Failure,
+    /// The run has to fail or be cancelled, but not because its own needs can never be met.
+    OwnFailure,
 }
 
 impl Default for JobSpec {
@@ -151,6 +168,8 @@ impl Default for JobSpec {
             only: None,
             requeue_on: Vec::new(),
             needs_tasks: SortedMap::new(),
+            requeue: true,
+            serial_group: None,
         }
     }
 }
@@ -197,8 +216,10 @@ impl JobSpec {
             outputs,
             checkpoint,
             only,
-            requeue_on: _, // Not for workers either, nor is the next key.
+            requeue_on: _, // Not for workers either, nor are the next keys.
             needs_tasks: _,
+            requeue: _,
+            serial_group: _,
         } = self;
         if !needs_end.is_empty() {
             return 6;
@@ -262,6 +283,21 @@ impl JobSpec {
         }
         if self.interactive && !codes.is_empty() {
             return invalid("requeue_on", "an interactive task is never started again");
+        }
+        if !self.requeue && !codes.is_empty() {
+            return invalid(
+                "requeue_on",
+                "can't be used with requeue: false; remove one of the two",
+            );
+        }
+        if let Some(group) = &self.serial_group
+            && (!(1..=SERIAL_GROUP_MAX).contains(&group.chars().count())
+                || group.contains(char::is_control))
+        {
+            return invalid(
+                "serial_group",
+                &format!("one line of 1 to {SERIAL_GROUP_MAX} characters"),
+            );
         }
         if self.needs_tasks.values().map(Vec::len).sum::<usize>() > JOB_NEEDS_MAX {
             return invalid("needs_tasks", &format!("at most {JOB_NEEDS_MAX} ranges in all"));

@@ -14,6 +14,20 @@ pub struct Allocation {
     pub ports: Vec<u16>,
     /// Devices in the order of the demand.
     pub devices: Vec<DeviceGrant>,
+    /// The CPU and memory of a task whose size depends on its node; otherwise those of the demand
+    /// apply. Requires feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<Box<NodeShare>>,
+}
+
+/// The CPU and memory that a replica holds on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodeShare {
+    /// Thousandths of a core.
+    pub cpu_millicores: u32,
+    /// Memory in bytes.
+    pub memory_bytes: u64,
 }
 
 /// A device, or a share of one.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use zlayer_collections::SortedMap;
 
+use super::allocation::Allocation;
 use super::demand::Demand;
 
 /// Amounts of CPU, memory and devices.
@@ -30,6 +31,11 @@ impl Amounts {
                 .map(|device| (device.kind.clone(), times(device.thousandths.into())))
                 .collect(),
         }
+    }
+
+    /// Return the resources that one replica holds.
+    pub fn for_grant(demand: &Demand, grant: &Allocation) -> Self {
+        Self::for_replicas(&demand.as_granted(grant), 1)
     }
 
     /// Return the thousandths of devices of a kind.

@@ -1,8 +1,13 @@
 //! What one replica of a service needs of a node.
 
+use std::borrow::Cow;
+use std::ops::Not;
+
 use serde::{Deserialize, Serialize};
 use zlayer_collections::SortedSet;
 
+use super::allocation::{Allocation, NodeShare};
+use super::node_traits::NodeTraits;
 use crate::names::labels::{KEY_RULE, NAME_RULE, is_label_key, is_name};
 use crate::node::container_support::ContainerDemand;
 use crate::record::NodeId;
@@ -74,6 +79,30 @@ pub struct Demand {
     /// Ids of the nodes that the replica is never placed on.
     #[serde(skip_serializing_if = "SortedSet::is_empty")]
     pub exclude: SortedSet<NodeId>,
+    /// Partitions, features and GPU type of the node. This field and the next two require feature
+    /// level 8, and are not sent to workers.
+    #[serde(skip_serializing_if = "NodeTraits::is_empty")]
+    pub traits: NodeTraits,
+    /// The task shares its node with no other task that reserves resources, and gets all whole
+    /// cores and GPUs that services leave. The amounts of this demand are minimums.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub exclusive: bool,
+    /// The task gets all memory that services leave on its node, and at least `memory_bytes`.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub all_memory: bool,
+    /// Whether the demand belongs to a job. It is never stored: the version's record fills it in.
+    #[serde(skip)]
+    pub is_task: TaskMarker,
+}
+
+/// Marks the demand of a job. It is derived from the rest of the spec, so comparisons ignore it.
+#[derive(Debug, Clone, Copy, Default, Eq)]
+pub struct TaskMarker(pub bool);
+
+impl PartialEq for TaskMarker {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// Preference among suitable nodes.
@@ -148,6 +177,35 @@ impl Demand {
         !self.nodes.is_empty() || !self.exclude.is_empty()
     }
 
+    /// Whether the amounts that a task gets depend on the size of its node.
+    pub fn is_sized_by_node(&self) -> bool {
+        self.exclusive || self.all_memory
+    }
+
+    /// Return the CPU and memory that a replica with this demand and this grant holds.
+    pub fn share(&self, grant: &Allocation) -> NodeShare {
+        let Self { cpu_millicores, memory_bytes, .. } = *self;
+        grant.share.as_deref().copied().unwrap_or(NodeShare { cpu_millicores, memory_bytes })
+    }
+
+    /// Return the demand with the amounts that a replica was granted in place of the minimums.
+    pub fn as_granted(&self, grant: &Allocation) -> Cow<'_, Self> {
+        let Some(&NodeShare { cpu_millicores, memory_bytes }) = grant.share.as_deref() else {
+            return Cow::Borrowed(self);
+        };
+        let by_kind = grant.devices.chunk_by(|device, next| device.kind == next.kind);
+        let devices = by_kind.map(|devices| DeviceDemand {
+            kind: devices[0].kind.clone(),
+            thousandths: devices.iter().map(|device| device.thousandths).sum(),
+        });
+        Cow::Owned(Self {
+            cpu_millicores,
+            memory_bytes,
+            devices: devices.collect(),
+            ..self.clone()
+        })
+    }
+
     /// Check the shape of the demand.
     ///
     /// # Errors
@@ -177,6 +235,9 @@ impl Demand {
         }
         if let Some(id) = self.node.iter().chain(&self.nodes).find(|id| self.exclude.contains(id)) {
             return error("exclude", format!("node {id} is also asked for: remove one of the two"));
+        }
+        if let Some((field, reason)) = self.traits.problem() {
+            return error(field, reason);
         }
         self.check_devices()?;
         self.check_ports()
@@ -250,6 +311,8 @@ impl Demand {
     pub fn covers(&self, other: &Self) -> bool {
         self.cpu_millicores >= other.cpu_millicores
             && self.memory_bytes >= other.memory_bytes
+            && (self.exclusive || !other.exclusive)
+            && (self.all_memory || !other.all_memory)
             && other.devices.iter().all(|device| self.device(&device.kind) >= device.thousandths)
     }
 
@@ -273,6 +336,10 @@ impl Demand {
             node,
             nodes,
             exclude,
+            traits,
+            exclusive: _,
+            all_memory: _,
+            is_task: _,
         } = other;
         self.covers(other)
             && (*max_per_node, *max_per_zone) == (0, 0)
@@ -282,6 +349,7 @@ impl Demand {
             && (node.is_none() || self.node == *node)
             && (nodes.is_empty() || self.nodes == *nodes)
             && exclude.is_subset(&self.exclude)
+            && (traits.is_empty() || self.traits == *traits)
             && (&self.attached, &self.os, &self.arch, &self.selector)
                 == (attached, os, arch, selector)
     }

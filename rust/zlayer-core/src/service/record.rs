@@ -109,6 +109,7 @@ pub enum Intent {
 #[serde(deny_unknown_fields)]
 pub struct VersionRecord {
     /// The declaration.
+    #[serde(deserialize_with = "read_spec")]
     pub spec: Spec,
     /// Time at which the version was declared.
     pub at_ms: UnixMs,
@@ -121,6 +122,13 @@ pub struct VersionRecord {
     /// The version's message and git commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
+}
+
+/// Read a version's spec, and fill in the marker that is not stored.
+fn read_spec<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Spec, D::Error> {
+    let mut spec = Spec::deserialize(deserializer)?;
+    spec.place.is_task.0 = spec.is_job();
+    Ok(spec)
 }
 
 /// A numbered position in a service, which successive replicas fill.

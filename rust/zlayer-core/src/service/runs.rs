@@ -12,6 +12,7 @@ use crate::job::{
     UNFINISHED_RUNS_MAX,
 };
 use crate::names::qualified::local_name;
+use crate::resources::Amounts;
 use crate::time::UnixMs;
 
 use super::error::{ServiceError, invalid};
@@ -21,6 +22,15 @@ impl ServiceRecord {
     /// Return the job settings of the newest version; none for a service.
     pub fn job_spec(&self) -> Option<&JobSpec> {
         self.versions.get(&self.rollout.target())?.spec.job.as_deref()
+    }
+
+    /// Return the Slurm name of a version that `sbatch` submitted; none for any other. `sbatch`
+    /// names a job by its number, and stores the Slurm name as the version's message.
+    pub fn script_name(&self, version: u64) -> Option<&str> {
+        let version = self.versions.get(&version)?;
+        let name = &version.note.as_ref()?.message;
+        let is_numbered = local_name(&self.name).bytes().all(|byte| byte.is_ascii_digit());
+        (is_numbered && version.spec.job.as_ref()?.temporary && !name.is_empty()).then_some(name)
     }
 
     /// Return the owner of a run: the user who requested it, or who declared the schedule.
@@ -75,7 +85,10 @@ impl ServiceRecord {
     fn hold_new_run(&mut self) {
         if let Some(run) = self.job.as_mut().and_then(|job| job.runs.values_mut().next_back())
             && run.needs.is_none()
-            && self.versions.get(&run.version).is_some_and(|version| !version.spec.needs.is_empty())
+            && self
+                .versions
+                .get(&run.version)
+                .is_some_and(|version| version.spec.has_dependencies())
         {
             Arc::make_mut(run).needs = Some(Box::default());
         }
@@ -274,7 +287,7 @@ impl ServiceRecord {
             if let (Some(history), Some(checkpoint)) = (&mut run.history, &outcome.checkpoint) {
                 history.checkpoints.insert(tasks.first, Arc::new(checkpoint.clone()));
             }
-            run.record_end_times(tasks, outcome, node, at_ms);
+            run.record_end_times(tasks, outcome, node, &policy, at_ms);
             if is_requeued {
                 run.requeue(tasks, &outcome.end, place, &policy, at_ms);
             } else {
@@ -381,6 +394,13 @@ impl ServiceRecord {
                 return invalid("step", format!("slot {slot} has no new replica"));
             };
             replica.lane = Some(Box::new(lane));
+            if replica.grant.share.is_some()
+                && let Some(version) = self.versions.get(&replica.version)
+                && let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(*run))
+            {
+                let granted = Amounts::for_grant(&version.spec.place, &replica.grant);
+                run.granted = Some(Box::new(granted));
+            }
         }
         for slot in &step.recall {
             let replicas = self.slots.get_mut(slot).into_iter().flat_map(|slot| &mut slot.replicas);

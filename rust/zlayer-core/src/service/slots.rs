@@ -259,12 +259,14 @@ impl ServiceRecord {
             self.slots.clear(); // Frees the map's last node: finished jobs are kept by the thousand.
         }
         self.record_former(slot, &replica);
-        if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
-            job.take_back(lane, fence);
+        if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane)
+            && let Some(version) = self.versions.get(&replica.version)
+        {
+            job.take_back(lane, replica.grant.node, fence, &version.spec.retry_policy());
             // Another start of an interactive task would have no caller.
-            let spec =
-                self.versions.get(&replica.version).and_then(|version| version.spec.job.as_ref());
-            if spec.is_some_and(|spec| spec.interactive) && !lane.tasks.is_empty() {
+            if version.spec.job.as_ref().is_some_and(|spec| spec.interactive)
+                && !lane.tasks.is_empty()
+            {
                 job.cancel(|number, _| number == lane.run);
             }
         }

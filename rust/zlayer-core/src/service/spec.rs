@@ -267,12 +267,30 @@ impl Spec {
             return;
         }
         self.kind = Kind::Job;
+        self.place.is_task.0 = true;
+        // Without a minimum, such a task would start on a node whose services leave nothing.
+        if self.place.exclusive && self.place.cpu_millicores == 0 {
+            self.place.cpu_millicores = 1_000;
+        }
+        if self.place.all_memory && self.place.memory_bytes == 0 {
+            self.place.memory_bytes = 1 << 20;
+        }
         let ports = &mut self.place.ports;
         if self.job.get_or_insert_default().gang
             && ports.iter().all(|port| port.name != MASTER_PORT)
         {
             ports.push(PortDemand { name: MASTER_PORT.to_owned(), port: 0 });
         }
+    }
+
+    /// Return the job's serial group, if it has one.
+    pub fn serial_group(&self) -> Option<&str> {
+        self.job.as_ref()?.serial_group.as_deref()
+    }
+
+    /// Whether the spec may have to wait for other work: its `needs`, or its serial group.
+    pub fn has_dependencies(&self) -> bool {
+        !self.needs.is_empty() || self.serial_group().is_some()
     }
 
     /// Return the tasks to which a request limits the run of this declaration.
@@ -290,7 +308,9 @@ impl Spec {
     pub fn retry_policy(&self) -> RetryPolicy {
         let Restart { delay_ms, factor_thousandths, max_delay_ms, .. } = self.restart;
         let retries = self.job.as_ref().map_or(0, |job| job.retries);
-        RetryPolicy { retries, delay_ms, factor_thousandths, max_delay_ms }
+        // An interrupted interactive task does not fail, because its run is cancelled.
+        let requeues = self.job.as_ref().is_none_or(|job| job.requeue || job.interactive);
+        RetryPolicy { retries, requeues, delay_ms, factor_thousandths, max_delay_ms }
     }
 
     /// Return the hash and the size of each file that the servers store for the spec: its artifact,

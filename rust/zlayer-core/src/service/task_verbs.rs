@@ -54,6 +54,12 @@ impl ServiceRecord {
         if self.spec(run.version)?.job.as_ref().is_some_and(|job| job.interactive) {
             return invalid("run", "an interactive task is never started again: cancel it");
         }
+        if !self.spec(run.version)?.retry_policy().requeues {
+            return invalid(
+                "run",
+                format!("{name} has requeue: false; cancel the run, and then retry it"),
+            );
+        }
         if run.ended_ms.is_some() || run.halt.is_some() {
             let reason =
                 format!("run {number} of {name} starts no more tasks: retry or trigger it");

@@ -26,7 +26,7 @@ fn service(wanted: u32) -> ServiceRecord {
 }
 
 fn grant() -> Allocation {
-    Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new() }
+    Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new(), share: None }
 }
 
 #[test]

@@ -73,7 +73,13 @@ impl ServiceRecord {
 
     /// Return how the run of a job that a version needs has to end; none if it has to succeed.
     pub fn needed_end(&self, version: u64, name: &str) -> Option<NeededEnd> {
-        self.spec(version).ok()?.job.as_ref()?.needs_end.get(name).copied()
+        match *self.spec(version).ok()?.job.as_ref()?.needs_end.get(name)? {
+            // `sbatch` stores `afternotok` as `failure`, which servers of every level accept.
+            NeededEnd::Failure if self.script_name(version).is_some() => {
+                Some(NeededEnd::OwnFailure)
+            }
+            end => Some(end),
+        }
     }
 
     /// Return the tasks of a job that a version needs; none if it needs the whole run.

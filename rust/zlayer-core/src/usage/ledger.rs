@@ -124,17 +124,24 @@ impl AccountRecord {
     }
 }
 
-/// Return what the replicas of a service hold, for each version and run.
+/// Return what the replicas of a service hold. An account may appear several times.
 pub fn holdings(service: &ServiceRecord) -> impl Iterator<Item = (Account, Amounts)> {
     let mut counts: SortedMap<(u64, u64), u32> = SortedMap::new();
+    let mut sized_by_node = Vec::new();
     for (_, replica) in service.replicas() {
         let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
-        *counts.entry((replica.version, run)).or_default() += 1;
+        if replica.grant.share.is_none() {
+            *counts.entry((replica.version, run)).or_default() += 1;
+        } else if let Ok(spec) = service.spec(replica.version) {
+            let account = Account::charged_for(service, replica.version, run);
+            sized_by_node.push((account, Amounts::for_grant(&spec.place, &replica.grant)));
+        }
     }
-    counts.into_iter().filter_map(|((version, run), count)| {
+    let counted = counts.into_iter().filter_map(|((version, run), count)| {
         let held = Amounts::for_replicas(&service.spec(version).ok()?.place, count);
         (!held.is_empty()).then(|| (Account::charged_for(service, version, run), held))
-    })
+    });
+    counted.chain(sized_by_node)
 }
 
 impl Ledger {

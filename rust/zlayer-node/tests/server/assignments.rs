@@ -78,7 +78,7 @@ impl<'a> Service<'a> {
         for (slot, node) in slots {
             self.last_fence += 1;
             step.forget.extend(self.slots.insert(slot, (node, self.last_fence)).map(|old| old.1));
-            let grant = Allocation { node, ports: Vec::new(), devices: Vec::new() };
+            let grant = Allocation { node, ports: Vec::new(), devices: Vec::new(), share: None };
             step.start.push(NewReplica { slot, version: 1, grant });
         }
         let change = Command::ChangeService {

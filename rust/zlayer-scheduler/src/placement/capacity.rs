@@ -1,5 +1,7 @@
 //! Checks whether work could fit on the fleet's total capacity, regardless of current use.
 
+use std::borrow::Cow;
+
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Amounts, Demand, ServiceId};
@@ -17,6 +19,17 @@ impl Fleet {
             }
         }
         sum
+    }
+
+    /// Return the amounts that a task would get on each node that could run it, available or not.
+    pub(crate) fn sizes<'a>(&self, demand: &'a Demand) -> Vec<(NodeId, Cow<'a, Demand>)> {
+        let classes = self.classes.iter().filter(|class| class.key.lacks(demand).is_none());
+        classes
+            .flat_map(|class| &class.members)
+            .map(|(id, index)| (*id, &self.entries[*index as usize].room))
+            .filter(|(id, room)| demand.allows(*id) && room.places_if_empty(demand) > 0)
+            .map(|(id, room)| (id, room.sized(demand)))
+            .collect()
     }
 
     /// Whether all resources of a grant are free on its node.

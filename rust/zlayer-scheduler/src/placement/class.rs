@@ -62,6 +62,9 @@ impl ClassKey {
             let has = self.labels.get(&unmet.key).cloned();
             return Some(PlacementReason::Label { wants: unmet.to_string(), has });
         }
+        if let Some((wants, has)) = demand.traits.unmet(&self.labels) {
+            return Some(PlacementReason::Label { wants, has: has.cloned() });
+        }
         let wants = demand.feature_level;
         let has = self.feature_level;
         if wants > has {

@@ -2,7 +2,7 @@
 
 use zlayer_collections::SortedMap;
 use zlayer_core::node::container_support::ContainerDemand;
-use zlayer_core::resources::Demand;
+use zlayer_core::resources::{Demand, NodeTraits};
 
 use super::class::Class;
 
@@ -16,6 +16,7 @@ struct FilterKey {
     os: String,
     arch: String,
     selector: String,
+    traits: NodeTraits,
     over: String,
     feature_level: u32,
     container: ContainerDemand,
@@ -70,6 +71,7 @@ impl Filters {
             os: demand.os.clone(),
             arch: demand.arch.clone(),
             selector: demand.selector.to_string(),
+            traits: demand.traits.clone(),
             over: demand.over.clone(),
             feature_level: demand.feature_level,
             container: demand.container.clone(),

@@ -111,6 +111,8 @@ pub enum PlacementReason {
         /// largest free share.
         free: u32,
     },
+    /// The task wants the node for itself and other tasks run there, or the other way round.
+    Exclusive,
     /// A fixed port is in use.
     Port {
         /// The port.
@@ -180,6 +182,7 @@ impl PlacementReason {
                 | Self::Cpu { .. }
                 | Self::Memory { .. }
                 | Self::Device { .. }
+                | Self::Exclusive
                 | Self::Port { .. }
                 | Self::PortRange { .. }
         )
@@ -210,7 +213,7 @@ impl PlacementReason {
             Self::Pinned { .. } => ReasonKind::Pinned,
             Self::Excluded => ReasonKind::Excluded,
             Self::RecentlyFailed { .. } => ReasonKind::RecentlyFailed,
-            Self::Cpu { .. } => ReasonKind::Cpu,
+            Self::Cpu { .. } | Self::Exclusive => ReasonKind::Cpu,
             Self::Memory { .. } => ReasonKind::Memory,
             Self::Device { .. } => ReasonKind::Device,
             Self::Port { .. } => ReasonKind::Port,
@@ -265,6 +268,7 @@ impl fmt::Display for PlacementReason {
             Self::Device { kind, wants, free } => {
                 write!(f, "{kind}: wants {}, {has} {}", Thousandths(*wants), Thousandths(*free))
             }
+            Self::Exclusive => f.write_str("exclusive: the node is in use"),
             Self::Port { port } => write!(f, "port {port} is in use"),
             Self::PortRange { wants, free } => write!(f, "ports: wants {wants}, {has} {free}"),
             Self::MaxPerNode { max } => write!(f, "max per node: has {max}"),

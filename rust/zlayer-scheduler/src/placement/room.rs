@@ -1,8 +1,10 @@
 //! Resource accounting for one node: its capacity, and how much of it is granted.
 
+mod whole_node;
+
 use zlayer_core::record::{Device, NodeId, PortRange};
 use zlayer_core::resources::{
-    Allocation, Amounts, Demand, DeviceDemand, DeviceGrant, WHOLE_DEVICE,
+    Allocation, Amounts, Demand, DeviceDemand, DeviceGrant, NodeShare, WHOLE_DEVICE,
 };
 
 use super::load_tree::Bound;
@@ -26,12 +28,25 @@ pub(super) struct NodeResources {
     /// immediately.
     next_port: u16,
     replicas: u32,
+    /// The part of the grants that belongs to jobs.
+    tasks: TaskUsage,
+}
+
+/// What the tasks that reserve resources hold on one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct TaskUsage {
+    count: u64,
+    /// Number of these tasks that are exclusive.
+    exclusive: u64,
+    cpu: u64,
+    memory: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct DeviceUsage {
     device: Device,
     used: u32,
+    used_by_tasks: u32,
     present: bool,
 }
 
@@ -58,6 +73,7 @@ impl NodeResources {
             ports_used: Vec::new(),
             next_port: node.ports.first,
             replicas: 0,
+            tasks: TaskUsage::default(),
         };
         room.set_capacity(node);
         room
@@ -79,7 +95,7 @@ impl NodeResources {
                 held.present = true;
             } else {
                 let device = device.clone();
-                self.devices.push(DeviceUsage { device, used: 0, present: true });
+                self.devices.push(DeviceUsage { device, used: 0, used_by_tasks: 0, present: true });
             }
         }
         self.devices.retain(|held| held.present || held.used > 0);
@@ -100,6 +116,7 @@ impl NodeResources {
             .devices
             .iter()
             .find_map(|wanted| self.lacks_device(wanted))
+            .or_else(|| self.conflict_with_tasks(demand))
             .or_else(|| self.lacks_port(demand))
     }
 
@@ -164,9 +181,13 @@ impl NodeResources {
         self.cpu_used = 0;
         self.memory_used = 0;
         self.replicas = 0;
+        self.tasks = TaskUsage::default();
         self.ports_used.clear();
         self.devices.retain(|held| held.present);
-        self.devices.iter_mut().for_each(|held| held.used = 0);
+        for held in &mut self.devices {
+            held.used = 0;
+            held.used_by_tasks = 0;
+        }
     }
 
     fn lacks_device(&self, wanted: &DeviceDemand) -> Option<PlacementReason> {
@@ -217,8 +238,10 @@ impl NodeResources {
                 .iter()
                 .any(|device| device.is_device_of(wanted) && device.free() < wanted.thousandths)
         };
-        self.free_cpu() >= demand.cpu_millicores
-            && self.free_memory() >= demand.memory_bytes
+        let share = demand.share(grant);
+        self.free_cpu() >= share.cpu_millicores
+            && self.free_memory() >= share.memory_bytes
+            && self.conflict_with_tasks(demand).is_none()
             && !grant.devices.iter().any(is_taken)
             && !grant.ports.iter().any(|port| self.is_used(*port))
     }
@@ -246,7 +269,8 @@ impl NodeResources {
         let by_amounts = times(self.cpu.into(), demand.cpu_millicores.into())
             .min(times(self.memory, demand.memory_bytes))
             .min(times(self.range.len() as u64, demand.range_ports() as u64));
-        by_devices.chain(by_fixed_ports).fold(by_amounts, u64::min)
+        let by_whole_node = demand.is_sized_by_node().then_some(1);
+        by_devices.chain(by_fixed_ports).chain(by_whole_node).fold(by_amounts, u64::min)
     }
 
     fn free_cpu(&self) -> u32 {
@@ -263,10 +287,14 @@ impl NodeResources {
 
     /// Grant the resources of a demand. The caller must have checked that it fits.
     pub(super) fn take(&mut self, node: NodeId, demand: &Demand) -> Allocation {
+        let demand = &*self.sized(demand);
+        let Demand { cpu_millicores, memory_bytes, .. } = *demand;
+        let share =
+            demand.is_sized_by_node().then(|| Box::new(NodeShare { cpu_millicores, memory_bytes }));
         let devices = demand.devices.iter().flat_map(|wanted| self.choose(wanted)).collect();
         let fixed: Vec<u16> = demand.ports.iter().map(|port| port.port).collect();
         let ports = fixed.iter().map(|port| self.choose_port(*port, &fixed)).collect();
-        let grant = Allocation { node, ports, devices };
+        let grant = Allocation { node, ports, devices, share };
         // `choose_port` has already marked the ports as used, so that each choice sees the previous
         // ones.
         self.hold_amounts(demand, &grant);
@@ -282,27 +310,36 @@ impl NodeResources {
     }
 
     fn hold_amounts(&mut self, demand: &Demand, grant: &Allocation) {
-        self.cpu_used += u64::from(demand.cpu_millicores);
-        self.memory_used += demand.memory_bytes;
+        let share = demand.share(grant);
+        self.cpu_used += u64::from(share.cpu_millicores);
+        self.memory_used += share.memory_bytes;
         self.replicas += 1;
         for held in &grant.devices {
             if let Some(room) = self.devices.iter_mut().find(|room| room.is_device_of(held)) {
                 room.used += held.thousandths;
             } else {
                 let device = Device { kind: held.kind.clone(), id: held.id.clone() };
-                let room = DeviceUsage { device, used: held.thousandths, present: false };
+                let room = DeviceUsage {
+                    device,
+                    used: held.thousandths,
+                    used_by_tasks: 0,
+                    present: false,
+                };
                 let position = self.devices.partition_point(|other| other.device < room.device);
                 self.devices.insert(position, room);
             }
         }
+        self.count_task(demand, grant, u64::saturating_add);
     }
 
     /// Release a grant.
     pub(super) fn give_back(&mut self, demand: &Demand, grant: &Allocation) {
+        self.count_task(demand, grant, u64::saturating_sub);
+        let share = demand.share(grant);
         // Saturate, so that an accounting error cannot crash the leader. The simulator checks for
         // such errors.
-        self.cpu_used = self.cpu_used.saturating_sub(u64::from(demand.cpu_millicores));
-        self.memory_used = self.memory_used.saturating_sub(demand.memory_bytes);
+        self.cpu_used = self.cpu_used.saturating_sub(u64::from(share.cpu_millicores));
+        self.memory_used = self.memory_used.saturating_sub(share.memory_bytes);
         self.replicas = self.replicas.saturating_sub(1);
         for port in &grant.ports {
             if let Ok(position) = self.ports_used.binary_search(port) {

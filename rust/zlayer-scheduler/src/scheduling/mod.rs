@@ -37,6 +37,7 @@ mod project_rules;
 mod queue;
 mod report;
 mod revival;
+mod serial_groups;
 mod shared_groups;
 mod shared_moves;
 mod shared_volumes;

@@ -6,8 +6,8 @@ use zlayer_core::service::ServiceRecord;
 use zlayer_core::workload::needs::NeedsState::{self, Failed, Met, Waiting};
 
 /// Return whether a dependency on these tasks of a run is met, has failed or still waits. Return
-/// `None` if the state of the whole run applies instead, because the run is a gang or is no longer
-/// kept.
+/// `None` if the state of the whole run applies instead, because the run is a gang, never ran or is
+/// no longer kept.
 pub(super) fn task_needs_state(
     needed: &ServiceRecord,
     number: u64,
@@ -23,7 +23,8 @@ pub(super) fn task_needs_state(
         Ok(chosen) => chosen,
         Err(reason) => return Some(Failed(format!("run {number} of {name}: {reason}"))),
     };
-    if needed.spec(run.version).ok()?.job.as_ref()?.gang {
+    let never_ran = end == Some(NeededEnd::OwnFailure) && run.failed_need().is_some();
+    if needed.spec(run.version).ok()?.job.as_ref()?.gang || never_ran {
         return None;
     }
     let is_unfinished = run.pending.all().any(|tasks| chosen.overlaps(tasks.first, tasks.last()))
@@ -36,7 +37,7 @@ pub(super) fn task_needs_state(
     let has_failed = is_unfinished || failed.any(|&(first, last)| chosen.overlaps(first, last));
     Some(match (end, has_failed) {
         (None, true) => Failed(format!("a needed task of run {number} of {name} did not succeed")),
-        (Some(NeededEnd::Failure), false) => {
+        (Some(NeededEnd::Failure | NeededEnd::OwnFailure), false) => {
             Failed(format!("the needed tasks of run {number} of {name} succeeded"))
         }
         _ => Met,

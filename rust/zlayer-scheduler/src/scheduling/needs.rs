@@ -17,6 +17,7 @@ use zlayer_core::workload::needs::{Address, Bound, Needs, NeedsState, NeedsStep}
 use super::fleet_state::FleetState;
 use super::needed_tasks::task_needs_state;
 use super::revival;
+use super::serial_groups::SerialGroups;
 use crate::reconcile::PlanBug;
 
 /// Maximum number of outputs in a job's record in mode `static`, including those that it needs from
@@ -27,6 +28,9 @@ pub const STATIC_OUTPUTS_MAX: u32 = 2_000;
 pub(super) struct NeedsEvaluator<'a> {
     pub(super) state: &'a State,
     pub(super) fleet: &'a FleetState,
+    pub(super) serial_groups: &'a SerialGroups,
+    /// Whether the evaluation is part of a user's request.
+    pub(super) is_request: bool,
     pub(super) now: MonoMs,
     pub(super) time: UnixMs,
     /// The user who has just applied the service or job, if any.
@@ -42,7 +46,7 @@ impl NeedsEvaluator<'_> {
         let mut steps = Vec::new();
         if service.intent == Intent::Remove
             || service.waiting.is_none()
-                && service.versions.values().all(|version| version.spec.needs.is_empty())
+                && service.versions.values().all(|version| !version.spec.has_dependencies())
         {
             return Ok(steps);
         }
@@ -128,6 +132,9 @@ impl NeedsEvaluator<'_> {
         let run_steps = runs.filter(|(_, run)| run.waits_for_needs()).filter_map(|(number, run)| {
             let old = run.needs.as_deref()?;
             let mut new = self.evaluate(service, run.version, old, Some(run));
+            if new.state == Met {
+                new.state = self.serial_groups.turn_of(service, (number, run), !self.is_request);
+            }
             if new != *old && self.exceeds_output_limit(service, run, &new) {
                 let reason = format!(
                     "in mode static, a job keeps at most {STATIC_OUTPUTS_MAX} outputs, those that it needs included"
@@ -389,8 +396,13 @@ fn is_replaced_by_other(
 fn run_need_state(name: &str, job: &JobRecord, number: u64, end: Option<NeededEnd>) -> NeedsState {
     let failed = |how: &str| Failed(format!("run {number} of {name} {how}"));
     let waiting = || Waiting(format!("waiting for run {number} of {name}"));
-    match job.runs.get(&number).map(|run| run.state()) {
-        Some(RunState::Succeeded) if end == Some(NeededEnd::Failure) => failed("succeeded"),
+    let run = job.runs.get(&number);
+    if end == Some(NeededEnd::OwnFailure) && run.is_some_and(|run| run.failed_need().is_some()) {
+        return failed("never ran, because its own needs were not met");
+    }
+    let needs_failure = matches!(end, Some(NeededEnd::Failure | NeededEnd::OwnFailure));
+    match run.map(|run| run.state()) {
+        Some(RunState::Succeeded) if needs_failure => failed("succeeded"),
         Some(RunState::Succeeded) => Met,
         Some(RunState::Failed | RunState::Cancelled) if end.is_some() => Met,
         None if end == Some(NeededEnd::Any) => Met,

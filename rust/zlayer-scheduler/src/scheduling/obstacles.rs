@@ -151,7 +151,8 @@ impl FleetState {
                 {
                     *own_counts.entry(node).or_default() +=
                         u32::from(holder.id == wanted.service.id);
-                    add(holder, node, amount_held(reason, &spec.place, &replica.grant.ports));
+                    let granted = spec.place.as_granted(&replica.grant);
+                    add(holder, node, amount_held(reason, &granted, &replica.grant.ports));
                 }
             }
         }
@@ -189,7 +190,9 @@ impl FleetState {
         }
         let needed = wanted.spec.job.as_ref().map_or(1, |job| job.lanes_needed());
         let never_fits = self.never_fits(wanted.spec);
-        let lack = self.view.quotas.left.lack(wanted.holder(), &wanted.spec.place, needed);
+        let quota = &self.view.quotas.left;
+        let charged = quota.cheapest(wanted.holder(), &wanted.spec.place, &self.fleet);
+        let lack = quota.lack(wanted.holder(), &charged, needed);
         if let Some(text) = lack.filter(|_| !never_fits) {
             return Some(Shortage { nearest: None, explanation: text.into() });
         }
@@ -198,6 +201,10 @@ impl FleetState {
             return Some(Shortage { nearest: None, explanation });
         }
         let mut misses = self.misses(wanted);
+        let oversized =
+            quota.oversized_nodes(wanted.holder(), &wanted.spec.place, needed, &self.fleet);
+        let oversized: SortedMap<NodeId, Avoid> = oversized.into_iter().collect();
+        misses.retain(|miss| never_fits || !oversized.contains_key(&miss.node));
         let ahead =
             self.ahead_of(wanted, &misses).filter(|_| !never_fits).map(
                 |name| match foreign_project(wanted, name) {
@@ -318,6 +325,7 @@ fn amount_held(reason: &PlacementReason, demand: &Demand, ports: &[u16]) -> u64 
             let of_kind = demand.devices.iter().filter(|device| device.kind == *kind);
             of_kind.map(|device| u64::from(device.thousandths)).sum()
         }
+        PlacementReason::Exclusive => (demand.is_task.0 && demand.has_resources()).into(),
         PlacementReason::Port { port } => ports.contains(port).into(),
         PlacementReason::PortRange { .. } => {
             demand.ports.iter().filter(|port| port.port == 0).count() as u64

@@ -28,6 +28,7 @@ use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::queue::Queue;
 use super::report::NodeReport;
+use super::serial_groups::SerialGroups;
 use super::shared_volumes::Announced;
 use crate::placement::Failures;
 use crate::reconcile::update_reserve;
@@ -60,6 +61,7 @@ pub struct Planner {
     /// Every job has been reconciled at least once.
     has_reconciled_once: bool,
     dependants: Dependants,
+    serial_groups: SerialGroups,
     /// Services to reconcile.
     due: SortedSet<String>,
     /// Due services that earlier passes had no time for.
@@ -97,6 +99,7 @@ impl Default for Planner {
             projects_revision: 0,
             has_reconciled_once: false,
             dependants: Dependants::default(),
+            serial_groups: SerialGroups::default(),
             due: SortedSet::new(),
             backlog: Backlog::default(),
             stamp: 0,
@@ -195,6 +198,8 @@ impl Planner {
             self.fleet.load(state, now);
             self.load_quotas(state);
             self.await_reservations(state, now);
+            // All jobs are due after a load, which fills the groups again.
+            self.serial_groups = SerialGroups::default();
             for service in state.services_after("") {
                 self.reserve_for_update(service.id);
             }

@@ -111,6 +111,15 @@ impl Allowances {
         self.limits(holder, demand).map(|limit| limit.places()).min().unwrap_or(u32::MAX)
     }
 
+    /// Return how many replicas the quotas would allow if nothing else were held.
+    pub(super) fn places_if_unused(&self, holder: Holder<'_>, demand: &Demand) -> u64 {
+        self.limits(holder, demand).map(|limit| limit.max / limit.wants).min().unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn has_quota(&self, project: &str) -> bool {
+        self.0.contains_key(project)
+    }
+
     /// Whether the owner's own quota is exhausted, so that another owner's replica exiting would
     /// not help.
     pub(crate) fn is_owner_full(&self, holder: Holder<'_>, demand: &Demand) -> bool {

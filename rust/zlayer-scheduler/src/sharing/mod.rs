@@ -7,6 +7,7 @@
 mod allowances;
 mod quotas;
 mod turns;
+mod whole_nodes;
 
 pub(crate) use allowances::Allowances;
 pub use quotas::Quotas;

@@ -9,6 +9,7 @@ use zlayer_core::service::{Kind, NewReplica, ServiceRecord, ServiceVerb};
 use zlayer_core::usage::{Account, Holder, holdings};
 
 use super::allowances::Allowances;
+use crate::placement::Fleet;
 
 /// The resources of one service or job, by owner.
 type Held = SortedMap<Account, Amounts>;
@@ -103,6 +104,7 @@ impl Quotas {
         service: &ServiceRecord,
         before: u32,
         verb: &ServiceVerb,
+        fleet: &Fleet,
     ) -> Option<String> {
         let version = match verb {
             ServiceVerb::Job(JobVerb::Retry { run }) => {
@@ -121,7 +123,8 @@ impl Quotas {
             None => 1,
         };
         let holder = Holder::charged_for(service, version, 0);
-        let (excess, raise) = self.left.excess(holder, &spec.place, count)?;
+        let demand = self.left.cheapest(holder, &spec.place, fleet);
+        let (excess, raise) = self.left.excess(holder, &demand, count)?;
         let raise = Advice::new(raise, holder.project);
         Some(format!("{excess}; ask for less, or have an admin raise it with {raise}"))
     }
@@ -140,7 +143,7 @@ fn held_with<'a>(
 ) -> Held {
     let runs = lanes.iter().map(|lane| lane.run).chain(std::iter::repeat(0));
     let new = starts.into_iter().zip(runs).filter_map(|(new, run)| {
-        let amounts = Amounts::for_replicas(&service.spec(new.version).ok()?.place, 1);
+        let amounts = Amounts::for_grant(&service.spec(new.version).ok()?.place, &new.grant);
         (!amounts.is_empty()).then(|| (Account::charged_for(service, new.version, run), amounts))
     });
     let mut held = Held::new();

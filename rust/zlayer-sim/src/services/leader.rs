@@ -68,7 +68,7 @@ mod tests {
         journal.apply(1, token);
         let node = journal.enrol(1, &jti, 1).unwrap();
         let spec = Box::new(Spec::new(Run::Python("a:b".into())));
-        let grant = Allocation { node, ports: Vec::new(), devices: Vec::new() };
+        let grant = Allocation { node, ports: Vec::new(), devices: Vec::new(), share: None };
         let start = vec![NewReplica { slot: 0, version: 1, grant }];
         journal.apply(
             1,

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.unit.client.slurm.job_requests import request
-from zlayer_native.client.slurm import arguments, values
+from zlayer_native.client.slurm import arguments, compat, values
 from zlayer_native.client.slurm.launcher.options import BY_NAME, GROUPS, OF_COMMAND
 from zlayer_native.client.slurm.placement import placement
 from zlayer_native.client.slurm.script import read_script, wrapped
@@ -36,7 +36,9 @@ NODES = [
 
 
 def keys(directive: str, nodes: list[dict[str, Any]] = NODES) -> dict[str, Any]:
-    found = placement(made := request(directive), nodes) | made.keys | made.plan
+    """Returns the keys below feature level 8, which show the nodes that the options match."""
+    placed = placement(made := request(directive), nodes)
+    found = made.keys | compat.frozen_placement(made, placed) | made.plan
     found |= {name.removeprefix("SLURM_"): value for name, value in made.plan["slurm"].items()}
     return {**found, **found["resources"], **found["resources"]["devices"], "name": made.name}
 
@@ -95,9 +97,9 @@ def keys(directive: str, nodes: list[dict[str, Any]] = NODES) -> dict[str, Any]:
         ("--gpus 2 --ntasks-per-gpu 3", {"NTASKS": "6", "cpu": 6, "gpu": 2}),
         ("--gres gpu:2 --ntasks-per-gpu 1 --cpus-per-gpu 4", {"NTASKS": "2", "cpu": 8}),
         ("-n 4 --ntasks-per-gpu 2", {"gpu": 2}),
-        ("--exclusive", {"cpu": 16, "CPUS_ON_NODE": "16", "place": {"node": 1}}),
+        ("--exclusive", {"cpu": 16, "env": {"TASK_CPUS": "16"}, "place": {"node": 1}}),
         ("--exclusive -G1", {"cpu": 32, "gpu": 4, "place": {"nodes": [2, 3]}}),
-        ("--exclusive -N2 -c8", {"TASKS_PER_NODE": "4(x2)"}),
+        ("--exclusive -N2 -c8", {"count": 2, "env": {"TASK_CPUS": "32"}}),
         ("--exclusive --mem-per-cpu=10", {"memory": "160MiB"}),
         ("--exclusive --mem-per-cpu=10G", {"memory": "100000MiB"}),
         ("--mem=0", {"cpu": 1, "memory": "100000MiB"}),
@@ -192,9 +194,32 @@ def test_a_bad_directive_is_refused_with_its_line(directive: str, part: str) -> 
     assert part in str(refused.value)
 
 
+@pytest.mark.parametrize(
+    ("directive", "place", "resources"),
+    [
+        ("-p gpu,later", {"partitions": ["gpu", "later"]}, {}),
+        ("-C '(ib|zen5)&zen3'", {"features": ["ib|zen5", "zen3"]}, {}),
+        ("-G a100:1", {"gpu_type": "a100"}, {"devices": {"gpu": 1}}),
+        ("-w n[1-2] -N1 -p cpu", {"partitions": ["cpu"], "nodes": [1, 2]}, {}),
+        ("--exclusive -N3 --mem=5", {"max_per_node": 1}, {"exclusive": True, "memory": "5MiB"}),
+        ("--mem=0", {}, {"all_memory": True}),
+        (
+            "--exclusive --mem-per-cpu=5",
+            {},
+            {"exclusive": True, "all_memory": True, "memory": "5MiB"},
+        ),
+    ],
+)
+def test_a_job_stores_the_request_and_not_todays_nodes(
+    directive: str, place: dict[str, Any], resources: dict[str, Any]
+) -> None:
+    assert placement(made := request(directive), NODES).place == place
+    assert made.keys["resources"] == {"cpu": 1, "devices": {}, **resources}
+
+
 def test_ignored_options_get_a_note() -> None:
     made = request("--mail-type=ALL", "--mail-user a@b -p any", "--signal=USR1", typed="-Ax")
-    assert placement(made, [{"labels": {}}])["select"] is None
+    assert placement(made, [node(1, {})]).place == {}
     assert made.notes == [
         "job.sh:2: --mail-type, --mail-user are ignored: no mail is sent",
         "--account is ignored: the token's project decides the limits",

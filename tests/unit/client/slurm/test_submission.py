@@ -67,6 +67,26 @@ def test_an_older_server_gets_no_key_that_it_lacks() -> None:
     assert "requeue_on" in sent("").keys() - api.jobs_apply.call_args.args[1].keys()
 
 
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        ApiError("requeue: unknown field", status=400, code="invalid_request"),
+        ApiError("place.partitions: unknown key", status=400, code="invalid"),
+        ApiError("needs feature level 8", status=409, code="feature_level_too_low"),
+    ],
+)
+def test_below_level_8_a_singleton_needs_its_namesakes(refusal: ApiError) -> None:
+    api = server(set(), can_share=True)
+    namesake = {"name": "5", "active_runs": 1, "owner": "", "run": {"note": {"message": "only"}}}
+    api.jobs_index.return_value = {"items": [namesake]}
+    api.jobs_apply.side_effect = [refusal, {}]
+    Submission(api, request(typed="-J only -d singleton,afterok:8 --no-requeue")).submit()
+    new, old = (call.args[1] for call in api.jobs_apply.call_args_list)
+    assert (new["serial_group"], new["requeue"], new["needs"]) == ("only", False, ["8"])
+    assert (old["needs"], old["needs_end"]) == (["5", "8"], {"5": "any"})
+    assert not old.keys() & {"serial_group", "requeue", "requeue_on"}
+
+
 def test_a_dependency_names_tasks_by_their_indices_or_their_own_ids() -> None:
     job = sent("-d afterany:7_3:7_5:70000020,afterok:8")
     assert (job["needs"], job["needs_end"]) == (["7", "8"], {"7": "any"})

@@ -125,7 +125,8 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     # Keys of later feature levels are only in the spec where they are set.
     later = {"artifact": {"sha256": "a" * 64, "size": 1, "name": "app.tar"}}
     later |= {"requirements": ["fastapi"]}
-    later |= {"place": {"node": 7, "nodes": [8], "exclude": [9]}, "resources": {"pids": 9}}
+    later |= {"place": {"node": 7, "nodes": [8], "exclude": [9], "partitions": ["long"]}}
+    later |= {"resources": {"pids": 9, "exclusive": True, "all_memory": True}}
     later |= {"allow": ["nodes:read"], "needs": ["db"]}
     later |= {"stop": {"unready_first": "5s"}}
     later |= {"env_from_secret": {"A": "db"}, "files": {"a": {"secret": "db"}}}
@@ -150,5 +151,5 @@ def test_the_spec_has_every_field_of_the_core() -> None:
         known = set(re.findall(r"^    pub (\w+):", body, re.MULTILINE))
         # The core fills these in itself.
         own = {"attached", "feature_level", "exact_requirements", "project", "owner", "container"}
-        own |= {"reachable_route"}
+        own |= {"reachable_route", "is_task"}
         assert known - own == set(fields), struct

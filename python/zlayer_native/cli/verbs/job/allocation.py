@@ -21,7 +21,6 @@ def allocation_request(name: str, *sources: Iterable[arguments.Given]) -> Reques
     """Return the request for a job with these options and default name, but without a script."""
     given = arguments.merged(*sources, arguments.read_words(["--wait", "--no-requeue"]).given)
     request = Request(given, wrapped("true"), [name], Caller.current(as_slurm=True))
-    request.keys["requeue_on"] = []
     request.facts["batch"] = "no"
     return request
 

@@ -271,7 +271,7 @@ class Row:
         run = self.job.run
         if self.state != "PENDING":
             return {"FAILED": "NonZeroExitCode", "TIMEOUT": "TimeLimit"}.get(self.state, "None")
-        if run.get("awaited"):
+        if run.get("awaited") or "in the serial group" in (run["message"] or ""):
             return "Dependency"
         if 0 < self.job.parallel <= run["running"]:
             return "JobArrayTaskLimit"

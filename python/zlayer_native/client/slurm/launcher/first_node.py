@@ -7,7 +7,7 @@ import os
 import signal
 import time
 
-from zlayer_native.client.slurm.launcher import environment, files, processes, requests
+from zlayer_native.client.slurm.launcher import environment, files, processes, requests, whole_nodes
 from zlayer_native.client.slurm.launcher.channel import Channel, Message
 from zlayer_native.client.slurm.launcher.commands import HOLD
 from zlayer_native.client.slurm.launcher.layout import Demand
@@ -73,6 +73,7 @@ class FirstNode:
 
     def _start(self) -> None:
         node, plan = self._node, self._plan
+        # Only a cluster below feature level 8 starts a job with --no-requeue again.
         is_barred = "SLURM_RESTART_COUNT" in node.slurm and not plan.get("requeue", True)
         if "command" not in plan:
             self._open_files(appends=plan["appends"] or is_barred)
@@ -88,6 +89,7 @@ class FirstNode:
         if node.is_stopping:
             return
         node.slurm.update(environment.host_variables(self._hosts))
+        node.slurm.update(whole_nodes.of_job(node.slurm, node.task, self._hosts))
         requests.serve(node, self._handle_request)
         # Parse the shebang as the kernel does, so that the script also runs from a `noexec` file
         # system.

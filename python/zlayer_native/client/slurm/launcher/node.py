@@ -6,7 +6,7 @@ import signal
 from collections.abc import Callable
 from functools import partial
 
-from zlayer_native.client.slurm.launcher import environment, processes
+from zlayer_native.client.slurm.launcher import environment, processes, whole_nodes
 from zlayer_native.client.slurm.launcher.channel import Message
 from zlayer_native.client.slurm.launcher.layout import Host
 from zlayer_native.client.slurm.launcher.loop import Loop
@@ -50,6 +50,7 @@ class Node:
         self.rank = int(task.get("RANK", 0))
         self.variables = environment.node_variables(plan, task, folder)
         self.slurm = environment.slurm_variables(plan, task)
+        self.slurm.update(whole_nodes.of_node(self.slurm, task))
         self.loop = Loop()
         self.children = processes.Children(self.loop)
         self.report: Callable[[Message], object] = lambda _: None

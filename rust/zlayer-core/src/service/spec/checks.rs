@@ -144,6 +144,11 @@ impl Spec {
         if self.place.affinity == Affinity::Auto && !self.is_job() {
             return invalid("place.affinity", "auto is only for jobs: use spread or pack");
         }
+        if self.place.is_sized_by_node() && !self.is_job() {
+            let field =
+                if self.place.exclusive { "resources.exclusive" } else { "resources.all_memory" };
+            return invalid(field, "only for jobs: give a service fixed amounts of cpu and memory");
+        }
         if self.workdir.is_some() && self.job.iter().any(|job| !job.checkpoint.is_empty()) {
             let reason =
                 "can't be used with workdir, whose files it would overwrite: remove one of the two";

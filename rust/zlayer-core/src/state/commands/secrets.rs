@@ -139,7 +139,8 @@ impl State {
         let is_variable = spec.env_from_secret.values().any(|name| name == secret);
         let is_entitled =
             (is_login || spec.is_checked_secret(secret) || spec.exact_requirements && is_variable)
-                && spec.place.selector.matches(&self.node(node)?.all_labels());
+                && spec.place.selector.matches(&self.node(node)?.all_labels())
+                && spec.place.traits.unmet(&self.node(node)?.all_labels()).is_none();
         is_entitled.then_some(version)
     }
 

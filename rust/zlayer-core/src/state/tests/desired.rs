@@ -28,7 +28,7 @@ fn scale(log: &mut Log, leader: NodeId, replicas: u32, node_id: NodeId) {
         existing.map_or((0, 0), |existing| (existing.revision, existing.slots.len() as u32));
     let spec = Box::new(Spec::new(Run::Exec(vec!["true".into()])));
     let verb = Some(ServiceVerb::Apply { replicas: Some(replicas), spec });
-    let grant = Allocation { node: node_id, ports: Vec::new(), devices: Vec::new() };
+    let grant = Allocation { node: node_id, ports: Vec::new(), devices: Vec::new(), share: None };
     let start = vec![NewReplica { slot, version: 1, grant }];
     let step = Box::new(ServiceStep { start, ..ServiceStep::default() });
     let change = Command::ChangeService { name: "web".into(), if_revision, verb, step };

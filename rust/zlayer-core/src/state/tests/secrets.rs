@@ -45,7 +45,7 @@ fn running() -> Log {
     log.token(1, 100);
     log.enrol(1, 1);
     assert_eq!(log.apply(put(1, true)), written(1, true, &[]));
-    let grant = Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new() };
+    let grant = Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new(), share: None };
     let command = declare(&log, vec![NewReplica { slot: 0, version: 1, grant }]);
     assert!(matches!(log.apply(command), Outcome::Written { .. }));
     log
@@ -127,7 +127,7 @@ fn a_worker_gets_the_certificates_of_the_next_version_and_none_of_its_other_secr
         let mut spec = Spec::new(Run::Exec(vec!["true".into()]));
         spec.files.insert("tls.pem".into(), ReplicaFile::Secret("db".into()));
         spec.certificates.extend(is_certificate.then(|| ("tls.pem".into(), "tls.pem".into())));
-        let grant = Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new() };
+        let grant = Allocation { node: 1_000, ports: Vec::new(), devices: Vec::new(), share: None };
         let start = vec![NewReplica { slot: 0, version: 1, grant }];
         let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
         log.apply(change(&log, Some(verb), ServiceStep { start, ..ServiceStep::default() }));

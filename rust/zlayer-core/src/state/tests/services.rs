@@ -29,7 +29,11 @@ fn apply(replicas: u32, word: &str) -> ServiceVerb {
 }
 
 fn start(slot: u32, version: u64, node: NodeId) -> NewReplica {
-    NewReplica { slot, version, grant: Allocation { node, ports: Vec::new(), devices: Vec::new() } }
+    NewReplica {
+        slot,
+        version,
+        grant: Allocation { node, ports: Vec::new(), devices: Vec::new(), share: None },
+    }
 }
 
 fn change(if_revision: u64, verb: Option<ServiceVerb>, step: ServiceStep) -> Command {

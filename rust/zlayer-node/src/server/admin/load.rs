@@ -6,7 +6,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::access::scope::Scope;
 use zlayer_core::names::qualified::project_of;
 use zlayer_core::record::{NodeId, NodeRecord};
-use zlayer_core::resources::{Amounts, ServiceId, WHOLE_DEVICE};
+use zlayer_core::resources::{Allocation, Amounts, ServiceId, WHOLE_DEVICE};
 use zlayer_core::state::State;
 
 use super::state::Admin;
@@ -96,17 +96,17 @@ fn task_counts(state: &State) -> SortedMap<String, TaskCounts> {
 
 /// Return what is assigned to a node, by name.
 fn work_on(state: &State, scope: &Scope, node: NodeId) -> Vec<WorkOnNode> {
-    let mut counts: SortedMap<(ServiceId, u64), u32> = SortedMap::new();
+    let mut grants: SortedMap<(ServiceId, u64), (&Allocation, u32)> = SortedMap::new();
     for item in state.assignments(node).into_iter().flat_map(|assigned| assigned.items()) {
-        *counts.entry((item.service, item.version)).or_default() += 1;
+        grants.entry((item.service, item.version)).or_insert((&item.grant, 0)).1 += 1;
     }
     let mut by_name: SortedMap<String, WorkOnNode> = SortedMap::new();
-    for ((id, version), count) in counts {
+    for ((id, version), (grant, count)) in grants {
         let Some(service) = state.service_by_id(id) else { continue };
         let work = by_name.entry(scope.holder(&service.name)).or_default();
         work.count += count;
         if let Ok(spec) = service.spec(version) {
-            work.reserved.add(&Amounts::for_replicas(&spec.place, count));
+            work.reserved.add(&Amounts::for_replicas(&spec.place.as_granted(grant), count));
         }
         if scope.contains(&service.name) {
             work.title = job_title::of(service, version);

@@ -222,7 +222,7 @@ fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
             state.service_by_id(item.service).map(|service| service.spec(item.version))
         {
             let sum = if spec.is_job() { &mut total } else { &mut by_services };
-            sum.add(&Amounts::for_replicas(&spec.place, 1));
+            sum.add(&Amounts::for_grant(&spec.place, &item.grant));
         }
     }
     total.add(&by_services);

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zlayer_core::command::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, MAX};
-use zlayer_core::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
+use zlayer_core::job::{JobVerb, KILL_LEVEL};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
@@ -156,8 +156,8 @@ impl Forwarder {
             && level < KILL_LEVEL
         {
             KILL_LEVEL
-        } else if change.verb.needs_tasks_level() && level < TASKS_LEVEL {
-            TASKS_LEVEL
+        } else if let Some(needed) = change.verb.servers_level().filter(|needed| level < *needed) {
+            needed
         } else {
             return Ok(None);
         };

@@ -8,7 +8,7 @@ use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, StopCause};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::usage::Account;
-use zlayer_core::workload::needs::Needs;
+use zlayer_core::workload::needs::{Needs, NeedsState};
 use zlayer_scheduler::scheduling::{
     Decision, FleetState, Planner, ServiceMemory, ServiceRequest, Wanted,
 };
@@ -223,6 +223,9 @@ impl<'a> JobDocument<'a> {
             response.notes.extend(self.planner.fleet().needs_of_others(self.service, run));
         }
         let unmet = run.filter(|run| run.waits_for_needs() || run.failed_need().is_some());
+        // The first run of a serial group is admitted by the next decision, which needs no note.
+        let unmet =
+            unmet.filter(|run| run.needs.iter().all(|needs| needs.state != NeedsState::New));
         response.notes.extend(unmet.and_then(|run| self.message(number, run, 0)));
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
         response.pending = missing
@@ -258,7 +261,10 @@ impl<'a> JobDocument<'a> {
             version: run.version,
             state: run.state(),
             note: self.service.versions.get(&run.version).and_then(|version| version.note.clone()),
-            resources: spec.map(|spec| Amounts::for_replicas(&spec.place, 1)).unwrap_or_default(),
+            resources: match &run.granted {
+                Some(granted) => Amounts::clone(granted),
+                None => spec.map(|spec| Amounts::for_replicas(&spec.place, 1)).unwrap_or_default(),
+            },
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
             created_ms: run.created_ms,

@@ -1,6 +1,5 @@
 //! The text by which users recognise a job whose name was generated.
 
-use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{Run, ServiceRecord};
 
 /// Maximum number of characters in a title.
@@ -8,14 +7,10 @@ const TITLE_MAX: usize = 80;
 
 /// Return the Slurm name of a batch script, or else the beginning of the job's command; `None` for a service.
 pub(crate) fn of(service: &ServiceRecord, version: u64) -> Option<String> {
-    let version = service.versions.get(&version)?;
-    let job = version.spec.job.as_ref()?;
-    // `sbatch` names a job by its number, and stores the Slurm name as the version's message.
-    let is_script =
-        job.temporary && local_name(&service.name).bytes().all(|byte| byte.is_ascii_digit());
-    Some(match version.note.as_ref().filter(|note| is_script && !note.message.is_empty()) {
-        Some(note) => one_line(std::slice::from_ref(&note.message), TITLE_MAX),
-        None => command(&version.spec.run, TITLE_MAX),
+    let spec = service.spec(version).ok().filter(|spec| spec.is_job())?;
+    Some(match service.script_name(version) {
+        Some(name) => one_line(&[name.to_owned()], TITLE_MAX),
+        None => command(&spec.run, TITLE_MAX),
     })
 }
 

@@ -131,6 +131,6 @@ fn version(state: &State, item: &Assignment, number: u64) -> Option<ServiceVersi
         version: number,
         service: service.name.clone(),
         // Texts and numbers always serialise.
-        spec: serde_json::to_string(&spec.for_workers()).unwrap_or_default(),
+        spec: serde_json::to_string(&spec.for_worker_of(&item.grant)).unwrap_or_default(),
     })
 }

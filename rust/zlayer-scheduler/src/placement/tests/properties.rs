@@ -110,10 +110,9 @@ pub(super) fn a_demand() -> impl Strategy<Value = Demand> {
                 affinity,
                 over: over.to_owned(),
                 node: None,
-                nodes: [].into(),
-                exclude: [].into(),
                 max_per_node: per_node,
                 max_per_zone: if over.is_empty() { 0 } else { per_zone },
+                ..Demand::default()
             };
             demand.check().unwrap();
             demand

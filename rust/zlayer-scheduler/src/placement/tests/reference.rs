@@ -236,7 +236,7 @@ impl Reference {
             }
             granted.push(granted_port);
         }
-        Allocation { node: id, ports: granted, devices }
+        Allocation { node: id, ports: granted, devices, share: None }
     }
 }
 

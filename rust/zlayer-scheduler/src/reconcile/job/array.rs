@@ -83,7 +83,10 @@ impl<'a> RunPlan<'a> {
             self.assign(&mut lane, ready.take_others(1));
             open.push(lane);
         }
-        self.prefetch_tasks(&mut open, &mut ready);
+        // If a node is lost, nobody knows which of the tasks that it got in advance have started.
+        if spec.requeue {
+            self.prefetch_tasks(&mut open, &mut ready);
+        }
         self.balance(&open);
         wanted.saturating_sub(open.len() as u32)
     }

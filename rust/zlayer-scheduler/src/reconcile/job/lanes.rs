@@ -16,6 +16,7 @@ use crate::reconcile::change::Change;
 use crate::reconcile::observed::View;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::reservations::QueuePosition;
+use crate::sharing::Allowances;
 
 /// What a decision about a job needs besides the job and the fleet.
 #[derive(Clone, Copy)]
@@ -82,6 +83,7 @@ impl<'a> RunPlan<'a> {
         let wanted = wanted.min(self.allowance(position, false));
         let reserved = if obeys_queue { self.shares_left(position) } else { SortedMap::new() };
         let mut run_avoid: SortedMap<NodeId, Avoid> = view.avoid.clone();
+        run_avoid.extend(self.oversized_nodes());
         for node in failed_on {
             let avoid = run_avoid.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
             avoid.retry_in_ms = avoid.retry_in_ms.max(excludes_failed.into());
@@ -104,7 +106,7 @@ impl<'a> RunPlan<'a> {
                 grants.extend(self.fleet.place_on(id, demand, node, &run_avoid).ok());
             }
         }
-        grants
+        self.within_quota(grants)
     }
 
     /// Whether the run gets no tasks yet, because a new leader has not computed the reservations.
@@ -143,11 +145,10 @@ impl<'a> RunPlan<'a> {
     /// Return how many more lanes (replicas that run tasks) the quota allows. With `obeys_queue`,
     /// the number is also limited to what the queue has reserved for this run.
     fn allowance(&self, position: QueuePosition, obeys_queue: bool) -> u32 {
-        let View { quotas, reservations, .. } = self.around.view;
+        let reservations = &self.around.view.reservations;
         let name = &self.service.name;
-        let quota = quotas.beside(self.service, &self.change.start, &self.step.lanes);
-        let allowed = quota
-            .places(Holder::charged_for(self.service, self.run.version, self.number), self.demand);
+        let (holder, quota) = self.quota();
+        let allowed = quota.places(holder, &quota.cheapest(holder, self.demand, self.fleet));
         let claimed = reservations.claim(position).map_or(0, |claim| claim.lanes);
         let is_behind =
             allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();
@@ -156,6 +157,40 @@ impl<'a> RunPlan<'a> {
         }
         let started = self.step.lanes.iter().filter(|lane| lane.run == self.number).count();
         allowed.min(claimed.saturating_sub(started as u32))
+    }
+
+    /// Return who is charged for the run, and the quota that is left after this change's starts.
+    fn quota(&self) -> (Holder<'a>, Allowances) {
+        let left =
+            self.around.view.quotas.beside(self.service, &self.change.start, &self.step.lanes);
+        (Holder::charged_for(self.service, self.run.version, self.number), left)
+    }
+
+    /// Return the nodes that are too large for the quota, if a task's size depends on its node.
+    fn oversized_nodes(&self) -> Vec<(NodeId, Avoid)> {
+        let job = self.service.spec(self.run.version).ok().and_then(|spec| spec.job.as_ref());
+        let Some(job) = job.filter(|_| self.demand.is_sized_by_node()) else { return Vec::new() };
+        let (holder, quota) = self.quota();
+        quota.oversized_nodes(holder, self.demand, job.lanes_needed(), self.fleet)
+    }
+
+    /// Release the grants that exceed the quota now that their sizes are known, and return the rest.
+    fn within_quota(&mut self, mut grants: Vec<Allocation>) -> Vec<Allocation> {
+        if !self.demand.is_sized_by_node() {
+            return grants;
+        }
+        let (holder, mut quota) = self.quota();
+        grants.retain(|grant| {
+            let granted = self.demand.as_granted(grant);
+            let fits = quota.places(holder, &granted) > 0;
+            if fits {
+                quota.hold(holder, &granted, 1);
+            } else {
+                self.fleet.release(self.service.id, self.demand, grant);
+            }
+            fits
+        });
+        grants
     }
 
     /// Start a lane (a replica that runs tasks) under the lowest unused slot number, and return

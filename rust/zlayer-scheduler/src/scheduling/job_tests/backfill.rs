@@ -1,5 +1,6 @@
 //! Tests of backfill, of expected starts, and of reservations that move.
 
+use zlayer_core::command::Command;
 use zlayer_core::job::{JobSpec, JobVerb, TaskEnd};
 use zlayer_core::service::Spec;
 
@@ -192,4 +193,16 @@ fn nothing_backfills_the_capacity_that_a_service_waits_for() {
     rig.pass(2_500);
     let tasks = JobSpec { preemptible: true, ..array(1) };
     assert_eq!(submit(&mut rig, "short", limited(1, 1, tasks)), 0);
+}
+
+#[test]
+fn only_short_tasks_backfill_ahead_of_an_exclusive_task() {
+    let mut rig = cluster(&[4]);
+    rig.commit(Command::RaiseFeatureLevel { to: 8 });
+    submit(&mut rig, "first-100", limited(1, 100, array(1)));
+    let mut whole = job(1, array(1));
+    whole.place.exclusive = true;
+    assert_eq!(submit(&mut rig, "whole", whole), 0);
+    assert_eq!(submit(&mut rig, "long", limited(1, 200, array(1))), 0);
+    assert_eq!(submit(&mut rig, "short-3", limited(1, 10, array(1))), 1);
 }

@@ -12,7 +12,7 @@ use super::reasons::shortage;
 use super::rig::{Rig, array, gang, job, quick_service};
 use crate::scheduling::MIN_RUN_MS;
 
-fn limit(rig: &mut Rig, project: &str, cores: u64) {
+pub(super) fn limit(rig: &mut Rig, project: &str, cores: u64) {
     let quota = Quota { cpu_millicores: Some(cores * 1_000), ..Quota::default() };
     let project = Box::new(ProjectRecord { quota, ..ProjectRecord::new(project) });
     rig.commit(Command::PutProject { project, if_revision: None });

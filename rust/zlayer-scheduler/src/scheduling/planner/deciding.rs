@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Refusal};
-use zlayer_core::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
+use zlayer_core::job::{JobVerb, KILL_LEVEL};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::rollout::{Phase, Preparation, WaitFor};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
@@ -61,9 +61,8 @@ impl Planner {
                 "needs version 0.4.0 on all servers: upgrade them, or cancel without it".into();
             return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why: reason }));
         }
-        if verb.needs_tasks_level() && !state.all_hold(TASKS_LEVEL) {
+        if let Some(needed) = verb.servers_level().filter(|needed| !state.all_hold(*needed)) {
             let command = "change_service".into();
-            let needed = TASKS_LEVEL;
             let level = state.feature_level().min(needed - 1);
             return Err(Undecided::Refused(Refusal::FeatureLevelTooLow { command, needed, level }));
         }
@@ -111,7 +110,9 @@ impl Planner {
         }
         state.check_network_of(&service, verb)?;
         let wanted_before = known.map_or(0, |known| known.wanted);
-        if let Some(reason) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
+        if let Some(reason) =
+            self.fleet.view.quotas.refusal(&service, wanted_before, verb, &self.fleet.fleet)
+        {
             return Err(Undecided::Refused(Refusal::Invalid {
                 field: "resources".into(),
                 why: reason,
@@ -141,7 +142,15 @@ impl Planner {
         applied.map_or(Ok(()), |request| state.check_needs(&service, request.dry_run))?;
         let time = state.stamp().max(self.time(now));
         let applied_by = applied.map(|request| &*request.actor);
-        let evaluator = NeedsEvaluator { state, fleet: &self.fleet, now, time, applied_by };
+        let evaluator = NeedsEvaluator {
+            state,
+            fleet: &self.fleet,
+            serial_groups: &self.serial_groups,
+            is_request: request.is_some(),
+            now,
+            time,
+            applied_by,
+        };
         let verb = request.as_ref().map(|request| &request.verb);
         let needs = mark_retried(state, &mut service, verb, time)
             .and_then(|mark| Ok(mark.into_iter().chain(evaluator.decide(&mut service)?).collect()))

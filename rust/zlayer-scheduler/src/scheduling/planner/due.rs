@@ -75,6 +75,7 @@ impl Planner {
             self.due.insert(name);
         }
         self.dependants.wake(state, &mut self.due, now);
+        self.update_serial_groups(state);
         for name in std::mem::take(&mut self.due) {
             if state.service(&name).is_some_and(|service| service.job.is_none()) {
                 self.backlog.push(name);
@@ -102,6 +103,18 @@ impl Planner {
             Some(self.fleet.view.reservations.with_turn(QueuePosition::of(service, run)))
         });
         drafts
+    }
+
+    /// Update the serial groups from all due jobs before any run is admitted, and wake the jobs
+    /// whose turn has come. A job with a decision in flight keeps the memberships of that decision.
+    fn update_serial_groups(&mut self, state: &State) {
+        let mut woken = Vec::new();
+        for name in &self.due {
+            if !self.is_in_flight(name) {
+                woken.extend(self.serial_groups.set(name, state.service(name).map(AsRef::as_ref)));
+            }
+        }
+        self.due.extend(woken);
     }
 
     /// Add the service's draft to `drafts`, or postpone the service. Return the cost of the work,
@@ -146,7 +159,12 @@ impl Planner {
         }
         watched(state, service).for_each(|needed| self.dependants.add(state, &needed, service));
         // This cannot fail here: only a user's request can be refused.
-        drafts.extend(self.with_needs(state, Arc::clone(service), None, now));
+        if let Ok(draft) = self.with_needs(state, Arc::clone(service), None, now) {
+            if !draft.needs.is_empty() {
+                self.due.extend(self.serial_groups.set(&name, Some(&draft.service)));
+            }
+            drafts.push(draft);
+        }
         service.weight()
     }
 

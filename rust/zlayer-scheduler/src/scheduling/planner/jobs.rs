@@ -29,7 +29,7 @@ const REMARKS_MAX: usize = 10;
 /// below a megabyte even if it also has the maximum number of task outcomes.
 const LEFT_MAX: usize = 200;
 
-const PREEMPTED: &str = "a task was preempted by a run with a higher priority; that costs no retry";
+const PREEMPTED: &str = "a task was preempted by a run with a higher priority";
 
 /// Add a remark to a run, unless the run already has the same remark.
 fn remark(ServiceMemory { remarks, .. }: &mut ServiceMemory, run: u64, node: NodeId, text: &str) {
@@ -170,7 +170,10 @@ impl Planner {
                 change.stop.iter().filter(|fence| view.reservations.preempted.contains(fence));
             for (_, replica) in service.replicas_among(preempted) {
                 let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
-                remark(memory, run, replica.grant.node, PREEMPTED);
+                let requeues =
+                    service.spec(replica.version).is_ok_and(|spec| spec.retry_policy().requeues);
+                let cost = if requeues { "costs no retry" } else { "counts as a failure" };
+                remark(memory, run, replica.grant.node, &format!("{PREEMPTED}; that {cost}"));
             }
             memory.is_suspended = is_suspended;
             memory.runs.clone_from(&job.missing);

@@ -83,17 +83,19 @@ impl<'a> Backfill<'a, '_> {
         if ready >= queued.missing {
             return Some(0);
         }
-        let unreserved = self.quotas.iter().map(|quota| quota.places(holder, demand)).min()?;
+        let charged = &*round.charged(queued);
+        let unreserved = self.quotas.iter().map(|quota| quota.places(holder, charged)).min()?;
         let allowed =
-            unreserved.saturating_add(claimed).min(round.view.quotas.left.places(holder, demand));
+            unreserved.saturating_add(claimed).min(round.view.quotas.left.places(holder, charged));
         let wanted = queued.missing.min(allowed).saturating_sub(ready);
         if wanted < *needed || claim.is_none() && self.is_ruled_out(queued) {
             return None;
         }
         let Some((service, memory)) = round.find(&queued.name) else { return Some(0) };
         let position = self.reservations.with_turn(QueuePosition::of(service, queued.run));
-        let waiter =
-            Waiter { queued, service, position, avoid: memory.avoid(queued.run, round.now) };
+        let mut avoid = memory.avoid(queued.run, round.now);
+        avoid.extend(round.view.quotas.left.oversized_nodes(holder, demand, *needed, round.fleet));
+        let waiter = Waiter { queued, service, position, avoid };
         if !round.is_ready(&waiter) {
             return Some(0);
         }
@@ -101,7 +103,7 @@ impl<'a> Backfill<'a, '_> {
         let lanes = nodes.len() as u32;
         if lanes > 0 {
             for quota in &mut self.quotas {
-                quota.hold(holder, demand, (ready + lanes).saturating_sub(claimed));
+                quota.hold(holder, charged, (ready + lanes).saturating_sub(claimed));
             }
             self.reservations.allow_backfill(position, nodes);
             self.concerned.insert(service.name.clone());

@@ -55,7 +55,7 @@ impl Round<'_> {
         // Count only the leaving replicas that fit next to the large run's reservation. The large
         // run has to wait for the others anyway.
         for HeldLane { service, spec, grant, .. } in leaving {
-            fleet.hold_if_free(service.id, &spec.place, grant.node);
+            fleet.hold_if_free(service.id, &spec.place.as_granted(grant), grant.node);
         }
         for Place { position, demand, grant } in places {
             if !fleet.hold_if_free(position.service, demand, grant.node)

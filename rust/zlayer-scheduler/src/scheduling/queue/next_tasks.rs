@@ -26,8 +26,10 @@ impl Timetable<'_> {
                 let mut waiting =
                     bookings.iter_mut().filter(|booking| waits_for(booking, occupant, round));
                 let must_close = lane.is_of_array()
-                    && !waiting
-                        .all(|booking| goes_on && booking.admit(&lane.spec.place, tenure, round));
+                    && !waiting.all(|booking| {
+                        goes_on
+                            && booking.admit(&lane.spec.place.as_granted(lane.grant), tenure, round)
+                    });
                 if is_late || must_close {
                     reservations.yielding.insert(fence);
                     reservations.late.extend(is_late.then_some(fence));
@@ -65,10 +67,10 @@ impl Timetable<'_> {
                 .take_while(|other| (other.service.id, other.queued.run) != (service.id, run));
             if let Some(fence) = fence
                 && (may_backfill(occupant.tenure) || round.view.planted.is(PlanBug::BackfillGoesOn))
-                && quotas.places(holder, &spec.place) > 0
+                && quotas.places(holder, &spec.place.as_granted(grant)) > 0
                 && !ahead.any(could_replace)
             {
-                quotas.hold(holder, &spec.place, 1);
+                quotas.hold(holder, &spec.place.as_granted(grant), 1);
                 reservations.yielding.remove(&fence);
             }
         }

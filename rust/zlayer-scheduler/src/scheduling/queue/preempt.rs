@@ -161,7 +161,7 @@ impl Trial {
     fn release(&mut self, lanes: &[&HeldLane<'_>]) {
         for HeldLane { service, spec, holder, grant, .. } in lanes {
             self.fleet.release(service.id, &spec.place, grant);
-            self.quotas.release(*holder, &spec.place, 1);
+            self.quotas.release(*holder, &spec.place.as_granted(grant), 1);
         }
     }
 
@@ -173,10 +173,13 @@ impl Trial {
             let lacks_room = !self.fleet.is_free(&spec.place, grant)
                 && attempt.grants.iter().any(|new| new.node == grant.node);
             self.fleet.hold(service.id, &spec.place, grant);
-            self.quotas.hold(*holder, &spec.place, 1);
+            self.quotas.hold(*holder, &spec.place.as_granted(grant), 1);
             let lacks_quota = !attempt.grants.is_empty()
                 && queued.account.project == holder.project
-                && self.quotas.is_exceeded(queued.account.holder(), &queued.demand);
+                && self.quotas.is_exceeded(
+                    queued.account.holder(),
+                    &queued.demand.as_granted(&attempt.grants[0]),
+                );
             if lacks_room || lacks_quota {
                 self.release(&lanes[..=index]);
                 return false;
@@ -206,7 +209,12 @@ impl<'a> Attempt<'a> {
             && quotas.places(holder, demand) > 0
             && let Some(grant) = fleet.place(service.id, demand, 1, &self.avoid).pop()
         {
-            quotas.hold(holder, demand, 1);
+            let granted = demand.as_granted(&grant);
+            if quotas.places(holder, &granted) == 0 {
+                fleet.release(service.id, demand, &grant);
+                break;
+            }
+            quotas.hold(holder, &granted, 1);
             if let Some(share) = self.shares.get_mut(&grant.node) {
                 *share = share.saturating_sub(1);
                 self.avoid.extend((*share == 0).then_some((grant.node, Avoid::FOR_THE_RUN)));
@@ -222,7 +230,7 @@ impl<'a> Attempt<'a> {
         let holder = self.waiter.queued.account.holder();
         for grant in self.grants.drain(..) {
             trial.fleet.release(service.id, demand, &grant);
-            trial.quotas.release(holder, demand, 1);
+            trial.quotas.release(holder, &demand.as_granted(&grant), 1);
         }
     }
 }

@@ -114,9 +114,9 @@ impl Round<'_> {
         let lanes = self.lanes();
         for HeldLane { service, spec, holder, grant, stopping, .. } in &lanes {
             filling.fleet.release(service.id, &spec.place, grant);
-            filling.quotas.release(*holder, &spec.place, 1);
+            filling.quotas.release(*holder, &spec.place.as_granted(grant), 1);
             if *stopping {
-                filling.unused.release(*holder, &spec.place, 1);
+                filling.unused.release(*holder, &spec.place.as_granted(grant), 1);
             }
         }
         filling.fill_levels(&lanes);
@@ -170,14 +170,14 @@ impl<'a> Filling<'a> {
             running.filter_map(|lane| Some((lane.priority_if_preemptible()?, lane))).collect();
         preemptible.sort_by_key(|(priority, _)| *priority);
         for (_, lane) in &preemptible {
-            self.unused.release(lane.holder, &lane.spec.place, 1);
+            self.unused.release(lane.holder, &lane.spec.place.as_granted(lane.grant), 1);
         }
         for (priority, level) in levels {
             let Some(Reverse(priority)) = *priority else { continue };
             while let Some((_, lane)) =
                 preemptible.pop_if(|(lane_priority, _)| *lane_priority >= priority)
             {
-                self.unused.hold(lane.holder, &lane.spec.place, 1);
+                self.unused.hold(lane.holder, &lane.spec.place.as_granted(lane.grant), 1);
             }
             self.fill(level);
         }
@@ -255,15 +255,26 @@ impl<'a> Filling<'a> {
         let position = QueuePosition::of(service, queued.run);
         let before = self.round.view.reservations.claim(position);
         let kept = before.iter().flat_map(|claim| claim.nodes.iter().rev()).copied().collect();
-        let avoid = memory.avoid(queued.run, self.round.now);
+        let mut avoid = memory.avoid(queued.run, self.round.now);
+        // A run that has the quota for some whole nodes must not wait for larger ones.
+        let holder = queued.account.holder();
+        if self.unused.places(holder, &self.round.charged(queued)) >= queued.needed {
+            avoid.extend(self.unused.oversized_nodes(
+                holder,
+                &queued.demand,
+                queued.needed,
+                self.round.fleet,
+            ));
+        }
         let waiter = Waiter { queued, service, position, avoid };
         Some(Current { waiter, lanes, kept, granted: 0, over_quota: 0 })
     }
 
-    fn is_hopeless(&self, Queued { account, demand, needed, .. }: &Queued) -> bool {
+    fn is_hopeless(&self, queued: &Queued) -> bool {
+        let Queued { account, demand, needed, .. } = queued;
         let is_smaller = |other: &&Queued| other.needed <= *needed && demand.implies(&other.demand);
         self.hopeless.iter().any(is_smaller)
-            || self.quotas.places(account.holder(), demand) < *needed
+            || self.quotas.places(account.holder(), &self.round.charged(queued)) < *needed
     }
 
     fn pass_over(&mut self, owner: usize, queued: &Queued) {
@@ -279,7 +290,7 @@ impl<'a> Filling<'a> {
         if let Some(lane) = current.lanes.pop() {
             let stays = self.keep(&lane);
             if stays {
-                self.turns.charge(owner, &queued.demand, 1);
+                self.turns.charge(owner, &queued.demand.as_granted(lane.grant), 1);
             }
             if !queued.is_gang && (!stays || self.could_make_room(&lane)) {
                 self.reservations.yielding.extend(lane.fence);
@@ -315,13 +326,13 @@ impl<'a> Filling<'a> {
         let HeldLane { service, spec, holder, grant, .. } = lane;
         if !self.reservations.holders.contains_key(&grant.node) {
             self.fleet.hold(service.id, &spec.place, grant);
-        } else if !self.fleet.hold_if_free(service.id, &spec.place, grant.node) {
+        } else if !self.fleet.hold_if_free(service.id, &spec.place.as_granted(grant), grant.node) {
             self.displaced.push(lane.clone());
             return false;
         }
         self.kept_before.insert((service.id, lane.slot), self.reservations.claims.len());
-        let is_allowed = self.quotas.places(*holder, &spec.place) > 0;
-        self.quotas.hold(*holder, &spec.place, is_allowed.into());
+        let is_allowed = self.quotas.places(*holder, &spec.place.as_granted(grant)) > 0;
+        self.quotas.hold(*holder, &spec.place.as_granted(grant), is_allowed.into());
         is_allowed
     }
 
@@ -355,7 +366,8 @@ impl<'a> Filling<'a> {
         let name = &service.name;
         let demand = &queued.demand;
         let holder = queued.account.holder();
-        let allowed = self.quotas.places(holder, demand);
+        let charged = &*self.round.charged(queued);
+        let allowed = self.quotas.places(holder, charged);
         let asked = wanted.min(allowed) + current.over_quota;
         let mut grants = Vec::new();
         while grants.len() < asked as usize
@@ -368,7 +380,7 @@ impl<'a> Filling<'a> {
         grants.extend(self.fleet.place(id, demand, asked - grants.len() as u32, avoid));
         let whole = |count: u32| if count < queued.needed { 0 } else { count };
         let granted = whole((grants.len() as u32).saturating_sub(current.over_quota));
-        let placed = whole(granted.min(self.unused.places(holder, demand)));
+        let placed = whole(granted.min(self.unused.places(holder, charged)));
         for grant in grants.drain(placed as usize..) {
             self.fleet.release(id, demand, &grant);
         }
@@ -376,15 +388,15 @@ impl<'a> Filling<'a> {
             if avoid.is_empty() && current.over_quota == 0 {
                 self.mark_hopeless(queued);
             }
-            let has_quota = self.unused.places(holder, demand) >= queued.needed;
+            let has_quota = self.unused.places(holder, charged) >= queued.needed;
             if current.granted + queued.held == 0 && has_quota {
                 self.blocked.push(current.waiter.clone());
             }
             return 0;
         }
         current.over_quota += granted - placed;
-        self.quotas.hold(holder, demand, granted);
-        self.unused.hold(holder, demand, placed);
+        self.quotas.hold(holder, charged, granted);
+        self.unused.hold(holder, charged, placed);
         self.reservations.add(position, name, granted, grants.iter().map(|grant| grant.node));
         self.places.extend(grants.into_iter().map(|grant| Place { position, demand, grant }));
         if allowed < u32::MAX {
@@ -395,7 +407,7 @@ impl<'a> Filling<'a> {
             let is_newcomer = queued.held == 0 && queued.needed == 1 && demand.has_resources();
             if is_newcomer && self.newcomers.len() < COMPARED_MAX {
                 let lack = match placed {
-                    0 if self.unused.is_owner_full(holder, demand) => Lack::OwnerQuota,
+                    0 if self.unused.is_owner_full(holder, charged) => Lack::OwnerQuota,
                     0 => Lack::ProjectQuota,
                     _ => Lack::Node,
                 };

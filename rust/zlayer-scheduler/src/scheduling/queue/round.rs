@@ -1,9 +1,11 @@
 //! The inputs of one scheduling round over the queue.
 
+use std::borrow::Cow;
+
 use zlayer_collections::SortedMap;
 use zlayer_core::job::{JobRecord, Lane, RunRecord};
 use zlayer_core::record::NodeId;
-use zlayer_core::resources::Allocation;
+use zlayer_core::resources::{Allocation, Demand};
 use zlayer_core::service::{ServiceRecord, Spec};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -86,6 +88,11 @@ impl<'a> Round<'a> {
             Some(unsettled) => Some((&unsettled.service, memory)),
             None => Some((self.state.service(name)?.as_ref(), memory)),
         }
+    }
+
+    /// Return the amounts that one more replica of a queue entry takes of its quota.
+    pub(super) fn charged(self, queued: &Queued) -> Cow<'_, Demand> {
+        self.view.quotas.left.cheapest(queued.account.holder(), &queued.demand, self.fleet)
     }
 
     fn jobs_with_lanes(self) -> impl Iterator<Item = (&'a ServiceRecord, &'a ServiceMemory)> {

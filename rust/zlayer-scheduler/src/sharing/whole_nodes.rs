@@ -1,0 +1,52 @@
+//! Quotas for tasks whose size depends on their node, and so is not known until they are placed.
+
+use std::borrow::Cow;
+
+use zlayer_core::record::NodeId;
+use zlayer_core::resources::Demand;
+use zlayer_core::usage::Holder;
+
+use super::allowances::Allowances;
+use crate::placement::{Avoid, Fleet};
+
+impl Allowances {
+    /// Return the demand that a waiting task counts as: its size on the node that suits the quota
+    /// best. This is `demand` itself for a task of a fixed size, or without a quota.
+    pub(crate) fn cheapest<'a>(
+        &self,
+        holder: Holder<'_>,
+        demand: &'a Demand,
+        fleet: &Fleet,
+    ) -> Cow<'a, Demand> {
+        let sizes = self.sizes(holder, demand, fleet).into_iter().map(|(_, size)| size);
+        sizes
+            .max_by_key(|size| (self.places(holder, size), self.places_if_unused(holder, size)))
+            .unwrap_or(Cow::Borrowed(demand))
+    }
+
+    /// Return the nodes to avoid because `count` tasks of their size would exceed the quota.
+    pub(crate) fn oversized_nodes(
+        &self,
+        holder: Holder<'_>,
+        demand: &Demand,
+        count: u32,
+        fleet: &Fleet,
+    ) -> Vec<(NodeId, Avoid)> {
+        let sizes = self.sizes(holder, demand, fleet).into_iter();
+        let oversized = sizes.filter(|(_, size)| self.places(holder, size) < count);
+        oversized.map(|(node, _)| (node, Avoid::FOR_THE_RUN)).collect()
+    }
+
+    fn sizes<'a>(
+        &self,
+        holder: Holder<'_>,
+        demand: &'a Demand,
+        fleet: &Fleet,
+    ) -> Vec<(NodeId, Cow<'a, Demand>)> {
+        if demand.is_sized_by_node() && self.has_quota(holder.project) {
+            fleet.sizes(demand)
+        } else {
+            Vec::new()
+        }
+    }
+}
