@@ -55,7 +55,7 @@ pub enum PlanBug {
     ReservationsIgnored,
     /// Starts count against a quota only once they are committed.
     ProposalsNotCounted,
-    /// A new leader does not count the projects' existing usage.
+    /// A new leader starts work before it has counted the projects' existing usage.
     QuotasNotLoaded,
     /// All projects have the same weight.
     WeightsIgnored,

@@ -47,6 +47,7 @@ impl Planner {
         if !self.has_reconciled_once
             && services.any(|service| service.job.is_some() && !service.slots.is_empty())
             && !view.planted.is(PlanBug::ReservationsNotAwaited)
+            && !view.planted.is(PlanBug::QuotasNotLoaded)
         {
             view.reservations.are_unknown = true;
             self.reserve_at = Some(now);
