@@ -514,6 +514,8 @@ class ServiceRunner:
             report["volumes"] = self._disk.copies
         if self._deletions is not None and self._deletions.waiting:
             report["deferred_deletions"] = self._deletions.waiting
+        if self._networks is not None and (network := self._networks.report):
+            report["network"] = network
         if self._guard_health is not None:
             self._guard_health.add_to(report, plan)
         if report != self._reported:

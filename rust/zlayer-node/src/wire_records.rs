@@ -7,6 +7,7 @@ use zlayer_core::events::incident::{DEFERRED_DELETIONS_MAX, DeferredDeletion, Gu
 use zlayer_core::names::labels::is_label_value;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
+use zlayer_core::record::network_report::{NetworkReport, REPORTED_PEERS_MAX};
 use zlayer_core::record::{Device, Inventory, PortRange};
 use zlayer_core::resources::{Allocation, DeviceGrant};
 use zlayer_core::rollout::Preparation;
@@ -192,10 +193,21 @@ pub(crate) fn report_from_wire(wire: &v1::ReplicaReport) -> NodeReport {
                 mount: sanitize(&deletion.mount),
             })
             .collect(),
+        network: wire.network.as_ref().map(|network| {
+            Box::new(NetworkReport {
+                newest_fence: network.newest_fence,
+                unconfirmed: limit_peers(&network.unconfirmed),
+                silent: limit_peers(&network.silent),
+            })
+        }),
         outcomes: wire.outcomes.iter().filter_map(outcome_from_wire).collect(),
         left: wire.left.iter().map(left_files_from_wire).collect(),
         volumes: wire.volumes.iter().filter_map(disk_volume_from_wire).collect(),
     }
+}
+
+fn limit_peers(peers: &[u64]) -> Vec<u64> {
+    peers[..peers.len().min(REPORTED_PEERS_MAX)].to_vec()
 }
 
 fn successor_from_wire(replica: &v1::ReplicaStatus) -> Option<Successor> {
@@ -223,6 +235,9 @@ const REPLICA_BYTES: usize = 26;
 /// Bytes that a successor adds to that.
 const SUCCESSOR_BYTES: usize = 10;
 
+/// Bytes of a peer in a report, at most for node ids below 2^28.
+const PEER_BYTES: usize = 4;
+
 /// Bytes of a deferred deletion in a report, at most.
 const DELETION_BYTES: usize = 2 * DETAIL_MAX + 10;
 
@@ -249,11 +264,17 @@ fn truncate(text: &str, bytes_max: usize) -> &str {
 /// Write a report. Details are shortened where the report would be too large for a server.
 pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
     let deletions = report.deferred_deletions.iter().take(DEFERRED_DELETIONS_MAX);
-    let deletions_bytes = deletions.len() * DELETION_BYTES;
+    let network = report.network.as_ref().map(|network| v1::NetworkReport {
+        newest_fence: network.newest_fence,
+        unconfirmed: limit_peers(&network.unconfirmed),
+        silent: limit_peers(&network.silent),
+    });
+    let peer_count = network.as_ref().map_or(0, |sent| sent.unconfirmed.len() + sent.silent.len());
+    let node_bytes = deletions.len() * DELETION_BYTES + peer_count * PEER_BYTES;
     let replicas_bytes = report.replicas.len() * (REPLICA_BYTES + SUCCESSOR_BYTES);
-    let available = REPORT_BYTES.saturating_sub(replicas_bytes + deletions_bytes);
+    let available = REPORT_BYTES.saturating_sub(replicas_bytes + node_bytes);
     let (volumes, volumes_bytes) = disk_volumes_to_wire(&report.volumes, available);
-    let detail_bytes = detail_bytes_max(report, volumes_bytes + deletions_bytes);
+    let detail_bytes = detail_bytes_max(report, volumes_bytes + node_bytes);
     let (healthy, others): (Vec<&ReplicaStatus>, Vec<_>) =
         report.replicas.iter().partition(|replica| replica.is_just_healthy());
     let replicas = others.into_iter().map(|replica| v1::ReplicaStatus {
@@ -311,6 +332,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
                 mount: truncate(&deletion.mount, DETAIL_MAX).to_owned(),
             })
             .collect(),
+        network,
         outcomes: Vec::new(),
         left: left_files_to_wire(&report.left),
         volumes,
@@ -422,6 +444,11 @@ mod tests {
             guard_silent: true,
             guard_death: Some(GuardDeath { count: 1, pid: 2, replicas: 3 }),
             daemon_silent: true,
+            network: Some(Box::new(NetworkReport {
+                newest_fence: 9,
+                unconfirmed: vec![1_001],
+                silent: vec![1_002],
+            })),
             deferred_deletions: vec![DeferredDeletion {
                 folder: "/a".into(),
                 mount: "/a/b".into(),

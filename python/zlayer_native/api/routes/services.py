@@ -315,7 +315,7 @@ class Services:
         return await self._change(request, "pause")
 
     async def resume(self, request: Request) -> Json[ServiceChanged]:
-        """Resume an update that is paused or on hold."""
+        """Resume an update that is paused or on hold, or override a wait for a private network."""
         return await self._change(request, "resume")
 
     async def remove(self, request: Request, query: Forcing) -> Json[ServiceChanged]:

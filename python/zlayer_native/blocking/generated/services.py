@@ -75,7 +75,7 @@ class ClusterServices(ProcessBound):
         return self._loop.run(self._inner.pause(name))
 
     def resume(self, name: str) -> ServiceChange:
-        """Resume a paused or held rollout."""
+        """Resume a paused or held rollout, or override its wait for a private network."""
         return self._loop.run(self._inner.resume(name))
 
     def rollback(self, name: str, to: int | None = None) -> ServiceChange:

@@ -91,6 +91,7 @@ class Kind(enum.StrEnum):
     MACHINE_CHANGED = "machine_changed"
     MACHINE_CHOSEN = "machine_chosen"
     DELETION_DEFERRED = "deletion_deferred"
+    PORT_MOVED = "port_moved"
 
 
 class Class(enum.StrEnum):
@@ -144,6 +145,7 @@ _STYLES = {
     "split_brain": "red",
     "stalled": "yellow",
     "deletion_deferred": "yellow",
+    "port_moved": "yellow",
     "stall_ended": "green",
     "guard_died": "red",
     "machine_changed": "yellow",

@@ -546,7 +546,7 @@ class Operations(JsonRequests):
         return cast("documents.ServiceChanged", self.post(paths.service_pause_path(name), {}))
 
     def services_resume(self, name: str) -> documents.ServiceChanged:
-        "Resume an update that is paused or on hold."
+        "Resume an update that is paused or on hold, or override a wait for a private network."
         return cast("documents.ServiceChanged", self.post(paths.service_resume_path(name), {}))
 
     def services_roll_back(self, name: str, body: documents.Target) -> documents.ServiceChanged:

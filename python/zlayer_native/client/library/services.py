@@ -122,7 +122,7 @@ class ClusterServices(ProcessBound):
         return await self._change(name, "pause")
 
     async def resume(self, name: str) -> ServiceChange:
-        """Resume a paused or held rollout."""
+        """Resume a paused or held rollout, or override its wait for a private network."""
         return await self._change(name, "resume")
 
     async def rollback(self, name: str, to: int | None = None) -> ServiceChange:

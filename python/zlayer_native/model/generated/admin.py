@@ -862,8 +862,8 @@ class ClusterHealth(TypedDict):
     """The parts of the verdict's reason, in a few words each."""
     findings: list[Finding]
     """
-    Parts that are neither `ok` nor `stopped`: up to five of each kind, alarms and the worst
-    first.
+    Parts that are neither `ok` nor `stopped`, and services whose published ports have moved:
+    up to five of each kind, alarms and the worst first.
     """
     omitted: dict[str, int]
     """For each kind, the number of findings that are not listed."""

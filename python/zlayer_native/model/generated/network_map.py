@@ -50,6 +50,8 @@ class ServiceAddress(TypedDict):
     """Private address of the service."""
     targets: list[str]
     """The replicas that new connections go to."""
+    standby: NotRequired[list[str]]
+    """The next best replicas, for use while all targets are behind dead tunnels."""
 
 
 class ReplicaPort(TypedDict):
@@ -95,6 +97,8 @@ class TunnelPeer(TypedDict):
     Fences of this node's replicas that rely on the tunnel; none while the peer is not
     `Ready`.
     """
+    id: NotRequired[int]
+    """The peer's node id. A server of 0.4.0 does not send it."""
 
 
 class NetworkMap(TypedDict):
@@ -120,3 +124,7 @@ class NetworkMap(TypedDict):
     """Fences of its replicas that are an ingress for those routes."""
     faults: list[tuple[int, str]]
     """Why a replica is cut off from others, by its fence."""
+    newest_fence: NotRequired[int]
+    """The highest fence of any replica in the map. The worker reports it once the map is loaded."""
+    no_tunnel: NotRequired[list[int]]
+    """The nodes in its networks to which it can have no tunnel."""

@@ -238,6 +238,7 @@ AdviceVerb: TypeAlias = Literal[
     "service_why",
     "service_inspect",
     "service_stop",
+    "service_resume",
     "apply",
     "app_status",
     "job_ls",

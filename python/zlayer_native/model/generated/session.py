@@ -108,6 +108,17 @@ class LeftFiles(TypedDict):
     """Whether the worker has deleted some of the replica's files to free disk space."""
 
 
+class NetworkReport(TypedDict):
+    """The network map that a node has loaded, and the tunnels of that map that do not work."""
+
+    newest_fence: int
+    """The highest fence in the map. Fences rise, so the map has all older replicas too."""
+    unconfirmed: list[int]
+    """Peers that have not answered a ping lately, or since they got a new replica."""
+    silent: list[int]
+    """Peers that have not answered for so long that their tunnels count as dead."""
+
+
 class DiskVolume(TypedDict):
     """A copy of a volume on a worker's disk."""
 
@@ -622,6 +633,11 @@ class NodeReport(TypedDict):
     """
     left: NotRequired[list[LeftFiles]]
     """The files that the tasks of lanes have left on the node."""
+    network: NotRequired[NetworkReport | None]
+    """
+    The state of its private networks; absent while it follows no network map. Servers read it
+    from feature level 8 on.
+    """
     outcomes: NotRequired[list[TaskOutcome]]
     """What became of tasks that are still assigned to its lanes."""
     restarting: NotRequired[bool]

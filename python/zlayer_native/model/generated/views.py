@@ -368,6 +368,7 @@ EventKind: TypeAlias = Literal[
     "machine_changed",
     "machine_chosen",
     "deletion_deferred",
+    "port_moved",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 

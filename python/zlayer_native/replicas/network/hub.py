@@ -7,13 +7,14 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
 from zlayer_native.replicas.isolation.faults import text_of
 from zlayer_native.replicas.network import kernel, name_files
 from zlayer_native.replicas.network.lingering import Lingering, wait_until_sent
 from zlayer_native.replicas.network.names import Names
+from zlayer_native.replicas.network.pings import MISSES_MAX
 from zlayer_native.replicas.network.places import REPLICA_LINK, Places
 from zlayer_native.replicas.network.reservations import Reservations
 from zlayer_native.replicas.network.rules import LoopbackPort, hub_rules, range_of
@@ -46,6 +47,10 @@ class Wanted(TypedDict):
     #: For each replica by fence: the addresses, by name, of the services that it needs outside its
     #: own networks.
     needed: dict[str, dict[str, str]]
+    #: While `map` leaves out targets behind dead tunnels: the hubs of those peers, and the map as
+    #: the server sent it.
+    avoided: NotRequired[list[str]]
+    received: NotRequired[NetworkMap]
 
 
 @dataclass
@@ -56,11 +61,14 @@ class Outcome:
         attached: the addresses of those that can start.
         faults: why a replica is not attached, or what it can't reach.
         refusals: why one of a replica's ports is not published.
+        unanswered: the missed checks of each peer that is not known to answer, by its hub's
+            address; None if the map is not loaded.
     """
 
     attached: dict[int, str] = field(default_factory=dict)
     faults: dict[int, str] = field(default_factory=dict)
     refusals: dict[int, str] = field(default_factory=dict)
+    unanswered: dict[str, int] | None = None
 
 
 class Hub:
@@ -103,7 +111,7 @@ class Hub:
             wanted: the map.
             alive: the replicas that have not ended, each with its main process if it has one.
             servers: the servers on the node's loopback.
-            is_check: also restore what others have removed, and ping the peers.
+            is_check: also restore what others have removed, and ping all peers.
 
         Raises:
             OSError: the rules can't be loaded. No further replica is attached in that case.
@@ -121,7 +129,7 @@ class Hub:
         self._stale_flows.end(network_map, is_check=is_check)
         # Update the peers first, since a reassigned address must lose its old peer even if a later
         # step fails.
-        outcome.faults |= self._reach_peers(network_map, node, is_check=is_check)
+        self._reach_peers(network_map, node, outcome, is_check=is_check)
         self._uplink.connect(node, is_ingress=bool(network_map["ingresses"]))
         resolver, local = name_files.resolver_text(node["host"])
         name_files.rewrite(self._places.resolver_file, resolver)
@@ -195,16 +203,19 @@ class Hub:
         self._applied = wanted
 
     def _reach_peers(
-        self, network_map: NetworkMap, node: NodeAddresses, *, is_check: bool
-    ) -> dict[int, str]:
+        self, network_map: NetworkMap, node: NodeAddresses, outcome: Outcome, *, is_check: bool
+    ) -> None:
         peers = network_map["peers"]
         try:
             self._tunnel.set_peers(self._lingering.add_to(peers), range_of(node))
-            if is_check:
-                self._tunnel.ping(peers)
+            outcome.unanswered = self._tunnel.ping(peers, is_check=is_check)
         except OSError as error:
-            return {fence: f"no tunnel: {error}" for peer in peers for fence in peer["fences"]}
-        return self._tunnel.faults(peers)
+            outcome.unanswered = {peer["node"]["hub"]: MISSES_MAX for peer in peers}
+            outcome.faults |= {
+                fence: f"no tunnel: {error}" for peer in peers for fence in peer["fences"]
+            }
+        else:
+            outcome.faults |= self._tunnel.faults(peers)
 
     def _attach_all(
         self, wanted: Wanted, node: NodeAddresses, alive: Mapping[int, int | None], outcome: Outcome

@@ -17,6 +17,11 @@ from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.isolation.faults import log_if_unexpected, text_of
 from zlayer_native.replicas.network.hub import Hub, Outcome, Wanted
 from zlayer_native.replicas.network.loopback import from_inside, on_loopback
+from zlayer_native.replicas.network.reachability import (
+    network_report,
+    peers_to_avoid,
+    without_targets_on,
+)
 from zlayer_native.replicas.network.rules import LoopbackPort
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.system.log import get_logger
@@ -26,11 +31,15 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
     from zlayer_native.model.generated.network_map import NetworkMap
+    from zlayer_native.model.generated.session import NetworkReport
     from zlayer_native.replicas.settings import NetworkSettings
 
 #: Seconds between checks of the host's rules and of the tunnel. This bounds the outage after those
 #: rules are flushed; each check starts a few processes.
 CHECK_SECS = 3.0
+#: Seconds until the first look for the answer of an unconfirmed peer. Each further wait is twice
+#: as long.
+_CONFIRM_SECS = 0.05
 #: Seconds before the servers are asked again after an error.
 _RETRY_SECS = 1.0
 #: Seconds without an answer after which the map may be out of date. A server confirms it every 5 s,
@@ -68,6 +77,10 @@ class Keeper:
         #: The state that was last applied to the hub, and the result of applying it.
         self._tried: Wanted | None = None
         self._outcome = Outcome()
+        #: The peers that get no new connections, by the addresses of their hubs.
+        self._avoided: set[str] = set()
+        #: The report for the leader; None while this node can't follow the map.
+        self.report: NetworkReport | None = None
         self._is_due, self._round_ended = asyncio.Event(), asyncio.Event()
         self._tasks = [
             spawn(restarted(name)(work)(), f"zlayer-{name}")
@@ -150,23 +163,35 @@ class Keeper:
 
     async def _keep(self) -> None:
         if saved := await self._call(self._hub.adopt):
-            self._map = self._map or saved["map"]
+            self._map = self._map or saved.get("received", saved["map"])
+            self._avoided = {*saved.get("avoided", ())}
             self._needed = saved["needed"] | self._needed
         check_at = time.monotonic() + CHECK_SECS
+        confirm_secs = _CONFIRM_SECS
         while True:
+            if self._is_due.is_set() or not self._outcome.unanswered:
+                confirm_secs = _CONFIRM_SECS
             self._is_due.clear()
             if is_check := time.monotonic() >= check_at:
                 check_at = time.monotonic() + CHECK_SECS
             if self._map is not None:
                 await self._apply(self._map, is_check=is_check)
+            pause_secs = max(0.0, check_at - time.monotonic())
+            if self._outcome.unanswered:
+                pause_secs = min(pause_secs, confirm_secs)
+                confirm_secs = min(2 * confirm_secs, CHECK_SECS)
             with contextlib.suppress(TimeoutError):
-                async with time_limit(max(0.0, check_at - time.monotonic())):
+                async with time_limit(pause_secs):
                     await self._is_due.wait()
 
     async def _apply(self, network_map: NetworkMap, *, is_check: bool) -> None:
         fences = {replica["fence"] for replica in network_map["replicas"]}
         self._needed = {key: names for key, names in self._needed.items() if int(key) in fences}
         wanted: Wanted = {"map": network_map, "needed": {**self._needed}}
+        if self._avoided:
+            wanted["map"] = without_targets_on(self._avoided, network_map)
+            wanted["received"] = network_map
+            wanted["avoided"] = sorted(self._avoided)
         local = filter(None, map(on_loopback, self._session.servers))
         servers = [LoopbackPort(*server) for server in local]
         before = self.faults
@@ -179,11 +204,24 @@ class Keeper:
                 log_if_unexpected(error)
         self._tried = wanted
         self._stale_faults = self._faults_if_stale(network_map)
+        self._follow_pings(network_map)
         self._round_ended.set()
         self._round_ended.clear()
         for reason in {*self.faults.values()} - {*before.values()}:
             _log.warning("a private network has a fault", why=reason)
         if self.faults != before or not (is_check or fences):
+            self._driver.changed.set()
+
+    def _follow_pings(self, network_map: NetworkMap) -> None:
+        """Update the report and the avoided peers after a round."""
+        report = None
+        if (unanswered := self._outcome.unanswered) is not None:
+            report = None if self._stale_faults else network_report(network_map, unanswered)
+            if (avoided := peers_to_avoid(self._avoided, unanswered)) != self._avoided:
+                self._avoided = avoided
+                self._is_due.set()
+        if report != self.report:
+            self.report = report
             self._driver.changed.set()
 
     def _faults_if_stale(self, network_map: NetworkMap) -> dict[int, str]:

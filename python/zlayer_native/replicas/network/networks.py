@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
+from zlayer_native.model.generated.session import NetworkReport, NewReplica, ReplicaStatus
 from zlayer_native.replicas.additions import HOSTS, Additions
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import activity
@@ -27,6 +27,11 @@ class Networks:
         self._places = Places(driver.folder)
         self._keeper: Keeper | None = None
         self._has_checked = False
+
+    @property
+    def report(self) -> NetworkReport | None:
+        """The map that this node has loaded and the state of its tunnels, for the leader."""
+        return self._keeper.report if self._keeper else None
 
     async def follow(self, *, is_needed: bool) -> None:
         """Start or stop the background work. Called in each step."""

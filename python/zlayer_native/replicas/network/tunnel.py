@@ -1,4 +1,4 @@
-"""The hub's WireGuard link to other nodes, and the pings that show whether it carries packets.
+"""The hub's WireGuard link to other nodes.
 
 The link is created on the host and then moved, so its UDP socket stays on the host. All calls
 block.
@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import kernel
+from zlayer_native.replicas.network.pings import MISSES_MAX, Pings
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.network.support import find_program, run
 from zlayer_native.replicas.settings import NetworkSettings
@@ -22,14 +23,6 @@ from zlayer_native.replicas.settings import NetworkSettings
 if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import TunnelPeer
 
-#: Unanswered pings after which a peer counts as cut off. WireGuard has tried three handshakes by
-#: then.
-MISSES_MAX = 5
-#: An ICMP echo request without its zero padding, and the type of its reply.
-_ECHO, _ECHO_REPLY = b"\x08\x00\xf7\xff", 0
-_IP_HEADER_BYTES = 20
-#: Buffer space for the replies of a few thousand peers, which are read together.
-_SO_RCVBUFFORCE, _BUFFER_BYTES = 33, 8 << 20
 #: IP_MTU and IPV6_MTU, from linux/in.h and linux/in6.h.
 _PATH_MTU_OPTION = {
     socket.AF_INET: (socket.IPPROTO_IP, 14),
@@ -52,9 +45,7 @@ class Tunnel:
         #: The endpoint that each peer was last given, by its key.
         self._endpoints: dict[str, str] = {}
         self._mtu = 0
-        self._pinger: socket.socket | None = None
-        #: Pings since the last reply, by the address of the peer's hub.
-        self._misses: dict[str, int] = {}
+        self._pings = Pings(places)
 
     def adopt(self, peers: Sequence[TunnelPeer]) -> None:
         """Note which of an earlier process's peers the link already has."""
@@ -87,41 +78,26 @@ class Tunnel:
                 )
                 self._mtu = mtu
 
-    def ping(self, peers: Sequence[TunnelPeer]) -> None:
-        """Read the replies to the last pings, and send new ones of the maximum size."""
-        hubs = [peer["node"]["hub"] for peer in peers if peer["fences"]]
-        self._misses = {hub: self._misses.get(hub, -1) + 1 for hub in hubs}
-        if not hubs:
-            return
-        if self._pinger is None:
-            self._pinger = self._open_pinger()
-        with contextlib.suppress(BlockingIOError):
-            while True:
-                packet, (source, _) = self._pinger.recvfrom(64, socket.MSG_DONTWAIT)
-                if source in self._misses and packet[_IP_HEADER_BYTES] == _ECHO_REPLY:
-                    self._misses[source] = 0
-        request = _ECHO.ljust(self._mtu - _IP_HEADER_BYTES, b"\0")
-        for hub in hubs:
-            with contextlib.suppress(OSError):  # It counts as a miss.
-                self._pinger.sendto(request, socket.MSG_DONTWAIT, (hub, 0))
+    def ping(self, peers: Sequence[TunnelPeer], *, is_check: bool) -> dict[str, int]:
+        """Exchange pings of the maximum size, and return `Pings.unanswered`."""
+        self._pings.exchange(peers, self._mtu, is_check=is_check)
+        return self._pings.unanswered
 
     def faults(self, peers: Sequence[TunnelPeer]) -> dict[int, str]:
         """Return a fault, by fence, for each replica that relies on an unresponsive peer."""
+        unanswered = self._pings.unanswered
         return {
             fence: f"the tunnel to {peer['name']} carries nothing: allow UDP to {peer['endpoint']}"
             " and back, or lower services.network.mtu"
             for peer in peers
-            if self._misses.get(peer["node"]["hub"], 0) >= MISSES_MAX
+            if unanswered.get(peer["node"]["hub"], 0) >= MISSES_MAX
             for fence in peer["fences"]
         }
 
     def close(self) -> None:
         """Forget the link's state, and leave the link in place."""
-        if self._pinger is not None:
-            self._pinger.close()
+        self._pings.close()
         self._configuration, self._endpoints, self._mtu = "", {}, 0
-        self._pinger = None
-        self._misses = {}
 
     def clear_remains(self) -> None:
         """Remove a half-made WireGuard link from the host, and wait for wireguard-go to exit.
@@ -172,15 +148,6 @@ class Tunnel:
             raise OSError("wireguard-go does not start: it needs /dev/net/tun") from None
         # Wait until it answers: until then, its link must stay on the host.
         run("wg", "show", self._link)
-
-    def _open_pinger(self) -> socket.socket:
-        with kernel.inside(self._places.hub):
-            pinger = socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_ICMP)
-        # Keep the pings of replicas from crowding out our replies.
-        pinger.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, self._link.encode())
-        with contextlib.suppress(PermissionError):
-            pinger.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
-        return pinger
 
     def _lines(self, peers: Sequence[TunnelPeer], given: Mapping[str, str]) -> Iterator[str]:
         """Yield the configuration, without the endpoints that WireGuard was already `given`.

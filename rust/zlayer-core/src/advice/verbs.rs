@@ -63,6 +63,8 @@ verbs! {
     ServiceInspect => Service, Member, "service inspect {subject}";
     /// Stop a service, and wait until its replicas have ended.
     ServiceStop => Service, Member, "service stop {subject} --wait";
+    /// Let a change go on that waits for a node in the service's private networks.
+    ServiceResume => Service, Member, "service resume {subject}";
     /// Apply all files of a folder together.
     Apply => Service, Member, "apply -f FOLDER";
     /// Show an application with its releases.

@@ -157,6 +157,8 @@ pub enum EventKind {
     MachineChosen,
     /// A node keeps a folder that it no longer needs, because a file system is mounted in it.
     DeletionDeferred,
+    /// A service's published ports have left a node for another one.
+    PortMoved,
 }
 
 impl EventKind {
@@ -235,6 +237,7 @@ impl EventKind {
             | Self::RunPreempted
             | Self::ReplicaEntered
             | Self::FilesDeleted
+            | Self::PortMoved
             | Self::RunMissed => EventClass::Services,
         }
     }

@@ -2,6 +2,7 @@
 //! fields are only ever added, with a default.
 
 pub mod ca_rotation;
+pub mod network_report;
 pub mod node_names;
 pub mod secret;
 

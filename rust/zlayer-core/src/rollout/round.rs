@@ -318,9 +318,17 @@ impl<'a> Round<'a> {
         // If the successor can't run beside the old replica, keep the replica that has to leave its
         // node: stopping it later frees that node.
         let keeps_leaver = self.policy.order == Order::StopFirst;
+        let is_unreached_successor = |new: &ReplicaView| {
+            let mut older = parts.others.iter().filter(|old| old.fence < new.fence);
+            let new = new.member(parts.slot);
+            older.any(|old| {
+                self.stops.reach.successor_barrier(old.member(parts.slot), new).is_some()
+            })
+        };
         let best = parts.others.iter().copied().max_by_key(|other| {
             (
                 other.serving(),
+                !is_unreached_successor(other),
                 other.leaves == keeps_leaver,
                 self.is_steady(other),
                 matches!(other.stage, Stage::Healthy { .. }) && other.exits.is_none(),

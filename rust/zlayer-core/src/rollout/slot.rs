@@ -7,6 +7,7 @@ use crate::time::MonoMs;
 
 use super::exits::Exits;
 use super::policy::UpdatePolicy;
+use super::reach::NetworkMember;
 use super::serving::{Serving, Stage};
 
 /// Time after an exit in which a replica still counts as down, milliseconds: one report may show
@@ -127,6 +128,11 @@ impl ReplicaView {
     /// Whether the replica was healthy at the last report, and its node is not lost.
     pub fn is_healthy(&self) -> bool {
         self.node_ready && matches!(self.stage, Stage::Healthy { .. })
+    }
+
+    /// Return the replica as a member of its networks.
+    pub(super) fn member(&self, slot: u32) -> NetworkMember {
+        NetworkMember { slot, fence: self.fence, version: self.version, node: self.node }
     }
 
     /// Return the replica's exits, unless it is running again.

@@ -10,11 +10,17 @@
 //! * A replica stops ahead of its successor only if the successor has a place and is prepared, and
 //!   fewer than `update.parallel` slots are down. If `parallel` covers all replicas, as it does for
 //!   a single one, no other replica has to serve.
+//! * In a private network, a replica stops only if every node reaches the replica that takes over,
+//!   and would learn of the stop. A replica that stops ahead of its successor needs working tunnels
+//!   to the successor's node instead.
 //!
 //! A rejected stop is a [`HeldStop`]. It is shown as a wait, and requested again in the next step.
 
+use std::ops::RangeInclusive;
+
 use zlayer_collections::SortedMap;
 
+use super::reach::{Barrier, NetworkMember, Reach};
 use super::serving::Serving;
 use super::slot::{Eviction, Preparation, ReplicaView, SlotView};
 use super::wait::{Override, WaitFor};
@@ -49,6 +55,8 @@ pub enum Room {
     SameNode,
     /// Only on another node.
     OtherNode,
+    /// Only on other nodes that some client can't reach.
+    CutOff(Barrier),
     /// On no node.
     Nowhere,
 }
@@ -71,6 +79,8 @@ pub enum HeldStop {
     NoPlace,
     /// The successor goes to another node, so it can start first after all.
     SuccessorFirst,
+    /// A node in the service's networks could not follow the change.
+    Network(Barrier),
 }
 
 /// What a service has declared about its availability.
@@ -102,6 +112,10 @@ pub struct Stops {
     serving: u32,
     /// The `serving` count by slot, for the few slots that have two replicas.
     serving_in_pair: SortedMap<u32, u32>,
+    /// The nodes in the service's private networks.
+    pub(super) reach: Reach,
+    /// The replicas that served when the step began, in order of slots; empty without a network.
+    members: Vec<NetworkMember>,
     /// Slots that count against `update.parallel`.
     pub slots_down: u32,
     /// Whether a slot that remains after a scale-down serves, and will keep serving once the
@@ -129,6 +143,8 @@ impl Stops {
             policy,
             serving: slots.iter().map(serving).sum(),
             serving_in_pair: pairs.map(|slot| (slot.slot, serving(slot))).collect(),
+            reach: Reach::default(),
+            members: Vec::new(),
             slots_down: 0,
             remaining_stay_up: false,
             has_new_target: false,
@@ -136,6 +152,19 @@ impl Stops {
             waits: Vec::new(),
             unplaced: Vec::new(),
         }
+    }
+
+    /// Make the stops wait for the nodes in the service's private networks.
+    #[must_use]
+    pub fn within(mut self, reach: &Reach, slots: &[SlotView]) -> Self {
+        if !reach.is_empty() {
+            self.reach = reach.clone();
+            for SlotView { slot, replicas } in slots {
+                let serving = replicas.iter().filter(|replica| replica.serves());
+                self.members.extend(serving.map(|replica| replica.member(*slot)));
+            }
+        }
+        self
     }
 
     /// Decide whether a replica may stop. `room` runs a placement search, so it is called last.
@@ -151,15 +180,25 @@ impl Stops {
         let others_serving = self.serving - own_count;
         let slot_keeps_serving =
             self.serving_in_pair.get(&slot).is_some_and(|count| *count > own_count);
-        if replica.serving() == Serving::No || slot_keeps_serving {
+        if replica.serving() == Serving::No {
             return Ok(());
+        }
+        let member = replica.member(slot);
+        if slot_keeps_serving {
+            return match reason {
+                StopReason::Ordered | StopReason::Duplicate | StopReason::Failed => Ok(()),
+                _ => self.check_handover(member, slot..=slot),
+            };
         }
         let has_budget = self.slots_down < self.policy.parallel;
         match reason {
             StopReason::Ordered | StopReason::Duplicate => Ok(()),
             StopReason::Pinned => require(replica.eviction != Eviction::Waits, HeldStop::NoPlace),
             StopReason::NodeUnsuited => require(has_budget, HeldStop::TooFewServe),
-            StopReason::Surplus => require(self.remaining_stay_up, HeldStop::StandsIn),
+            StopReason::Surplus => {
+                require(self.remaining_stay_up, HeldStop::StandsIn)?;
+                self.check_handover(member, 0..=self.policy.replicas.saturating_sub(1))
+            }
             StopReason::Superseded => Err(HeldStop::Unreported),
             StopReason::Failed => {
                 require(replica.serves(), HeldStop::Unreported)?;
@@ -173,12 +212,55 @@ impl Stops {
                 require(has_budget, HeldStop::TooFewServe)?;
                 require(others_serving > 0 || !self.policy.forbids_gap, HeldStop::TooFewServe)?;
                 match room() {
-                    Room::SameNode => Ok(()),
-                    Room::OtherNode => require(self.policy.is_exclusive, HeldStop::SuccessorFirst),
-                    Room::Nowhere => require(self.leaves_anyway(replica), HeldStop::NoPlace),
+                    Room::OtherNode | Room::CutOff(_) if !self.policy.is_exclusive => {
+                        Err(HeldStop::SuccessorFirst)
+                    }
+                    _ if self.leaves_anyway(replica) => Ok(()),
+                    room => self.check_destination(member, room),
                 }
             }
         }
+    }
+
+    /// Check that every node can switch from `old` to a serving replica of these slots.
+    fn check_handover(
+        &self,
+        old: NetworkMember,
+        slots: RangeInclusive<u32>,
+    ) -> Result<(), HeldStop> {
+        let stand_ins = self.stand_ins(old, slots);
+        let successor = self.stand_ins(old, old.slot..=old.slot).find(|new| new.fence > old.fence);
+        hold_for(self.reach.absent_client(old))?;
+        hold_for(match successor {
+            Some(successor) => self.reach.successor_barrier(old, successor),
+            None => self.reach.stand_in_barrier(old, &stand_ins),
+        })
+    }
+
+    /// Check that the successor of a replica that stops first has a place which every node reaches.
+    fn check_destination(&self, old: NetworkMember, room: Room) -> Result<(), HeldStop> {
+        hold_for(match room {
+            Room::Nowhere => return Err(HeldStop::NoPlace),
+            Room::SameNode => self.reach.destination_barrier(old, old.node),
+            Room::OtherNode => self.reach.split_barrier(old),
+            Room::CutOff(barrier) => Some(barrier),
+        })?;
+        if self.policy.forbids_gap {
+            hold_for(self.reach.stand_in_barrier(old, &self.stand_ins(old, 0..=u32::MAX)))?;
+        }
+        Ok(())
+    }
+
+    /// Return the replicas of these slots that keep serving in a private network if `old` stops.
+    fn stand_ins(
+        &self,
+        old: NetworkMember,
+        slots: RangeInclusive<u32>,
+    ) -> impl Iterator<Item = NetworkMember> + Clone {
+        let first = self.members.partition_point(|member| member.slot < *slots.start());
+        (self.members[first..].iter().copied())
+            .take_while(move |member| slots.contains(&member.slot))
+            .filter(move |member| *member != old && !self.granted.contains_key(&member.fence))
     }
 
     /// Whether a replica has to leave its node even if no other node can take it. Scripts rely on a
@@ -242,6 +324,7 @@ impl Stops {
         let wait = match held {
             HeldStop::NoPlace => return self.unplaced.push(slot),
             HeldStop::SuccessorFirst | HeldStop::SlotFull => return,
+            HeldStop::Network(barrier) => WaitFor::Network { slot, barrier },
             _ if !replica.node_ready || reason == StopReason::Failed => return,
             HeldStop::Unreported => WaitFor::Report { slot },
             HeldStop::StandsIn => WaitFor::Remaining { slot },
@@ -257,4 +340,8 @@ impl Stops {
         };
         self.waits.push(wait);
     }
+}
+
+fn hold_for(barrier: Option<Barrier>) -> Result<(), HeldStop> {
+    barrier.map_or(Ok(()), |barrier| Err(HeldStop::Network(barrier)))
 }

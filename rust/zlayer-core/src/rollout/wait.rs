@@ -8,6 +8,7 @@ use crate::record::NodeId;
 use crate::record::node_names::NodeNames;
 use crate::time::MonoMs;
 
+use super::reach::Barrier;
 use super::record::HoldReason;
 
 /// One thing that a rollout waits for.
@@ -83,6 +84,13 @@ pub enum WaitFor {
         /// The slot.
         slot: u32,
     },
+    /// A node in the service's private networks has to be able to follow before a replica may stop.
+    Network {
+        /// Slot of the replica.
+        slot: u32,
+        /// What keeps the node from following.
+        barrier: Barrier,
+    },
     /// The first run of the new version: none of its replicas has run, and no slot can get one now.
     FirstRun,
     /// The return of a lost node. At the deadline its replica is replaced.
@@ -135,6 +143,9 @@ impl Wait {
         };
         let (advice, lead_in) = match self.what {
             WaitFor::Volumes { .. } => (Advice::new(AdviceVerb::ServiceWhy, service), "see"),
+            WaitFor::Network { .. } => {
+                (Advice::new(AdviceVerb::ServiceResume, service), "to accept failed requests, run")
+            }
             WaitFor::Restore { node, .. } => (
                 Advice::new(AdviceVerb::NodeRemove, node),
                 "if that machine is off, an admin can run",
@@ -200,6 +211,17 @@ impl fmt::Display for NamedWait<'_> {
             WaitFor::Report { slot } => {
                 write!(f, "a report on {service}.{slot} from a worker that is out of contact")
             }
+            WaitFor::Network { slot, barrier: Barrier::Map(node) } => write!(
+                f,
+                "node {} to load the network map before {service}.{slot} stops",
+                name(node)
+            ),
+            WaitFor::Network { slot, barrier: Barrier::Tunnel(from, to) } => write!(
+                f,
+                "the tunnel between nodes {} and {} to work before {service}.{slot} stops",
+                name(from),
+                name(to)
+            ),
             WaitFor::FirstRun => write!(f, "a node that can run the new version of {service}"),
             WaitFor::Node { slot, node } => {
                 write!(f, "the return of node {}, which is lost with {service}.{slot}", name(node))

@@ -88,6 +88,10 @@ pub struct ServiceRecord {
     /// The service's stable address in private networks. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
+    /// For each slot whose published ports have moved since the last apply: the node that had them
+    /// then. Requires feature level 8.
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub port_origins: SortedMap<u32, NodeId>,
 }
 
 /// Whether a service should run.

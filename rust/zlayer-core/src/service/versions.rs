@@ -67,6 +67,7 @@ impl ServiceRecord {
             job: None,
             source: String::new(),
             host_number: None,
+            port_origins: SortedMap::new(),
         };
         service.wait_for_needs(1);
         service.scale(wanted)?;
@@ -102,6 +103,7 @@ impl ServiceRecord {
                 let version = VersionRecord::new(Spec::clone(spec), at_ms, by);
                 self.intent = Intent::Run;
                 self.record_source(spec)?;
+                self.port_origins.clear();
                 let before = self.rollout.target();
                 let former = self.job_spec().cloned();
                 let reuses_name = self.is_kept_only_for_results(at_ms);

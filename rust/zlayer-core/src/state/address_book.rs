@@ -10,6 +10,9 @@ use crate::record::NodeId;
 use crate::resources::ServiceId;
 use crate::service::ServiceRecord;
 
+/// Number of removed services whose addresses are remembered.
+const RELEASED_MAX: usize = 1_000;
+
 /// The private addresses of nodes, and the allocation cursor. Requires feature level 7.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -20,6 +23,9 @@ pub(super) struct AddressBook {
     /// For each node that has been in a private network: the addresses of both ends of the link
     /// between the host and its hub, the network namespace that routes the private traffic.
     pub(super) nodes: SortedMap<NodeId, [HostNumber; 2]>,
+    /// The names and addresses of removed services, oldest first. Requires feature level 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    released: Vec<(String, HostNumber)>,
 }
 
 impl AddressBook {
@@ -34,6 +40,27 @@ impl AddressBook {
         if !self.is_empty() {
             self.last = self.last.wrapping_add(1 << 15).max(1);
         }
+    }
+
+    /// Remember the number of a removed service. The number is free for others meanwhile.
+    pub(super) fn release(&mut self, service: &str, number: HostNumber) {
+        self.released.retain(|(name, _)| name != service);
+        if self.released.len() >= RELEASED_MAX {
+            self.released.remove(0);
+        }
+        self.released.push((service.to_owned(), number));
+    }
+
+    /// Allocate the number that a removed service of this name had, unless it is `used`. Proxies
+    /// such as nginx resolve a name only once.
+    pub(super) fn take_back(
+        &mut self,
+        service: &str,
+        used: &mut SortedSet<HostNumber>,
+    ) -> Option<HostNumber> {
+        let index = self.released.iter().position(|(name, _)| name == service)?;
+        let (_, number) = self.released.remove(index);
+        used.insert(number).then_some(number)
     }
 
     /// Allocate the next number that is not `used`. Skip addresses that end in 0 or 255, which some
@@ -57,6 +84,16 @@ pub(super) fn network_users<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_released_number_is_taken_back_only_while_it_is_free_and_remembered() {
+        let mut book = AddressBook::default();
+        let number = HostNumber::MIN;
+        (0..=RELEASED_MAX).for_each(|index| book.release(&format!("web{index}"), number));
+        let mut used = SortedSet::new();
+        let taken = ["web0", "web1", "web2"].map(|name| book.take_back(name, &mut used));
+        assert_eq!(taken, [None, Some(number), None]);
+    }
 
     #[test]
     fn reuses_a_number_only_after_all_others_and_returns_none_when_full() {

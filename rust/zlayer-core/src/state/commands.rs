@@ -15,6 +15,7 @@ mod machines;
 mod needs;
 mod networks;
 pub(super) mod nodes;
+mod port_moves;
 pub(super) mod projects;
 mod routes;
 mod runs;

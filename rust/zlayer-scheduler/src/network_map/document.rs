@@ -4,6 +4,7 @@ use core::net::{Ipv4Addr, SocketAddr};
 use zlayer_collections::{SortedMap, SortedSet};
 
 use serde::Serialize;
+use zlayer_core::record::NodeId;
 use zlayer_core::service::PublishedPort;
 
 /// The private networks as one node sees them.
@@ -26,6 +27,12 @@ pub struct NetworkMap {
     pub published: Vec<OpenPort>,
     /// The other ends of its tunnel.
     pub peers: Vec<TunnelPeer>,
+    /// The nodes in its networks to which it can have no tunnel.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub no_tunnel: Vec<NodeId>,
+    /// The highest fence of any replica in the map. The worker reports it once the map is loaded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest_fence: Option<u64>,
     /// Fences of its replicas that are an ingress for those routes.
     pub ingresses: Vec<u64>,
     /// Why a replica is cut off from others, by its fence.
@@ -82,6 +89,9 @@ pub struct ServiceAddress {
     pub address: Ipv4Addr,
     /// The replicas that new connections go to.
     pub targets: Vec<Ipv4Addr>,
+    /// The next best replicas, for use while all targets are behind dead tunnels.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub standby: Vec<Ipv4Addr>,
 }
 
 /// A port of one replica.
@@ -113,6 +123,9 @@ pub struct OpenPort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TunnelPeer {
+    /// The peer's node id. A server of 0.4.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<NodeId>,
     /// The peer's display name.
     pub name: String,
     /// Its public key.

@@ -2,7 +2,7 @@
 //! names resolve to, and which tunnels the node needs.
 //!
 //! A map follows from the control state and the endpoints. The node's worker translates it into
-//! network rules, and decides nothing.
+//! network rules, and only leaves out the targets behind its dead tunnels.
 
 mod document;
 mod neighbourhood;

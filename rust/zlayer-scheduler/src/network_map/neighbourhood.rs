@@ -121,6 +121,8 @@ impl<'a> Neighbourhood<'a> {
         };
         map.node = Some(addresses);
         map.ingresses.clone_from(&self.ingresses);
+        let fences = near.iter().map(|(other, _)| other.replica.fence);
+        map.newest_fence = fences.chain(self.ingresses.iter().copied()).max();
         let mut peers = SortedMap::new();
         let mut faults = SortedMap::new();
         for (other, mut fences) in near {
@@ -155,6 +157,7 @@ impl<'a> Neighbourhood<'a> {
                 }
             }
         }
+        map.no_tunnel = peers.iter().filter(|(_, peer)| peer.is_err()).map(|(id, _)| *id).collect();
         map.peers = peers.into_values().flatten().collect();
         map.faults = faults.into_iter().collect();
         for service in self.services() {
@@ -230,6 +233,7 @@ impl<'a> Neighbourhood<'a> {
         let address = record.and_then(|record| record.address()?.parse().ok());
         let address = address.ok_or_else(|| fault("it has no address: set --advertise on it"))?;
         Ok(TunnelPeer {
+            id: Some(id),
             name,
             key: remote.key.clone(),
             endpoint: SocketAddr::new(address, remote.port),
@@ -269,8 +273,12 @@ impl<'a> Neighbourhood<'a> {
             map.lost
                 .extend(reached.iter().filter(|other| self.is_lost(other)).filter_map(address_of));
         }
+        let chosen: SortedSet<u64> = targets.iter().map(|target| target.replica.fence).collect();
+        let others = reached.into_iter().filter(|other| !chosen.contains(&other.replica.fence));
+        let standby =
+            self.targets(others.collect(), endpoints).iter().filter_map(address_of).collect();
         let targets = targets.iter().filter_map(address_of).collect();
-        map.services.push(ServiceAddress { address, targets });
+        map.services.push(ServiceAddress { address, targets, standby });
     }
 
     /// Add the host names of a service's or job's replicas, and the list for `tasks.NAME`.

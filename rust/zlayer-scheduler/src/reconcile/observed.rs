@@ -6,7 +6,7 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::TaskOutcome;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Demand, ServiceId};
-use zlayer_core::rollout::{Cause, Exits, Preparation, Stage};
+use zlayer_core::rollout::{Cause, Exits, Preparation, Reach, Stage};
 use zlayer_core::service::{ReplicaRecord, ServiceRecord, Spec, Volumes};
 use zlayer_core::time::MonoMs;
 
@@ -14,6 +14,7 @@ use crate::placement::Avoid;
 use crate::sharing::Quotas;
 
 use super::crashes::Crashes;
+use super::neighbours::Neighbours;
 use super::planted_bug::PlantedBug;
 use super::reservations::Reservations;
 
@@ -112,7 +113,8 @@ pub struct View {
     pub withheld: SortedSet<u32>,
     /// State of the service's shared volumes.
     pub shared: SharedView,
-    /// Nodes on which this version of the service failed recently.
+    /// Nodes on which this version of the service failed recently, or that are cut off from its
+    /// networks.
     pub avoid: SortedMap<NodeId, Avoid>,
     /// [`zlayer_core::state::State::first_service_since_restore`].
     pub first_service_since_restore: ServiceId,
@@ -133,6 +135,10 @@ pub struct View {
     pub reservations: Reservations,
     /// The usage and quota of each project.
     pub quotas: Quotas,
+    /// The nodes in each private network.
+    pub(crate) neighbours: Neighbours,
+    /// The nodes in the networks of the service that is being decided on.
+    pub(crate) reach: Reach,
     pub(crate) planted: PlantedBug,
 }
 

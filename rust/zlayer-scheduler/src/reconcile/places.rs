@@ -3,7 +3,7 @@
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation, Demand};
-use zlayer_core::rollout::{HeldStop, Room, Serving, StopReason, Stops};
+use zlayer_core::rollout::{HeldStop, Room, Serving, StopReason, Stops, WaitFor};
 use zlayer_core::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
 use zlayer_core::usage::Holder;
 
@@ -99,11 +99,16 @@ impl<'a> Places<'a> {
 
     /// Restart the placement deadline of each slot that has a replica in an uncertain state. The
     /// new replica may have room only once the old one stops, and that stop has to wait for a
-    /// worker's report, which is no fault of the version.
+    /// worker's report, which is no fault of the version. Neither is a stop that waits for a network.
     fn pause_deadlines(&mut self) {
         let Plan { service, view, now, .. } = *self.plan;
         for (slot, _) in service.replicas_among(&view.in_doubt) {
             self.change.rollout.defer(slot, now);
+        }
+        for wait in &self.stops.waits {
+            if let WaitFor::Network { slot, .. } = wait {
+                self.change.rollout.defer(*slot, now);
+            }
         }
     }
 

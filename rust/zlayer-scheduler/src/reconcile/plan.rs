@@ -67,7 +67,7 @@ fn decide(
     let mut slots = plan.slots(fleet, &mut change);
     let policy = plan.stop_policy(replicas_wanted(&plan, &slots, fleet));
     change.rollout.forbids_gap = policy.forbids_gap && view.records_stops && plan.changes_version();
-    let mut stops = Stops::new(policy, &slots);
+    let mut stops = Stops::new(policy, &slots).within(&view.reach, &slots);
     if due.is_empty() {
         advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
     } else {

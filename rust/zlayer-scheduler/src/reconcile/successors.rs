@@ -10,8 +10,9 @@ use zlayer_core::rollout::{Phase, Room, SlotView, Stage};
 use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
 use zlayer_core::usage::Holder;
 
-use crate::placement::{Availability, Departure, Fleet, Outgoing};
+use crate::placement::{Availability, Avoid, Departure, Fleet, Outgoing};
 
+use super::neighbours::network_member;
 use super::places::bound_node;
 use super::slots::Plan;
 
@@ -56,12 +57,23 @@ impl Plan<'_> {
         if may_stay && fits_on(fleet, node) {
             return Room::SameNode;
         }
-        let fits_elsewhere = match bound_to {
-            Some(bound_to) => fits_on(fleet, bound_to),
+        let fits_elsewhere = |fleet: &mut Fleet, avoid: &SortedMap<NodeId, Avoid>| match bound_to {
+            Some(bound_to) => fleet.fits_after(service.id, &demand, bound_to, avoid, &freed),
             None => fleet.room_after(service.id, &demand, 1, avoid, &freed) > 0,
         };
-        if fits_elsewhere {
-            return Room::OtherNode;
+        if fits_elsewhere(fleet, avoid) {
+            let old = record.replicas.iter().find(|replica| replica.grant.node == node);
+            let barrier = old.map(|old| network_member((slot, old))).and_then(|old| {
+                let unreached = view.reach.unreached_nodes(old);
+                let mut allowed =
+                    unreached.iter().filter(|id| bound_to.is_none_or(|to| to == **id));
+                let destination = *allowed.find(|id| fits_on(fleet, **id))?;
+                let mut avoid = avoid.clone();
+                avoid.extend(unreached.iter().map(|id| (*id, Avoid::FOR_THE_RUN)));
+                let barrier = view.reach.destination_barrier(old, destination);
+                barrier.filter(|_| !fits_elsewhere(fleet, &avoid))
+            });
+            return barrier.map_or(Room::OtherNode, Room::CutOff);
         }
         let may_return = may_stay
             && self.accepts_return(node, fleet)

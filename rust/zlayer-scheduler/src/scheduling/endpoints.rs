@@ -11,7 +11,7 @@ use zlayer_core::rollout::Stage;
 use zlayer_core::service::{ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
 
-use crate::reconcile::View;
+use crate::reconcile::{View, network_member};
 
 /// Time for which the replicas of a node that fell silent stay endpoints, in milliseconds. After a
 /// network outage of 2 s, TCP's back-off can keep a worker from noticing the lost connection for up
@@ -166,7 +166,15 @@ impl Reachability {
                 && !view.ended.contains(&replica.fence)
         };
         let healthy = service.replicas().map(|(_, replica)| replica).filter(is_healthy);
-        self.choose(healthy.map(|replica| (replica.fence, replica.grant.node)))
+        let fences = self.choose(healthy.map(|replica| (replica.fence, replica.grant.node)));
+        let reach = view.neighbours.reach(service);
+        if reach.is_empty() {
+            return fences;
+        }
+        let members = service.replicas().map(network_member);
+        let mut members = members.filter(|member| fences.contains(&member.fence)).collect();
+        reach.narrow_endpoints(&mut members);
+        members.iter().map(|member| member.fence).collect()
     }
 
     /// Choose among healthy replicas, given by fence and node.

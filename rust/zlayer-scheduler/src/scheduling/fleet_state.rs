@@ -1,6 +1,7 @@
 //! The leader's view of the fleet: nodes, their replicas, and their workers' reports.
 
 mod absent;
+mod networks;
 mod reports;
 mod serving;
 mod stalled;

@@ -3,7 +3,7 @@
 use zlayer_collections::SortedMap;
 use zlayer_core::job::LeftFiles;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Rollout, Wait};
+use zlayer_core::rollout::{Rollout, Wait, WaitFor};
 use zlayer_core::service::{NewReplica, ServiceRecord};
 use zlayer_core::time::MonoMs;
 use zlayer_core::workload::needs::NeedsStep;
@@ -77,6 +77,11 @@ pub(super) struct Unsettled {
 }
 
 impl ServiceMemory {
+    /// Return the first wait for a node in the service's private networks.
+    pub fn network_wait(&self) -> Option<&Wait> {
+        self.waits.iter().find(|wait| matches!(wait.what, WaitFor::Network { .. }))
+    }
+
     /// Return the nodes that a run's lanes should avoid; with `run` 0, those that a service's
     /// replicas should avoid.
     pub fn avoid(&self, run: u64, now: MonoMs) -> SortedMap<NodeId, Avoid> {

@@ -68,9 +68,10 @@ pub(super) fn next_reconcile_at(
         WaitFor::Health { node, .. } | WaitFor::Stop { node, .. } if fleet.is_silent(node) => {
             Some(at_deadline(wait))
         }
-        WaitFor::OtherReplicas { .. } | WaitFor::Remaining { .. } | WaitFor::Report { .. } => {
-            Some(at_deadline(wait).min(PLACEMENT_RETRY_MS))
-        }
+        WaitFor::OtherReplicas { .. }
+        | WaitFor::Remaining { .. }
+        | WaitFor::Report { .. }
+        | WaitFor::Network { .. } => Some(at_deadline(wait).min(PLACEMENT_RETRY_MS)),
         WaitFor::Restore { .. } => Some(POLL_MS),
         _ => wait.deadline.map(|_| POLL_MS),
     };

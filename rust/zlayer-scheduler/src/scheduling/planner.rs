@@ -3,6 +3,7 @@
 mod deciding;
 mod due;
 mod jobs;
+mod networks;
 mod queue;
 mod releases;
 
@@ -130,11 +131,17 @@ impl Planner {
         if is_loaded || touched.all {
             self.touch(state.services_after("").map(|service| service.name.clone()));
         }
+        let may_use_networks =
+            |name: &String| state.service(name).is_none_or(|service| service.uses_networks());
+        if is_loaded || touched.names.iter().any(may_use_networks) {
+            self.fleet.view.neighbours.invalidate();
+        }
         self.touch(touched.names);
         self.mark_volume_users_due(state);
         for (node, report) in self.early.take_due(state, now) {
             self.take_report(state, node, &report, now);
         }
+        self.follow_networks(state);
         while let Some(name) = self.resting.take_due(self.time(now)) {
             self.due.insert(name);
         }
@@ -217,6 +224,7 @@ impl Planner {
             self.early.record(state, *node, report, now);
             self.take_report(state, *node, report, now);
         }
+        self.follow_networks(state);
         if self.fleet.has_new_capacity {
             self.follow(state, now);
         }

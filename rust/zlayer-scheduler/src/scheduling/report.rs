@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use zlayer_core::events::incident::{DeferredDeletion, GuardDeath};
 use zlayer_core::job::{LeftFiles, TaskOutcome};
 use zlayer_core::level_range::FeatureLevel;
+use zlayer_core::record::network_report::NetworkReport;
 use zlayer_core::rollout::Preparation;
 use zlayer_core::service::DiskVolume;
 
@@ -58,6 +59,10 @@ pub struct NodeReport {
     /// feature level 8 on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deferred_deletions: Vec<DeferredDeletion>,
+    /// The state of its private networks; absent while it follows no network map. Servers read it
+    /// from feature level 8 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Box<NetworkReport>>,
 }
 
 impl NodeReport {

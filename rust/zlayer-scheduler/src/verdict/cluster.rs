@@ -56,8 +56,8 @@ pub struct ClusterHealth {
     pub verdict: Verdict,
     /// The parts of the verdict's reason, in a few words each.
     pub alarms: Vec<String>,
-    /// Parts that are neither `ok` nor `stopped`: up to five of each kind, alarms and the worst
-    /// first.
+    /// Parts that are neither `ok` nor `stopped`, and services whose published ports have moved: up
+    /// to five of each kind, alarms and the worst first.
     pub findings: Vec<Finding>,
     /// For each kind, the number of findings that are not listed.
     #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, u64>"))]
@@ -277,7 +277,10 @@ impl Survey {
         verdict: Verdict,
         headline: impl FnOnce() -> String,
     ) {
-        if verdict.health >= HealthState::Ok {
+        let has_notice = kind == Subject::Service
+            && verdict.health == HealthState::Ok
+            && !verdict.reason.is_empty();
+        if verdict.health >= HealthState::Ok && !has_notice {
             return;
         }
         if verdict.alarm {

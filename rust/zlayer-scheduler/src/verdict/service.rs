@@ -74,6 +74,10 @@ pub struct ServiceFacts {
     pub failing: Option<ReplicaRef>,
     /// A healthy replica whose tunnel or published port does not work.
     pub cut_off: Option<ReplicaRef>,
+    /// A stop waits for a node in the service's private networks.
+    pub waits_for_network: bool,
+    /// Description of a published port that has moved since the last apply.
+    pub moved_port: Option<String>,
     /// The replica of one of the slots that are counted in `unsure`.
     pub unheard: Option<ReplicaRef>,
     /// Time until the rollout is done if nothing else happens, in milliseconds; `None` if it waits
@@ -122,6 +126,8 @@ impl ServiceFacts {
             running: service.replicas().filter(|(_, replica)| !has_ended(fleet, replica)).count(),
             failing: None,
             cut_off: cut_off(fleet, service),
+            moved_port: moved_port(fleet, service),
+            waits_for_network: memory.is_some_and(|memory| memory.network_wait().is_some()),
             unheard: None,
             done_in_ms: None,
         };
@@ -285,7 +291,7 @@ impl ServiceFacts {
             (health_and_alarm, _) => health_and_alarm,
         };
         if health == HealthState::Ok {
-            return Verdict::ok();
+            return Verdict::ok().with_detail(self.moved_port.clone());
         }
         let rollout = match (self.phase, self.abandoned) {
             (Phase::Held(reason), _) => Some(format!("the update is held, because {reason}")),
@@ -297,7 +303,11 @@ impl ServiceFacts {
         let fit = self.never_fits.then(|| "it can never fit on the present nodes".to_owned());
         let waiting = self.waiting.as_ref().map(|(version, _)| version.to_string());
         let verdict = Verdict { alarm, ..Verdict::notice(health, self.figures()) };
-        verdict.with_detail(rollout).with_detail(waiting).with_detail(fit)
+        verdict
+            .with_detail(rollout)
+            .with_detail(waiting)
+            .with_detail(fit)
+            .with_detail(self.moved_port.clone())
     }
 
     /// Return the health of a service that is to run, and whether it is an alarm.
@@ -323,7 +333,7 @@ impl ServiceFacts {
             (Degraded, true)
         } else if self.unsure > 0 {
             (Unknown, true)
-        } else if is_updating || missing > 0 {
+        } else if is_updating || missing > 0 || self.waits_for_network {
             (Updating, false)
         } else if self.phase == Phase::RolledBack {
             // The service is fully serving, and an operator may have requested the rollback.
@@ -366,6 +376,14 @@ impl ServiceFacts {
             _ => "has replicas whose state is unknown".to_owned(),
         }
     }
+}
+
+fn moved_port(fleet: &FleetState, service: &ServiceRecord) -> Option<String> {
+    let mut moves = (service.port_origins.iter())
+        .filter_map(|(slot, origin)| service.describe_port_move(*slot, *origin, &fleet.names));
+    let first = moves.next()?;
+    let others = if moves.next().is_some() { ", among other moves" } else { "" };
+    Some(format!("{first}{others} (apply the service again to clear this notice)"))
 }
 
 fn cut_off(fleet: &FleetState, service: &ServiceRecord) -> Option<ReplicaRef> {

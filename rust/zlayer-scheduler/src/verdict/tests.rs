@@ -38,6 +38,8 @@ fn service(phase: Phase, serving: usize) -> ServiceFacts {
         running: 3,
         failing: None,
         cut_off: None,
+        waits_for_network: false,
+        moved_port: None,
         unheard: None,
         done_in_ms: None,
     }

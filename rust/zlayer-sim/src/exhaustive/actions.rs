@@ -3,6 +3,8 @@
 use zlayer_core::command::Command;
 use zlayer_core::feature_level;
 use zlayer_core::job::{JobSpec, JobVerb};
+use zlayer_core::node::container_support::ContainerSupport;
+use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
 use zlayer_core::record::secret::SealedSecret;
 use zlayer_core::record::{Inventory, NodeId, Value};
 use zlayer_core::service::{Run, ServiceRecord, ServiceVerb, Spec, VolumeChange};
@@ -17,7 +19,7 @@ use super::machine::{Admission, Machine, Worker};
 use super::process::{Phase, Process};
 use super::promises::{Gap, Observations, Requests};
 use super::release::{LARGE_GIB, MACHINE_GIB, OVERSIZED_GIB, Program, Release, SMALL_GIB};
-use super::shape::{SECRET, SERVICE, Setting, Shape};
+use super::shape::{CLIENT, SECRET, SERVICE, Setting, Shape, join_network};
 use super::step::{NodeStep, Rival, Step};
 use super::world::World;
 use crate::Ms;
@@ -65,6 +67,9 @@ impl World {
             trace: None,
         };
         world.react()?;
+        if shape.has(Setting::Networked) {
+            world.start_client()?;
+        }
         while !world.is_at_rest {
             require(world.now < DEPLOY_MS, "the first version never comes to rest")?;
             world.wait()?;
@@ -143,7 +148,11 @@ impl World {
                 is_other && is_open && machine.is_working() && has_room
             }
             NodeStep::Cut => machine.is_working(),
-            NodeStep::PowerOff => machine.is_working() && !machine.processes.is_empty(),
+            NodeStep::PowerOff => {
+                machine.is_working()
+                    && (!machine.processes.is_empty() || machine.hub.client.is_some())
+            }
+            NodeStep::Block => self.shape.has(Setting::Networked) && !machine.hub.is_blocked,
             NodeStep::ShutDown => is_up && !machine.processes.is_empty(),
             // The model's replicas do not crash while their worker is away, so a restart would
             // interrupt a crash loop.
@@ -152,7 +161,7 @@ impl World {
                     process.phase == Phase::UpBriefly && !process.seems_to_serve()
                 };
                 is_up
-                    && machine.has_process_in(Phase::Healthy)
+                    && (machine.has_process_in(Phase::Healthy) || machine.hub.client.is_some())
                     && !machine.processes.iter().any(is_looping)
             }
             NodeStep::Unhealthy | NodeStep::CrashLoop => {
@@ -204,7 +213,10 @@ impl World {
                 self.requests.has_rebalanced = true;
                 self.request(SERVICE, &ServiceVerb::Rebalance { max_moves: 3 })?;
             }
-            Step::Resume => self.request(SERVICE, &ServiceVerb::Resume)?,
+            Step::Resume => {
+                self.requests.has_overridden |= self.shape.has(Setting::Networked);
+                self.request(SERVICE, &ServiceVerb::Resume)?;
+            }
             Step::Export => self.begin_copy(None)?,
             Step::AbortCopy => {
                 self.copy = None;
@@ -254,7 +266,7 @@ impl World {
             NodeStep::Cut => machine.enter(Worker::Silent, now),
             NodeStep::PowerOff => {
                 machine.enter(Worker::Silent, now);
-                machine.processes.iter_mut().for_each(Process::lose_power);
+                machine.lose_power();
             }
             NodeStep::ShutDown => machine.enter(Worker::ShuttingDown, now),
             NodeStep::Stall => machine.enter(Worker::Stalling, now),
@@ -270,6 +282,7 @@ impl World {
                     process.exit(now);
                 }
             }
+            NodeStep::Block => machine.hub.is_blocked = true,
             NodeStep::Back => machine.heal(now),
         }
         machine.has_failed |= !matches!(step, NodeStep::Cut | NodeStep::Back);
@@ -304,6 +317,16 @@ impl World {
         let release = Release { program, build: self.newest_version() + 1, memory_gib };
         let spec = self.shape.spec(release).into();
         self.request(SERVICE, &ServiceVerb::Apply { replicas, spec })
+    }
+
+    /// Start the client on the last machine. It needs no memory, and can run nowhere else.
+    fn start_client(&mut self) -> Checked {
+        let mut spec = Spec::new(Run::Exec(vec![CLIENT.to_owned()]));
+        join_network(&mut spec);
+        spec.place.node = self.machines.last().map(|machine| machine.node);
+        spec.update.healthy_for_ms = 0;
+        self.request(CLIENT, &ServiceVerb::Apply { replicas: Some(1), spec: spec.into() })?;
+        self.react()
     }
 
     /// Submit a rival with one large replica or task for each machine.
@@ -383,6 +406,13 @@ fn enrol(journal: &mut Journal, key: u8) -> Option<Machine> {
         memory_bytes: MACHINE_GIB << 30,
         feature_level: Some(feature_level::MAX),
         address: format!("192.0.2.{key}"),
+        containers: ContainerSupport::Images,
+        network: Some(Box::new(NodeNetwork {
+            support: NetworkSupport::Ready,
+            range: Ipv4Text([10, 199, 0, 0].into()),
+            port: 3672,
+            key: format!("{key:042}A="),
+        })),
         ..Inventory::default()
     });
     journal.apply(0, Command::NoteInventory { node_id, inventory });

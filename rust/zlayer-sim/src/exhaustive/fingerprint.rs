@@ -36,6 +36,12 @@ impl World {
             let successor = process.successor.filter(|_| may_stop_first);
             successor.map(|successor| discriminant(&successor.state)).hash(hasher);
         }
+        if shape.has(Setting::Networked) {
+            let hub = &machine.hub;
+            let replicas = self.machines.iter().flat_map(Machine::assigned);
+            let unknown = replicas.filter(|process| process.fence > hub.known_fence).count();
+            (hub.client.is_some(), hub.is_blocked, hub.is_off, unknown).hash(hasher);
+        }
         machine.rivals.values().for_each(|rival| ('r', rival).hash(hasher));
         for (slot, observed) in &self.observations.slots {
             if observed.home == machine.node {

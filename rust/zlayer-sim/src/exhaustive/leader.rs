@@ -1,6 +1,7 @@
 //! The code under test: the planner and the control state. The simulation calls the planner as a
 //! server does, and never reads its internal state.
 
+use zlayer_collections::SortedSet;
 use zlayer_core::command::{Command, Entry, Outcome};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
@@ -98,6 +99,12 @@ impl Leader {
     pub(super) fn has_place_for_volume(&self, slot: u32, node: NodeId) -> bool {
         let fleet = self.planner.fleet();
         self.service().is_ok_and(|service| fleet.target_of_move(service, slot, Some(node)).is_ok())
+    }
+
+    /// Return the fences of the replicas that discovery lists as endpoints.
+    pub(super) fn endpoints(&self) -> Checked<SortedSet<u64>> {
+        let fleet = self.planner.fleet();
+        Ok(fleet.reachability.endpoints(self.service()?, &fleet.view))
     }
 
     /// Return the fields of `service ls` that come from the log.

@@ -10,9 +10,10 @@ use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::{NodeReport, ReplicaStatus};
 
+use super::network::Hub;
 use super::process::{Order, Phase, Process, WORK_MS};
 use super::release::LARGE_GIB;
-use super::shape::{SERVICE, VOLUME};
+use super::shape::{CLIENT, SERVICE, VOLUME};
 use super::step::Rival;
 use crate::Ms;
 
@@ -80,6 +81,7 @@ pub(crate) struct Machine {
     /// The rivals' replicas and tasks that are assigned to this machine, by fence. They start and
     /// stop instantly, and never fail.
     pub(super) rivals: SortedMap<u64, Rival>,
+    pub(super) hub: Hub,
     /// Ids of the volumes, by slot.
     pub(super) disk: SortedMap<u32, u64>,
     /// A replica has had a fault here, so the planner prefers other machines for a while.
@@ -98,6 +100,7 @@ impl Machine {
             worker_due: 0,
             processes: Vec::new(),
             rivals: SortedMap::new(),
+            hub: Hub::default(),
             disk: SortedMap::new(),
             has_failed: false,
             last_report: NodeReport::default(),
@@ -134,7 +137,19 @@ impl Machine {
     }
 
     pub(super) fn has_fault(&self) -> bool {
-        self.is_out_of_order() || self.processes.iter().any(Process::has_fault)
+        self.is_out_of_order()
+            || self.hub.is_blocked
+            || self.processes.iter().any(Process::has_fault)
+    }
+
+    /// Whether the machine has tunnels, given that the service is in a private network.
+    pub(super) fn is_in_network(&self) -> bool {
+        self.hub.client.is_some() || self.assigned().next().is_some()
+    }
+
+    /// Whether private traffic passes between this machine and another, or the same one.
+    pub(super) fn connects_to(&self, other: &Self) -> bool {
+        self.node == other.node || self.hub.connects_to(&other.hub)
     }
 
     pub(super) fn has_process_in(&self, phase: Phase) -> bool {
@@ -179,9 +194,14 @@ impl Machine {
             Worker::Exiting => {
                 self.processes.iter_mut().for_each(|process| process.phase = Phase::Ended);
             }
-            Worker::Left => self.processes.iter_mut().for_each(Process::lose_power),
+            Worker::Left => self.lose_power(),
             _ => {}
         }
+    }
+
+    pub(super) fn lose_power(&mut self) {
+        self.processes.iter_mut().for_each(Process::lose_power);
+        self.hub.is_off = true;
     }
 
     /// Return the report with which the worker announces a restart.
@@ -195,6 +215,8 @@ impl Machine {
             self.processes.iter_mut().for_each(Process::lose_power);
         }
         self.processes.iter_mut().for_each(|process| process.heal(now));
+        self.hub.is_blocked = false;
+        self.hub.is_off = false;
         if self.is_out_of_order() {
             self.enter(Worker::Connecting, now);
         }
@@ -250,9 +272,12 @@ impl Machine {
             }
         }
         self.rivals.clear();
+        self.hub.client = None;
         for assignment in assignments.items().filter(|assignment| !assignment.stopping) {
             let Some(service) = state.service_by_id(assignment.service) else { continue };
-            if service.name != SERVICE {
+            if service.name == CLIENT {
+                self.hub.client = Some(assignment.fence);
+            } else if service.name != SERVICE {
                 let rival = if assignment.lane.is_some() { Rival::Job } else { Rival::Service };
                 self.rivals.insert(assignment.fence, rival);
             } else if self.processes.iter().all(|process| process.fence != assignment.fence) {
@@ -269,6 +294,7 @@ impl Machine {
         let report = match self.worker {
             Worker::Up | Worker::ShuttingDown | Worker::Exiting => {
                 self.apply_assignments(now, state, data_format);
+                self.hub.known_fence = state.last_fence();
                 self.report(state)
             }
             Worker::Stalling => self.last_report.clone(),
@@ -326,12 +352,14 @@ impl Machine {
             let name = VOLUME.to_owned();
             DiskVolume { service, slot, name, id, superseded_at: None, is_staged: false }
         });
-        let rivals = self.rivals.keys().filter(|_| self.worker != Worker::Exiting);
-        let rivals = rivals.map(|fence| ReplicaStatus::healthy(*fence));
+        let others =
+            self.rivals.keys().chain(&self.hub.client).filter(|_| self.worker != Worker::Exiting);
+        let others = others.map(|fence| ReplicaStatus::healthy(*fence));
         NodeReport {
             revision: state.assignments(self.node).map_or(0, |assignments| assignments.revision()),
-            replicas: self.processes.iter().map(Process::status).chain(rivals).collect(),
+            replicas: self.processes.iter().map(Process::status).chain(others).collect(),
             volumes: volumes.collect(),
+            network: self.hub.report(),
             draining: self.is_shutting_down(),
             ..NodeReport::default()
         }

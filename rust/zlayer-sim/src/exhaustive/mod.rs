@@ -8,7 +8,7 @@
 //! A world combines the real planner and control state (`leader`) with models of the machines,
 //! which track what actually runs (`machine`, `process`). A *shape* is the kind of service under
 //! test, with its numbers of replicas and nodes. A second service and a job, the *rivals*, can
-//! compete with that service for memory.
+//! compete with that service for memory. In a private network, the service has a *client*.
 //!
 //! A *step* is an operator's action or a fault, and a *history* is a sequence of steps. `search`
 //! tries every step after every visible change, including in the middle of an update. `seeded`
@@ -30,6 +30,7 @@ mod findings;
 mod fingerprint;
 mod leader;
 mod machine;
+mod network;
 mod process;
 mod promises;
 mod release;

@@ -4,13 +4,15 @@ use std::fmt;
 
 use zlayer_core::resources::{Affinity, PortDemand};
 use zlayer_core::rollout::Order;
-use zlayer_core::service::{Health, Kind, Probe, Spec, Volume};
+use zlayer_core::service::{Health, Kind, Network, Probe, Spec, Volume};
 
 use super::release::{LARGE_GIB, Program, Release};
 use crate::Ms;
 
 /// Name of the service under test.
 pub(super) const SERVICE: &str = "web";
+/// Name of the service that sends it requests in a private network.
+pub(super) const CLIENT: &str = "front";
 pub(super) const VOLUME: &str = "data";
 pub(super) const SECRET: &str = "key";
 /// Maximum number of nodes, and of replicas.
@@ -42,11 +44,13 @@ pub(super) enum Setting {
     Slow,
     /// A replica takes more than half of a machine's memory, and rivals may ask for the same.
     Crowded,
+    /// The service is in a private network, with a client on the last machine.
+    Networked,
 }
 
 /// The kinds of service. Singletons and services with a volume stop first, whatever `update.order`
 /// says.
-const SERVICES: [(&str, &[Setting]); 19] = [
+const SERVICES: [(&str, &[Setting]); 21] = [
     ("start-first", &[]),
     ("stop-first", &[Setting::StopFirst]),
     ("singleton", &[Setting::Singleton]),
@@ -66,6 +70,8 @@ const SERVICES: [(&str, &[Setting]); 19] = [
     ("crowded", &[Setting::Crowded]),
     ("crowded-stop-first", &[Setting::Crowded, Setting::StopFirst]),
     ("crowded-volume", &[Setting::Crowded, Setting::Volume]),
+    ("network", &[Setting::Networked]),
+    ("network-stop-first", &[Setting::Networked, Setting::StopFirst]),
 ];
 
 /// A kind of service with its numbers of replicas and nodes, written as `volume/2on3`.
@@ -96,6 +102,7 @@ impl Shape {
             u32::from(shape.replicas) <= shape.capacity()
                 && (!shape.has(Setting::PerNode) || shape.replicas == shape.nodes)
                 && (!shape.has(Setting::TwoAtOnce) || shape.replicas > 1)
+                && (!shape.has(Setting::Networked) || shape.nodes > 1)
         })
     }
 
@@ -181,9 +188,16 @@ impl Shape {
                 Setting::PerNode => spec.kind = Kind::PerNode,
                 Setting::Pinned => spec.place.affinity = Affinity::Pin,
                 Setting::TwoAtOnce => spec.update.parallel = self.parallel(),
+                Setting::Networked => join_network(&mut spec),
                 Setting::Slow | Setting::Crowded => {}
             }
         }
         spec
     }
+}
+
+/// Put a service into the private network.
+pub(super) fn join_network(spec: &mut Spec) {
+    spec.sandbox = true;
+    spec.network = Some(Box::new(Network { names: vec!["shop".to_owned()], ..Network::default() }));
 }

@@ -88,6 +88,8 @@ pub(super) enum NodeStep {
     Stall,
     /// The worker asks for its replicas to be moved, stops those that remain, and leaves.
     ShutDown,
+    /// A firewall starts to drop the packets of the machine's tunnel.
+    Block,
     /// The machine's faults end, while another machine stays faulty.
     Back,
 }
@@ -121,7 +123,7 @@ const STEPS: [(&str, Step); 26] = [
     ("reopen", Step::Reopen),
 ];
 
-const NODE_STEPS: [(&str, NodeStep); 12] = [
+const NODE_STEPS: [(&str, NodeStep); 13] = [
     ("cordon", NodeStep::Cordon),
     ("drain", NodeStep::Drain),
     ("keep-serving", NodeStep::DrainKeepServing),
@@ -133,6 +135,7 @@ const NODE_STEPS: [(&str, NodeStep); 12] = [
     ("crash-loop", NodeStep::CrashLoop),
     ("stall", NodeStep::Stall),
     ("shut-down", NodeStep::ShutDown),
+    ("block", NodeStep::Block),
     ("back", NodeStep::Back),
 ];
 

@@ -13,7 +13,7 @@ use super::machine::{Machine, Worker};
 use super::process::{Order, Phase};
 use super::promises::{self, Observations, Requests, Scene};
 use super::release::Program;
-use super::shape::{HEALTHY_FOR_MS, START_WITHIN_MS, Shape};
+use super::shape::{HEALTHY_FOR_MS, START_WITHIN_MS, Setting, Shape};
 use super::status::{Declared, Status};
 use super::step::machine_name;
 use crate::Ms;
@@ -129,6 +129,7 @@ impl World {
             }
         }
         for _ in 0..ROUNDS_MAX {
+            self.ping();
             let mut reports = Vec::new();
             for machine in &mut self.machines {
                 if machine.worker == Worker::Up {
@@ -142,11 +143,30 @@ impl World {
             let decisions = self.leader.decide_due(now);
             if decisions.is_empty() {
                 self.status = self.leader.status(now)?;
+                if self.shape.has(Setting::Networked) {
+                    promises::check_endpoints(self.scene(), &self.leader.endpoints()?)?;
+                }
                 return promises::check_status(self.scene(), &self.observations, self.status);
             }
             decisions.iter().try_for_each(|decision| self.commit(decision))?;
         }
         Err(Breach("the leader writes entries without end".to_owned()))
+    }
+
+    /// Let each machine in the private network find out which of its peers answer.
+    fn ping(&mut self) {
+        if !self.shape.has(Setting::Networked) {
+            return;
+        }
+        for index in 0..self.machines.len() {
+            let machine = &self.machines[index];
+            let silent = self
+                .machines
+                .iter()
+                .filter(|peer| peer.is_in_network() && !machine.connects_to(peer));
+            let silent = machine.is_in_network().then(|| silent.map(|peer| peer.node).collect());
+            self.machines[index].hub.silent_peers = silent;
+        }
     }
 
     /// Append a command to the log, and check what that changes for the machines.

@@ -212,3 +212,17 @@ fn a_replay_shows_the_entries_and_refuses_a_step_that_is_not_possible() {
     let refused = run("start-first/1on1", "cut:b");
     assert!(refused.is_err_and(|trace| trace.ends_with("the step cut:b is not possible here")));
 }
+
+#[test]
+fn a_change_in_a_network_waits_until_the_client_can_follow() {
+    for (shape, history) in [
+        ("network/1on2", "cut:b,good"),
+        ("network/1on2", "good,wait,cut:b"),
+        ("network/1on3", "block:b,cordon:c,drain:a"),
+        ("network-stop-first/1on2", "block:b,good"),
+    ] {
+        let trace = assert_holds(shape, history);
+        let (during_fault, later) = trace.split_once(" heal\n").unwrap_or((&trace, ""));
+        assert!(!during_fault.contains("stop #") && later.contains("stop #"), "{trace}");
+    }
+}

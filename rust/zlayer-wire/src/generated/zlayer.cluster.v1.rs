@@ -71,6 +71,22 @@ pub struct ReplicaReport {
     /// recorded once. A server reads the first 16. From feature level 8.
     #[prost(message, repeated, tag = "83")]
     pub deferred_deletions: ::prost::alloc::vec::Vec<DeferredDeletion>,
+    /// The state of the node's private networks; absent while the worker follows no network map. From feature level 8.
+    #[prost(message, optional, tag = "84")]
+    pub network: ::core::option::Option<NetworkReport>,
+}
+/// The network map that a node has loaded, and the tunnels of that map that do not work. Sent by the worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NetworkReport {
+    /// The map's `newest_fence`.
+    #[prost(uint64, tag = "1")]
+    pub newest_fence: u64,
+    /// Ids of the peers that have not answered a ping lately, or since they got a new replica. A server reads 8,192.
+    #[prost(uint64, repeated, tag = "2")]
+    pub unconfirmed: ::prost::alloc::vec::Vec<u64>,
+    /// Ids of the peers whose tunnels count as dead, and those in the map's `no_tunnel`. A server reads 8,192.
+    #[prost(uint64, repeated, tag = "3")]
+    pub silent: ::prost::alloc::vec::Vec<u64>,
 }
 /// A folder that is no longer needed, but contains a mount. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

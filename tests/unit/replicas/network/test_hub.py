@@ -20,7 +20,7 @@ from tests.unit.replicas.network.machines import (
     visit,
 )
 from zlayer_native.replicas.network import kernel, name_files
-from zlayer_native.replicas.network.tunnel import MISSES_MAX
+from zlayer_native.replicas.network.pings import MISSES_MAX
 
 SHOP = {"shop": [1, 2]}
 
@@ -275,3 +275,25 @@ def test_a_tunnel_carries_only_its_network_and_its_silence_is_reported(machines)
     deadline = time.monotonic() + PATIENCE
     while first.again().faults:
         assert time.monotonic() < deadline
+
+
+def test_a_peer_has_to_answer_again_once_it_has_a_new_replica(machines):
+    first, second = machines
+
+    def wait_until_confirmed():
+        deadline = time.monotonic() + PATIENCE
+        while first.again(is_check=False).unanswered:
+            assert time.monotonic() < deadline
+            time.sleep(0.05)
+
+    # No replica relies on a peer whose lease has expired, but the leader asks about it.
+    lost_peer = {**second.as_peer(2), "fences": []}
+    second.apply([2], SHOP, peers=[first.as_peer(1)])
+    assert first.apply([1], SHOP, peers=[lost_peer]).unanswered == {second.node["hub"]: 0}
+    wait_until_confirmed()
+    first.again()  # The answer to this ping is older than replica 3.
+    second.run("iptables-nft -A INPUT -p udp -j DROP")
+    first.apply([1], SHOP, peers=[{**lost_peer, "replicas": [address_of(2), address_of(3)]}])
+    assert second.node["hub"] in first.again().unanswered
+    second.run("iptables-nft -F")
+    wait_until_confirmed()

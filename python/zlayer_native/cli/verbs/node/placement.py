@@ -152,9 +152,11 @@ def _note_pinned(api: Api, node: Node) -> None:
 def _wait_until_empty(api: Api, nodes: list[Node], limit: int | None) -> bool:
     """Wait until no replica is left on the nodes; return whether that came in time."""
     from zlayer_native.cli.following import backend_of, each
+    from zlayer_native.cli.verbs.node.network_waits import NetworkWaits
     from zlayer_native.client.following.waits import Late, busy_nodes
 
     last_message = ""
+    network_waits = NetworkWaits(api)
     ids = [node["id"] for node in nodes]
     with suppress(Late), closing(each(busy_nodes(backend_of(api), ids, limit))) as polls:
         while remaining := next(polls):
@@ -166,6 +168,7 @@ def _wait_until_empty(api: Api, nodes: list[Node], limit: int | None) -> bool:
                 output.note(
                     f"replicas left: {counts}; see `zlayerd service ls -A` and `zlayerd job ls -A`"
                 )
+            network_waits.show_new()
         if last_message:
             output.note("drained")
         return True

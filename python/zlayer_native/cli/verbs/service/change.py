@@ -135,6 +135,9 @@ def resume(
 ) -> None:
     """Resume an update that is paused or held.
 
+    If a change waits for a node or a tunnel in the service's private networks instead, that change
+    goes on without waiting, and requests may fail.
+
     Example:
         zlayerd service resume web
     """

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use zlayer_collections::SortedSet;
 
 use crate::command::Refusal;
+use crate::level_range::FeatureLevel;
 use crate::names::qualified::local_name;
 use crate::node::network_support::HostNumber;
 use crate::project::project_of;
@@ -18,6 +19,9 @@ use crate::state::shared_store::SharedStore;
 /// `SharedStore` adds to this limit, a /16 keeps 15,000 addresses for nodes, tasks and `per_node`
 /// services.
 const ADDRESSES_MAX: usize = 40_000;
+
+/// Feature level from which the state remembers the addresses of removed services.
+const RELEASED_ADDRESSES_LEVEL: FeatureLevel = 8;
 
 impl ServiceRecord {
     /// Return the declarations that have replicas, or may get some without an operator.
@@ -149,7 +153,8 @@ impl State {
             book.nodes.insert(node, pair.into());
         }
         if needs_service_address {
-            service.host_number = book.take(&mut used);
+            service.host_number =
+                book.take_back(&service.name, &mut used).or_else(|| book.take(&mut used));
         }
         let replicas = service.slots.values_mut().flat_map(|slot| &mut slot.replicas);
         for replica in replicas.filter(|replica| needs_address(replica)) {
@@ -157,6 +162,15 @@ impl State {
             replica.host_number = Some(number);
         }
         self.digest.fold(&book.last);
+    }
+
+    /// Remember the address of a service that is gone, in case the service is created again.
+    pub(super) fn release_address(&mut self, service: &ServiceRecord) {
+        if let Some(number) = service.host_number
+            && self.feature_level >= RELEASED_ADDRESSES_LEVEL
+        {
+            Arc::make_mut(&mut self.address_book).release(&service.name, number);
+        }
     }
 
     fn nodes_without_address(&self, service: &ServiceRecord) -> impl Iterator<Item = NodeId> {

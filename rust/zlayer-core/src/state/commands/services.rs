@@ -195,6 +195,9 @@ impl State {
             self.ledger.replace(existing.as_deref(), Some(&service), self.now);
         }
         self.record_service_change(existing.as_deref(), &service, verb.as_ref(), step);
+        if let Some(before) = &existing {
+            self.record_port_moves(before, &mut service);
+        }
         if let Some(job) = &service.job {
             let before = existing.as_ref().and_then(|existing| existing.job.as_ref());
             self.record_run_events(name, before.unwrap_or(&JobRecord::default()), job);
@@ -205,6 +208,7 @@ impl State {
             self.service_ids.remove(name);
             self.services.remove(&service.id);
             self.drop_secrets_of(&service);
+            self.release_address(&service);
         } else {
             self.update_references(existing.as_deref(), Some(&service));
             self.service_ids.insert(name.to_owned(), service.id);

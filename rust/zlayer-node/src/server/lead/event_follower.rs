@@ -168,6 +168,7 @@ impl EventFollower {
             | EventKind::StallEnded
             | EventKind::GuardDied
             | EventKind::DeletionDeferred
+            | EventKind::PortMoved
             | EventKind::MachineChanged
             | EventKind::ServerJoined
             | EventKind::ServerRemoved

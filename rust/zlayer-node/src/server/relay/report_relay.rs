@@ -10,6 +10,7 @@ use zlayer_core::command::{Command, Outcome};
 use zlayer_core::events::incident::{DAEMON_REPORTS_LEVEL, INCIDENTS_LEVEL};
 use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
 use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
+use zlayer_core::record::network_report::NETWORK_REPORTS_LEVEL;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::service::VOLUME_IDENTITY_LEVEL;
 use zlayer_scheduler::scheduling::PACKED_LEVEL;
@@ -88,6 +89,11 @@ impl ReportRelay {
             for (_, report) in &mut reports {
                 is_stripped |= std::mem::take(&mut report.daemon_silent);
                 is_stripped |= !std::mem::take(&mut report.deferred_deletions).is_empty();
+            }
+        }
+        if level < NETWORK_REPORTS_LEVEL {
+            for (_, report) in &mut reports {
+                is_stripped |= report.network.take().is_some();
             }
         }
         if level < INCIDENTS_LEVEL {

@@ -13,7 +13,7 @@ use zlayer_core::time::MonoMs;
 use zlayer_raft::StateView;
 use zlayer_scheduler::scheduling::{Planner, ServiceMemory};
 use zlayer_scheduler::verdict::{
-    ClusterHealth, HealthState, ReplicaRef, ServiceFacts, Tallies, Tally,
+    ClusterHealth, HealthState, ReplicaRef, ServiceFacts, Tallies, Tally, Verdict,
 };
 
 use super::document::{Judged, hold_note, message, placement_request};
@@ -63,7 +63,17 @@ impl<'a> Judge<'a> {
         let verdict = facts.verdict();
         let detail = (verdict.health < HealthState::Ok).then(|| self.detail(service, facts));
         let retried = hold_note(service).filter(|_| facts.failing.is_some());
-        (verdict.with_detail(detail.flatten()).with_detail(retried), tally)
+        let verdict = verdict.with_detail(detail.flatten()).with_detail(retried);
+        (self.with_network_wait(service, verdict), tally)
+    }
+
+    /// Add a wait for a private network to a verdict that names only the fault behind that wait.
+    fn with_network_wait(&self, service: &ServiceRecord, verdict: Verdict) -> Verdict {
+        let wait = self.planner.memory(&service.name).and_then(ServiceMemory::network_wait);
+        let wait =
+            wait.map(|wait| wait.explain(&service.name, &self.planner.fleet().names, self.now));
+        let missing = wait.filter(|wait| !verdict.reason.contains(&wait.text));
+        verdict.with_detail(missing.map(|wait| wait.after("waiting for ")))
     }
 
     /// Add details to the findings about services and jobs.

@@ -25,6 +25,9 @@ const REPLICA_BYTES: usize = 110;
 /// Maximum bytes of one task outcome in a request, unless it has a long reason.
 const OUTCOME_BYTES: usize = 400;
 
+/// Maximum bytes of a node id in a request.
+const NODE_ID_BYTES: usize = 21;
+
 /// The newest report of each worker with a session here.
 #[derive(Debug, Default)]
 pub(crate) struct WorkerReports {
@@ -139,6 +142,10 @@ impl WorkerReports {
                     report.volumes.iter().map(|volume| volume.service.len() + volume.name.len());
                 bytes += volumes.map(|names| REPLICA_BYTES + names).sum::<usize>();
                 bytes += report.deferred_deletions.len() * 2 * DETAIL_MAX;
+                bytes += report
+                    .network
+                    .as_ref()
+                    .map_or(0, |network| network.unreached().count() * NODE_ID_BYTES);
                 taken.push((node, report.clone()));
             }
         }

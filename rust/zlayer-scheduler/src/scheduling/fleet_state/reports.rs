@@ -60,7 +60,12 @@ impl FleetState {
         self.stalls.take_report(state, node, report, previous_revision);
         let has_guard_died = self.incidents.take_death(node, report.guard_death);
         self.incidents.take_deletions(node, &report.deferred_deletions);
+        let was_restarting = self.reachability.has_announced_restart(node);
         concerns_all |= self.reachability.record_report(node, report.restarting, now);
+        self.view.neighbours.take_report(node, report.network.as_deref());
+        if report.network.is_some() && (concerns_all || was_restarting != report.restarting) {
+            self.view.neighbours.invalidate();
+        }
         self.confirm(state, node, report);
         let was_leaving = self.view.shutting_down.contains(&node);
         if report.draining {

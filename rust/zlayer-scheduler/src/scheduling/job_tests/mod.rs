@@ -22,6 +22,7 @@ mod owners;
 mod policy;
 mod projects;
 mod queue;
+mod reach;
 mod reasons;
 mod releases;
 mod requirements;

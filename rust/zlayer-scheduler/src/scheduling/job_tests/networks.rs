@@ -4,6 +4,7 @@ use core::net::Ipv4Addr;
 use zlayer_collections::SortedSet;
 
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::events::record::EventKind;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
@@ -20,9 +21,9 @@ use crate::verdict::{HealthState, ServiceFacts};
 
 pub(super) const A: NodeId = 1_000;
 pub(super) const B: NodeId = 1_001;
-const C: NodeId = 1_002;
+pub(super) const C: NodeId = 1_002;
 
-fn announce(rig: &mut Rig, node_id: NodeId, change: fn(&mut NodeNetwork)) {
+pub(super) fn announce(rig: &mut Rig, node_id: NodeId, change: fn(&mut NodeNetwork)) {
     let support = NetworkSupport::Ready;
     let range = Ipv4Text([10, 199, 0, 0].into());
     let mut network = NodeNetwork { support, range, port: 3672, key: format!("{node_id:042}A=") };
@@ -39,9 +40,13 @@ fn cluster() -> Rig {
 }
 
 pub(super) fn cluster_at(level: FeatureLevel) -> Rig {
+    mixed_cluster(level, level)
+}
+
+pub(super) fn mixed_cluster(level: FeatureLevel, worker_level: FeatureLevel) -> Rig {
     let mut rig = Rig::at_level(level, &[], 10_000);
     for _ in [A, B, C] {
-        let node = rig.add_node(4, Some(level));
+        let node = rig.add_node(4, Some(worker_level));
         announce(&mut rig, node, |_| {});
     }
     let project = Box::new(ProjectRecord { user: Some("red".into()), ..ProjectRecord::new("red") });
@@ -59,7 +64,7 @@ pub(super) fn member(network: &str, node: Option<NodeId>) -> Spec {
     spec
 }
 
-fn publishing(port: u16, node: Option<NodeId>) -> Spec {
+pub(super) fn publishing(port: u16, node: Option<NodeId>) -> Spec {
     let mut spec = member("shop", node);
     let published = PublishedPort { address: None, port, target: 80, udp: false };
     spec.network.as_mut().unwrap().publish.push(published);
@@ -93,7 +98,7 @@ pub(super) fn addresses(rig: &Rig, name: &str) -> Vec<Ipv4Addr> {
 }
 
 /// Return the address that a name resolves to on a node, and its targets.
-fn resolve(rig: &Rig, node: NodeId, name: &str) -> (Ipv4Addr, Vec<Ipv4Addr>) {
+pub(super) fn resolve(rig: &Rig, node: NodeId, name: &str) -> (Ipv4Addr, Vec<Ipv4Addr>) {
     let NetworkMap { networks, services, .. } = map(rig, node);
     let address = networks["shop"].names[name];
     (address, services.into_iter().find(|service| service.address == address).unwrap().targets)
@@ -351,4 +356,50 @@ fn conflicting_ports_and_names_are_rejected_without_changes() {
     rig.apply("elsewhere", publishing(8080, Some(B)));
     rig.apply("apart", aliased("wiki", "store"));
     rig.apply("red..db", aliased("shop", "store"));
+}
+
+#[test]
+fn a_service_that_is_created_again_gets_its_old_address_from_level_8() {
+    for level in [7, 8] {
+        let mut rig = cluster_at(level);
+        rig.roll_out("db", 1, member("shop", Some(A)));
+        let (before, _) = resolve(&rig, A, "db");
+        rig.request("db", ServiceVerb::Remove).unwrap();
+        rig.roll_out("other", 1, member("shop", Some(A)));
+        assert_eq!(serde_json::to_string(&rig.state).unwrap().contains("released"), level == 8);
+        rig.fail_over(true);
+        rig.tick();
+        release(&mut rig, &[("db", member("shop", Some(A)))]);
+        assert_eq!(resolve(&rig, A, "db").0 == before, level == 8);
+    }
+}
+
+#[test]
+fn a_moved_port_is_an_event_and_a_notice_until_it_is_back_or_applied() {
+    for (level, singleton) in [(7, false), (8, false), (8, true)] {
+        let mut rig = cluster_at(level);
+        let spec = Spec { singleton, ..publishing(8080, None) };
+        rig.roll_out("web", 1, spec.clone());
+        let reason_after_drain = |rig: &mut Rig, node| {
+            rig.drain(node, true, false);
+            rig.pass(600);
+            rig.drain(node, false, false);
+            let now = rig.follow();
+            let verdict =
+                ServiceFacts::gather(&rig.planner, rig.state.service("web").unwrap(), now)
+                    .verdict();
+            assert_eq!(verdict.health, HealthState::Ok);
+            verdict.reason
+        };
+        let notice = "published port 8080 moved from node worker-1000 to node worker-1001";
+        assert_eq!(reason_after_drain(&mut rig, A).starts_with(notice), level == 8);
+        assert_eq!(reason_after_drain(&mut rig, B), "", "the port is back");
+        reason_after_drain(&mut rig, A);
+        rig.request("web", ServiceVerb::Restart).unwrap();
+        assert_eq!(reason_after_drain(&mut rig, C).starts_with(notice), level == 8);
+        rig.apply("web", spec);
+        assert_eq!(reason_after_drain(&mut rig, C), "");
+        let moves = rig.events("web").into_iter().filter(|kind| *kind == EventKind::PortMoved);
+        assert_eq!(moves.count(), if level == 8 { 3 } else { 0 });
+    }
 }

@@ -4,6 +4,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Entry, Outcome, Refusal, Transition};
 use zlayer_core::events::record::EventKind;
 use zlayer_core::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
+use zlayer_core::record::network_report::NetworkReport;
 use zlayer_core::record::{
     CertificateRecord, Device, Inventory, Labels, Liveness, NodeId, PortRange, Profile, Reason,
     TokenRole,
@@ -30,6 +31,8 @@ pub(super) struct Rig {
     pub(super) program: Program,
     pub(super) starts: Vec<Start>,
     pub(super) proposed: Vec<Decision>,
+    /// What each worker reports about its private networks. By default it reaches everything.
+    pub(super) network_reports: SortedMap<NodeId, NetworkReport>,
     /// The actor of requests, and whether they are forced.
     pub(super) caller: (&'static str, bool),
     /// The whole state is checked after each entry. That is too slow for a long history.
@@ -88,6 +91,7 @@ impl Rig {
             program: Box::new(move |_| (task_ms, TaskEnd::Succeeded)),
             starts: Vec::new(),
             proposed: Vec::new(),
+            network_reports: SortedMap::new(),
             caller: ("ada", false),
             checks_state: true,
         };
@@ -308,7 +312,12 @@ impl Rig {
     pub(super) fn tick_workers(&mut self) {
         let now = self.follow();
         let reports = self.workers.iter_mut().map(|(node, worker)| {
-            (*node, worker.tick((&self.state, *node, self.now), &self.program, &mut self.starts))
+            let report =
+                worker.tick((&self.state, *node, self.now), &self.program, &mut self.starts);
+            let all_loaded = NetworkReport { newest_fence: u64::MAX, ..NetworkReport::default() };
+            let network =
+                Some(Box::new(self.network_reports.get(node).cloned().unwrap_or(all_loaded)));
+            (*node, NodeReport { network, ..report })
         });
         let reports: Vec<_> = reports.collect();
         self.planner.take_reports(&self.state, now, &reports);

@@ -187,6 +187,9 @@ impl Planner {
         if service.job.is_some() {
             return self.decide_job(service, if_revision, request, is_suspended, now);
         }
+        if let Some(request) = &request {
+            self.follow_override(&service, request);
+        }
         let memory = self.services.entry(service.name.clone()).or_default();
         let mut is_as_planned = !std::mem::take(&mut memory.has_new_failure) && request.is_none();
         if let Some(rollout) = &memory.rollout {
@@ -215,6 +218,7 @@ impl Planner {
         memory.failures.forget(now);
         self.fleet.prepare_view(&service, now);
         self.fleet.view.avoid = memory.failures.avoided(now);
+        self.fleet.prepare_network_view(&service);
         self.fleet.prepare_volume_view(&service, now);
         let leave = match request.as_ref().map(|request| &request.verb) {
             Some(ServiceVerb::Rebalance { max_moves }) => {
@@ -238,20 +242,7 @@ impl Planner {
             || change.rollout.target() != service.rollout.target();
         if gave_up || change.culprit.is_some() || change.rollout.failures > service.rollout.failures
         {
-            let target = service.rollout.target();
-            let is_failed = |(_, replica): &(u32, &ReplicaRecord)| replica.version == target;
-            let is_unprepared = |(_, replica): &(u32, &ReplicaRecord)| {
-                self.fleet.view.successors.get(&replica.fence)
-                    == Some(&(target, Preparation::Failed))
-            };
-            let culprit = service.replicas_among(&change.culprit).next();
-            let culprit = culprit.or_else(|| service.replicas_among(&change.stop).find(is_failed));
-            let culprit = culprit.or_else(|| service.replicas().find(is_unprepared));
-            let description = culprit.and_then(|(slot, replica)| {
-                self.describe(&service, slot, replica.fence, replica.grant.node)
-            });
-            let memory = self.services.entry(service.name.clone()).or_default();
-            memory.last_failure = description.or(memory.last_failure.take());
+            self.record_culprit(&service, &change);
         }
         let is_applied = request
             .as_ref()
@@ -281,8 +272,26 @@ impl Planner {
             }
             memory.reconcile_at = next_reconcile_at(&self.fleet, &service, &change, now);
             self.queue.set(&service, &change, memory, &self.fleet.view);
+            self.end_override(&service, &change);
         }
         self.conclude(service, change, if_revision, request)
+    }
+
+    /// Remember the replica whose failure a change counts against the version.
+    fn record_culprit(&mut self, service: &ServiceRecord, change: &Change) {
+        let target = service.rollout.target();
+        let is_failed = |(_, replica): &(u32, &ReplicaRecord)| replica.version == target;
+        let is_unprepared = |(_, replica): &(u32, &ReplicaRecord)| {
+            self.fleet.view.successors.get(&replica.fence) == Some(&(target, Preparation::Failed))
+        };
+        let culprit = service.replicas_among(&change.culprit).next();
+        let culprit = culprit.or_else(|| service.replicas_among(&change.stop).find(is_failed));
+        let culprit = culprit.or_else(|| service.replicas().find(is_unprepared));
+        let description = culprit.and_then(|(slot, replica)| {
+            self.describe(service, slot, replica.fence, replica.grant.node)
+        });
+        let memory = self.services.entry(service.name.clone()).or_default();
+        memory.last_failure = description.or(memory.last_failure.take());
     }
 
     /// Build the log entry for a change; `None` if the change is empty and no user requested it.

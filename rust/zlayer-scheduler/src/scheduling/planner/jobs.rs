@@ -129,6 +129,7 @@ impl Planner {
         }
         memory.failures.forget(now);
         self.fleet.view.avoid = memory.failures.avoided(now);
+        self.fleet.prepare_network_view(&service);
         let FleetState { fleet, view, statuses, reachability, records, .. } = &mut self.fleet;
         let address_of = &|node| reachability.address(node).to_owned();
         let detail_of =

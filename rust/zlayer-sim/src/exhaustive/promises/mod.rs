@@ -4,6 +4,7 @@
 //! | file | promise |
 //! |---|---|
 //! | `stops` | no stop causes unrequested downtime, and exclusive replicas never run twice |
+//! | `network` | no stop or endpoint cuts off a client in a private network |
 //! | `rest` | a slot serves again if it has a place, and the service recovers once faults end |
 //! | `rivals` | no machine is overcommitted, and other workloads are neither stopped nor starved |
 //! | `honesty` | the status never counts a replica that does not serve |
@@ -12,6 +13,7 @@
 //! the planner or the log. A *gap* is the time during which a slot that has served is down.
 
 mod honesty;
+mod network;
 mod observations;
 mod rest;
 mod rivals;
@@ -19,6 +21,7 @@ mod scene;
 mod stops;
 
 pub(super) use honesty::check_status;
+pub(super) use network::check_endpoints;
 pub(super) use observations::{Gap, Observations};
 pub(super) use rest::check_rest;
 pub(super) use rivals::check_capacity;

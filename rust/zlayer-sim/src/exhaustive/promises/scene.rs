@@ -18,6 +18,8 @@ pub(crate) struct Requests {
     pub(crate) has_rebalanced: bool,
     /// The last step was `resume`.
     pub(crate) has_just_resumed: bool,
+    /// A service in a private network has been resumed, which accepts failed requests.
+    pub(crate) has_overridden: bool,
     /// A volume is being exported or moved.
     pub(crate) is_copying: bool,
     /// The rivals that were submitted, and whether each is still wanted.

@@ -3,6 +3,7 @@
 use zlayer_core::rollout::Preparation;
 use zlayer_scheduler::scheduling::Successor;
 
+use super::network::check_client_can_follow;
 use super::observations::{Gap, Observations};
 use super::rest::could_serve;
 use super::scene::Scene;
@@ -19,16 +20,19 @@ pub(crate) fn check_stop(
     machine: &Machine,
     process: &Process,
 ) -> Checked<Option<Gap>> {
-    classify_stop(scene, observations, machine, process).map_err(|breach| {
-        let occasion = match () {
-            () if !scene.wants_slot(process.slot) => "scaling down",
-            () if machine.admission.is_drain() => "a drain",
-            () if process.version > scene.declared.version => "a rollback",
-            () if process.version < scene.declared.version => "an update",
-            () => "the cluster",
-        };
-        Breach(format!("{occasion} {breach}"))
-    })
+    let gap = classify_stop(scene, observations, machine, process);
+    gap.and_then(|gap| check_client_can_follow(scene, machine, process, gap).map(|()| gap)).map_err(
+        |breach| {
+            let occasion = match () {
+                () if !scene.wants_slot(process.slot) => "scaling down",
+                () if machine.admission.is_drain() => "a drain",
+                () if process.version > scene.declared.version => "a rollback",
+                () if process.version < scene.declared.version => "an update",
+                () => "the cluster",
+            };
+            Breach(format!("{occasion} {breach}"))
+        },
+    )
 }
 
 fn classify_stop(

@@ -263,6 +263,7 @@ class ReplicaReport(_message.Message):
     GUARD_DEATH_FIELD_NUMBER: _builtins.int
     DAEMON_SILENT_FIELD_NUMBER: _builtins.int
     DEFERRED_DELETIONS_FIELD_NUMBER: _builtins.int
+    NETWORK_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
     tried to start the new ones, successfully or not.
@@ -321,6 +322,10 @@ class ReplicaReport(_message.Message):
         recorded once. A server reads the first 16. From feature level 8.
         """
 
+    @_builtins.property
+    def network(self) -> Global___NetworkReport:
+        """The state of the node's private networks; absent while the worker follows no network map. From feature level 8."""
+
     def __init__(
         self,
         *,
@@ -336,14 +341,49 @@ class ReplicaReport(_message.Message):
         guard_death: Global___GuardDeath | None = ...,
         daemon_silent: _builtins.bool = ...,
         deferred_deletions: _abc.Iterable[Global___DeferredDeletion] | None = ...,
+        network: Global___NetworkReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["guard_death", b"guard_death"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["guard_death", b"guard_death", "network", b"network"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["daemon_silent", b"daemon_silent", "deferred_deletions", b"deferred_deletions", "draining", b"draining", "guard_death", b"guard_death", "guard_silent", b"guard_silent", "healthy", b"healthy", "left", b"left", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["daemon_silent", b"daemon_silent", "deferred_deletions", b"deferred_deletions", "draining", b"draining", "guard_death", b"guard_death", "guard_silent", b"guard_silent", "healthy", b"healthy", "left", b"left", "network", b"network", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReplicaReport: _TypeAlias = ReplicaReport  # noqa: Y015
+
+@_typing.final
+class NetworkReport(_message.Message):
+    """The network map that a node has loaded, and the tunnels of that map that do not work. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NEWEST_FENCE_FIELD_NUMBER: _builtins.int
+    UNCONFIRMED_FIELD_NUMBER: _builtins.int
+    SILENT_FIELD_NUMBER: _builtins.int
+    newest_fence: _builtins.int
+    """The map's `newest_fence`."""
+    @_builtins.property
+    def unconfirmed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Ids of the peers that have not answered a ping lately, or since they got a new replica. A server reads 8,192."""
+
+    @_builtins.property
+    def silent(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Ids of the peers whose tunnels count as dead, and those in the map's `no_tunnel`. A server reads 8,192."""
+
+    def __init__(
+        self,
+        *,
+        newest_fence: _builtins.int = ...,
+        unconfirmed: _abc.Iterable[_builtins.int] | None = ...,
+        silent: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["newest_fence", b"newest_fence", "silent", b"silent", "unconfirmed", b"unconfirmed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NetworkReport: _TypeAlias = NetworkReport  # noqa: Y015
 
 @_typing.final
 class DeferredDeletion(_message.Message):

@@ -7,7 +7,7 @@ import { html, useEffect, useState } from "../lib/view.js";
 
 const STATES_BY_TONE = {
   ok: "run_succeeded ready healthy ok done succeeded leader voter recovered stall_ended joined enrolled",
-  warn: "run_missed run_preempted files_deleted deletion_deferred suspect stalled degraded unhealthy unknown paused rolling_back rolled_back expiry_held conflict",
+  warn: "run_missed run_preempted files_deleted deletion_deferred port_moved suspect stalled degraded unhealthy unknown paused rolling_back rolled_back expiry_held conflict",
   bad: "unreachable down failed held split_brain identity_copied guard_died run_failed",
   busy: "run_started draining cordoned updating rolling starting fetching installing running learner drain_started rollout_changed service_changed application_changed",
 };

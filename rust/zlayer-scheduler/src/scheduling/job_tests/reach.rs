@@ -1,0 +1,249 @@
+//! Tests that stops, endpoints and placement follow what nodes report about their private networks.
+
+use zlayer_core::command::Command;
+use zlayer_core::record::network_report::NetworkReport;
+use zlayer_core::record::{Liveness, NodeId, Reason};
+use zlayer_core::service::{Route, ServiceVerb, Spec};
+use zlayer_core::time::MonoMs;
+
+use super::networks::{
+    A, B, C, addresses, announce, cluster_at, map, member, mixed_cluster, publishing, resolve,
+};
+use super::rig::{Rig, quick_service};
+
+/// A cluster whose workers load their maps, and ping their peers.
+struct Site {
+    rig: Rig,
+    /// The node whose tunnel carries nothing.
+    blocked: Option<NodeId>,
+}
+
+impl Site {
+    /// Run `front` on node A, in the network `shop`.
+    fn new() -> Self {
+        let mut site = Self { rig: cluster_at(8), blocked: None };
+        site.run("front", 1, member("shop", Some(A)));
+        site
+    }
+
+    fn settle(&mut self) {
+        for _ in 0..30 {
+            for node in [A, B, C] {
+                let map = map(&self.rig, node);
+                let peers = map.peers.iter().filter_map(|peer| peer.id);
+                let silent = peers.filter(|peer| [Some(node), Some(*peer)].contains(&self.blocked));
+                let report = NetworkReport {
+                    newest_fence: map.newest_fence.unwrap_or(0),
+                    unconfirmed: Vec::new(),
+                    silent: silent.chain(map.no_tunnel).collect(),
+                };
+                self.rig.network_reports.insert(node, report);
+            }
+            self.rig.tick();
+        }
+    }
+
+    fn request(&mut self, name: &str, verb: ServiceVerb) {
+        self.rig.request(name, verb).unwrap();
+        self.settle();
+    }
+
+    fn run(&mut self, name: &str, replicas: u32, spec: Spec) {
+        self.request(name, ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) });
+    }
+
+    fn block(&mut self, node: Option<NodeId>) {
+        self.blocked = node;
+        self.settle();
+    }
+
+    fn kill_daemon(&mut self, node: NodeId) {
+        self.rig.workers.remove(&node);
+        self.rig.set_liveness(node, Liveness::Suspect, Reason::LeaseExpired);
+    }
+
+    fn cordon(&mut self, node_id: NodeId, cordoned: bool) {
+        self.rig.commit(Command::SetCordoned { node_id, cordoned });
+    }
+
+    fn drain(&mut self, node_id: NodeId) {
+        let reason = String::new();
+        self.rig.commit(Command::SetDraining {
+            node_id,
+            draining: true,
+            force: false,
+            keep_serving: true,
+            reason,
+        });
+        self.settle();
+    }
+
+    /// Return the version and the node of each replica of `web`.
+    fn replicas(&self) -> Vec<(u64, NodeId)> {
+        let replicas = self.rig.state.service("web").unwrap().replicas();
+        replicas.map(|(_, replica)| (replica.version, replica.grant.node)).collect()
+    }
+
+    #[track_caller]
+    fn assert_waits_for(&self, expected: &str) {
+        let planner = &self.rig.planner;
+        let wait = planner.memory("web").unwrap().network_wait().unwrap();
+        let text = wait.describe("web", &planner.fleet().names, MonoMs(self.rig.now));
+        assert!(text.contains(expected), "{text}");
+        assert!(text.contains("`zlayerd service resume web --project default`"), "{text}");
+    }
+}
+
+#[test]
+fn a_release_waits_for_a_node_until_its_lease_has_expired_and_its_tunnel_is_silent() {
+    let mut site = Site::new();
+    site.run("web", 1, publishing(8080, Some(B)));
+    let before = map(&site.rig, B).published.remove(0).targets;
+    site.kill_daemon(A);
+    site.request("web", ServiceVerb::Restart);
+    site.block(Some(A));
+    site.assert_waits_for("node worker-1000 to load the network map before web.0 stops");
+    site.block(None);
+    site.rig.lose(A);
+    site.rig.fail_over(true);
+    site.settle();
+    site.rig.now += 3_600_000;
+    site.settle();
+    assert_eq!(site.replicas(), [(1, B), (2, B)]);
+    assert_eq!(map(&site.rig, B).published[0].targets, before);
+    site.block(Some(A));
+    assert_eq!(site.replicas(), [(2, B)]);
+}
+
+#[test]
+fn resume_overrides_one_change_and_a_rollback_needs_no_override() {
+    let mut site = Site::new();
+    site.run("web", 2, member("shop", Some(B)));
+    site.kill_daemon(A);
+    site.request("web", ServiceVerb::Restart);
+    site.request("web", ServiceVerb::RollBack { to: Some(1) });
+    assert_eq!(site.replicas(), [(1, B), (1, B)]);
+    for verb in [ServiceVerb::Restart, ServiceVerb::Pause, ServiceVerb::Resume] {
+        site.request("web", verb);
+    }
+    site.assert_waits_for("node worker-1000");
+    site.request("web", ServiceVerb::Resume);
+    assert_eq!(site.replicas(), [(3, B), (3, B)]);
+    site.request("web", ServiceVerb::Restart);
+    site.assert_waits_for("node worker-1000");
+}
+
+#[test]
+fn older_workers_a_held_level_and_other_networks_hold_up_nothing() {
+    for (level, worker_level, network) in [(8, 7, "shop"), (7, 8, "shop"), (8, 8, "wiki")] {
+        let mut site = Site { rig: mixed_cluster(level, worker_level), blocked: None };
+        site.run("front", 1, member(network, Some(A)));
+        site.run("web", 1, member("shop", Some(B)));
+        site.kill_daemon(A);
+        site.request("web", ServiceVerb::Restart);
+        assert_eq!(site.replicas(), [(2, B)]);
+    }
+}
+
+#[test]
+fn scaling_waits_for_a_node_whose_daemon_is_down() {
+    let mut site = Site::new();
+    site.run("web", 2, member("shop", Some(B)));
+    let known = addresses(&site.rig, "web");
+    site.kill_daemon(A);
+    site.request("web", ServiceVerb::Scale { replicas: 3 });
+    assert_eq!(resolve(&site.rig, B, "web").1, known);
+    site.request("web", ServiceVerb::Scale { replicas: 1 });
+    assert_eq!(addresses(&site.rig, "web"), known);
+    site.request("web", ServiceVerb::Stop);
+    assert_eq!(site.replicas(), []);
+}
+
+#[test]
+fn a_drain_waits_for_a_tunnel_that_is_blocked_or_cannot_be_made() {
+    for has_key in [true, false] {
+        let mut site = Site::new();
+        site.cordon(A, true);
+        site.run("web", 1, member("shop", None));
+        if has_key {
+            site.block(Some(C));
+        } else {
+            announce(&mut site.rig, C, |network| network.key.clear());
+        }
+        site.drain(B);
+        assert_eq!(site.replicas(), [(1, B), (1, C)]);
+        site.assert_waits_for("the tunnel between nodes worker-1000 and worker-1002");
+        site.cordon(A, false);
+        site.drain(C);
+        assert_eq!(site.replicas(), [(1, A)]);
+    }
+}
+
+#[test]
+fn a_replica_behind_a_dead_tunnel_keeps_running_and_can_be_drained_away() {
+    let mut site = Site::new();
+    site.cordon(A, true);
+    site.run("web", 1, member("shop", None));
+    site.block(Some(B));
+    assert_eq!(site.replicas(), [(1, B)]);
+    site.drain(B);
+    assert_eq!(site.replicas(), [(1, C)]);
+}
+
+#[test]
+fn a_replica_that_stops_first_checks_only_the_tunnels() {
+    let mut site = Site::new();
+    site.cordon(A, true);
+    site.run("web", 1, Spec { singleton: true, ..member("shop", None) });
+    site.run("cache", 1, member("shop", Some(C)));
+    site.block(Some(C));
+    site.request("web", ServiceVerb::Restart);
+    site.assert_waits_for("the tunnel between nodes worker-1002 and worker-1001");
+    site.drain(B);
+    site.assert_waits_for("the tunnel between nodes worker-1000 and worker-1002");
+    assert_eq!(site.replicas(), [(1, B)]);
+    site.kill_daemon(A);
+    site.block(None);
+    assert_eq!(site.replicas(), [(2, C)]);
+}
+
+#[test]
+fn new_replicas_avoid_the_node_that_is_cut_off() {
+    let mut site = Site::new();
+    site.run("cache", 3, member("shop", None));
+    site.block(Some(B));
+    site.run("web", 4, member("shop", None));
+    let count = |node| site.replicas().iter().filter(|replica| **replica == (1, node)).count();
+    assert_eq!([A, B, C].map(count), [2, 0, 2]);
+}
+
+#[test]
+fn an_ingress_counts_as_a_client_unless_it_is_another_projects() {
+    for (name, endpoints, replicas) in [("ingress", 1, 3), ("red..ingress", 2, 2)] {
+        let mut site = Site::new();
+        let mut ingress = quick_service(0);
+        let poll = "http://127.0.0.1:1/api/v1/discovery/traefik";
+        ingress.env.insert("TRAEFIK_PROVIDERS_HTTP_ENDPOINT".into(), poll.into());
+        ingress.place.node = Some(C);
+        site.run(name, 1, ingress);
+        site.cordon(C, true);
+        let hosts = vec!["shop.test".into()];
+        let route = Route { hosts, path: "/".into(), port: "http".into(), middlewares: vec![] };
+        site.run("web", 2, Spec { route: Some(Box::new(route)), ..member("shop", None) });
+        site.block(Some(B));
+        assert_eq!(resolve(&site.rig, A, "web").1.len(), endpoints);
+        site.block(None);
+        site.kill_daemon(C);
+        site.request("web", ServiceVerb::Restart);
+        assert_eq!(site.replicas().len(), replicas);
+    }
+}
+
+#[test]
+fn a_single_replica_that_stops_first_prefers_a_node_whose_tunnels_are_tested() {
+    let mut site = Site::new();
+    site.run("web", 1, Spec { singleton: true, ..member("shop", None) });
+    assert_eq!(site.replicas(), [(1, B)]);
+    site.drain(B);
+    assert_eq!(site.replicas(), [(1, A)]);
+}
