@@ -34,6 +34,9 @@ impl Plan<'_> {
             (_, StopReason::Failed) if self.view.shutting_down.contains(&node) => {
                 StopCause::WorkerShutdown
             }
+            (_, StopReason::Failed) if self.view.missed_starts.contains(&replica.fence) => {
+                StopCause::Replaced
+            }
             (_, StopReason::Failed) => StopCause::Failed,
             (_, StopReason::NodeUnsuited) => StopCause::NodeUnsuited,
             _ if self.view.forced.contains(&node) => StopCause::ForcedDrain,

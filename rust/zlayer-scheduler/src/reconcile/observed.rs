@@ -86,6 +86,8 @@ pub struct View {
     /// Fences of the service's replicas whose state is uncertain: their workers are out of contact,
     /// are stalled, or have not reported since they came back.
     pub in_doubt: SortedSet<u64>,
+    /// Fences of the service's replicas that a stalled worker has not started.
+    pub missed_starts: SortedSet<u64>,
     /// Which replicas keep crashing.
     pub crashes: Crashes,
     /// Nodes whose replicas can't be counted on.

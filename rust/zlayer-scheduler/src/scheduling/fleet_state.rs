@@ -469,6 +469,7 @@ impl FleetState {
     pub(super) fn prepare_view(&mut self, service: &ServiceRecord, now: MonoMs) {
         self.write_off(service, now);
         self.view.in_doubt.clear();
+        self.view.missed_starts.clear();
         for (_, replica) in service.replicas() {
             if self.is_replica_in_doubt(replica)
                 || self.has_just_returned(replica, now)
@@ -486,6 +487,7 @@ impl FleetState {
             // If a stalled worker has not started a replica, blame the node, so that the replica is
             // tried elsewhere. The deadlines of that worker's other replicas are paused.
             if is_missed {
+                self.view.missed_starts.insert(replica.fence);
                 self.view.causes.insert(replica.fence, Cause::Node);
             }
             if is_silent || is_stalled && !is_missed {

@@ -226,3 +226,8 @@ fn a_change_in_a_network_waits_until_the_client_can_follow() {
         assert!(!during_fault.contains("stop #") && later.contains("stop #"), "{trace}");
     }
 }
+
+#[test]
+fn a_slot_that_a_stalled_worker_has_missed_starts_on_its_cordoned_node() {
+    assert_holds("stop-first/2on2", "stall:a,cut:b,wait,wait,cordon:b,cordon:a");
+}
