@@ -216,6 +216,7 @@ class Hub:
             }
         else:
             outcome.faults |= self._tunnel.faults(peers)
+            self._stale_flows.note_silence(network_map, outcome.unanswered)
 
     def _attach_all(
         self, wanted: Wanted, node: NodeAddresses, alive: Mapping[int, int | None], outcome: Outcome

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import conntrack, kernel
+from zlayer_native.replicas.network.pings import MISSES_MAX
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.network.resets import reset_connections
 from zlayer_native.replicas.network.rules import RESET_MARK, flows_of, stale_udp_flows
@@ -23,6 +24,8 @@ class StaleFlows:
         self._servers: set[str] = set()
         self._clients: set[str] = set()
         self._marks: set[tuple[int, int]] = set()
+        #: The lost replicas whose tunnels were silent at the last look.
+        self._silent: set[str] = set()
         #: Whether the hub may still track connections that were reset.
         self._has_resets = True
 
@@ -32,6 +35,20 @@ class StaleFlows:
         self._clients |= dead
         self._servers |= dead | ({*after["lost"]} - {*before["lost"]})
         self._marks.update(stale_udp_flows(before, after))
+
+    def note_silence(self, network_map: NetworkMap, unanswered: Mapping[str, int]) -> None:
+        """Note the connections from lost replicas whose nodes have stopped answering pings.
+
+        An expired lease is not enough, since a client keeps working while only its daemon is down.
+        """
+        silent = {
+            address
+            for peer in network_map["peers"]
+            if unanswered.get(peer["node"]["hub"], 0) >= MISSES_MAX
+            for address in peer["replicas"]
+        } & {*network_map["lost"]}
+        self._clients |= silent - self._silent
+        self._silent = silent
 
     def end(self, network_map: NetworkMap, *, is_check: bool) -> None:
         """End the flows that were noted. Blocks."""

@@ -79,6 +79,18 @@ def test_idle_connections_to_a_lost_replica_are_reset_and_no_others(linked):
         assert not has_mail(local)
 
 
+def test_a_connection_from_a_lost_replica_is_reset_only_once_its_tunnel_is_silent(linked):
+    first, second = linked
+    with connected(second.replica(2), (address_of(1), 80), first.replica(1)) as (client, server):
+        first.apply([1, 3], SHOP, lost=[address_of(2)], peers=[second.as_peer(2) | {"fences": []}])
+        first.again()
+        client.send(b"alive")
+        assert server.recv(9) == b"alive"
+        second.run("ip link set eth0 down")
+        eventually(lambda: first.again() and has_mail(server), within=PATIENCE, what="the reset")
+        assert_reset(server)
+
+
 @pytest.mark.parametrize("fate", ["removed", "rebooted"])
 def test_idle_connections_from_and_to_a_dead_node_are_reset(linked, fate):
     first, second = linked
