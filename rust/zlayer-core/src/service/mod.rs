@@ -54,7 +54,7 @@ pub use record::{
 };
 pub use requirements::Requirements;
 pub use rollback::Rollback;
-pub(crate) use rollback::VERSION_HISTORY_LEVEL;
+pub(crate) use rollback::{RETURN_HISTORY_LEVEL, VERSION_HISTORY_LEVEL};
 pub(crate) use route::MIDDLEWARES_LEVEL;
 pub use route::Route;
 pub(crate) use shared_volumes::may_hold;

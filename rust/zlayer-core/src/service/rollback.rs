@@ -13,6 +13,10 @@ use super::verb::ServiceVerb;
 /// Feature level that introduced [`ServiceRecord::history`].
 pub(crate) const VERSION_HISTORY_LEVEL: u32 = 6;
 
+/// Feature level from which a service keeps its history while it returns to its last proven
+/// version. An update that interrupts the return needs the history to roll back.
+pub(crate) const RETURN_HISTORY_LEVEL: u32 = 8;
+
 /// What a rollback that names no version does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rollback {

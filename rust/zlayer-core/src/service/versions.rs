@@ -254,8 +254,17 @@ impl ServiceRecord {
     pub(super) fn proven(&self) -> Option<u64> {
         match self.rollout.phase {
             Phase::Done => Some(self.rollout.to),
+            _ if self.is_returning_to_proven() => Some(self.rollout.to),
             _ => self.rollout.from,
         }
+    }
+
+    /// Whether an unfinished rollout returns to the last version that was fully rolled out. Such a
+    /// rollout has no `from`, so only the history distinguishes it from a first rollout.
+    pub(crate) fn is_returning_to_proven(&self) -> bool {
+        self.rollout.phase != Phase::Done
+            && self.rollout.from.is_none()
+            && self.history.last() == Some(&self.rollout.to)
     }
 
     /// Return the time that a replica of this version may take to start, whatever

@@ -191,6 +191,11 @@ fn a_rollback_replaces_untried_replicas_before_steady_ones() {
 }
 
 #[test]
+fn an_update_that_interrupts_a_return_to_the_proven_version_can_roll_back() {
+    assert_holds("port/1on1", "secret,wait,wait,wait,shut-down:a,rollback,flaky");
+}
+
+#[test]
 fn a_volume_stays_on_its_node_if_a_rival_takes_the_room_on_the_target() {
     let trace = assert_holds("crowded-volume/1on2", "move-to:b,job");
     assert!(trace.contains("volume: Release"), "{trace}");

@@ -17,8 +17,9 @@ use crate::record::{Inventory, Liveness, NodeId};
 use crate::resources::ServiceId;
 use crate::rollout::Phase;
 use crate::service::{
-    Intent, Kind, ReplicaRecord, STOP_CAUSES_LEVEL, ServiceError, ServiceRecord, ServiceStep,
-    ServiceVerb, Spec, StopCause, VERSION_HISTORY_LEVEL, VersionRecord, no_earlier_run,
+    Intent, Kind, RETURN_HISTORY_LEVEL, ReplicaRecord, STOP_CAUSES_LEVEL, ServiceError,
+    ServiceRecord, ServiceStep, ServiceVerb, Spec, StopCause, VERSION_HISTORY_LEVEL, VersionRecord,
+    no_earlier_run,
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
@@ -178,7 +179,12 @@ impl State {
         }
         // All checks have passed. The code below changes the state, and must not fail.
         let released = self.pin_secrets(&mut service);
-        let has_history = service.job.is_none() && self.all_hold(VERSION_HISTORY_LEVEL);
+        let history_level = if service.is_returning_to_proven() {
+            RETURN_HISTORY_LEVEL
+        } else {
+            VERSION_HISTORY_LEVEL
+        };
+        let has_history = service.job.is_none() && self.all_hold(history_level);
         service.history = if has_history { service.proven_versions() } else { Vec::new() };
         if self.must_forget_causes(&service) {
             service.forget_causes();
