@@ -17,7 +17,7 @@ use super::copy::{SLOT, VolumeCopy};
 use super::leader::Leader;
 use super::machine::{Admission, Machine, Worker};
 use super::process::{Phase, Process};
-use super::promises::{Gap, Observations, Requests};
+use super::promises::{Gap, Observations, Requests, needs_outage};
 use super::release::{LARGE_GIB, MACHINE_GIB, OVERSIZED_GIB, Program, Release, SMALL_GIB};
 use super::shape::{CLIENT, SECRET, SERVICE, Setting, Shape, join_network};
 use super::step::{NodeStep, Rival, Step};
@@ -92,7 +92,8 @@ impl World {
 
     /// Return the next step with which an operator brings a cluster at rest back to normal.
     pub(super) fn next_repair(&self) -> Option<Step> {
-        let new_version = self.scene().is_version_obsolete().then_some(Step::Apply(Program::Good));
+        let can_be_updated = self.scene().is_version_obsolete() && !needs_outage(self.scene());
+        let new_version = can_be_updated.then_some(Step::Apply(Program::Good));
         let repairs = [Step::Heal, Step::Reopen, Step::RemoveRivals].into_iter();
         repairs.chain(new_version).chain([Step::Resume]).find(|step| self.allows(*step))
     }

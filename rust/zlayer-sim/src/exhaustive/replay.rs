@@ -6,7 +6,9 @@ use super::step::{History, Step};
 use super::world::World;
 
 /// Maximum number of repairs after a history. Each kind of repair is needed at most twice.
-const REPAIRS_MAX: usize = 10;
+pub(super) const REPAIRS_MAX: usize = 10;
+/// The breach of a cluster that needs more than [`REPAIRS_MAX`] repairs.
+pub(super) const ENDLESS_REPAIRS: &str = "the cluster needs repairs without end";
 
 /// Run one history and the operator's repairs, and return the trace.
 ///
@@ -50,6 +52,6 @@ impl World {
             let Some(repair) = self.next_repair() else { return Ok(()) };
             self.take_step(repair)?;
         }
-        Err(Breach("the cluster needs repairs without end".to_owned()))
+        Err(Breach(ENDLESS_REPAIRS.to_owned()))
     }
 }

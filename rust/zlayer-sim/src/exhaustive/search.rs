@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 
-use super::breach::Checked;
+use super::breach::{Breach, Checked};
 use super::findings::Findings;
+use super::replay::{ENDLESS_REPAIRS, REPAIRS_MAX};
 use super::shape::Shape;
 use super::step::{History, Step};
 use super::world::World;
@@ -78,11 +79,13 @@ impl Path {
 
     /// Take the last step of a history, and then the operator's repairs.
     fn finish(&mut self, mut step: Step, seen: &mut HashSet<u64>) -> Checked {
-        while self.follow(step, seen, |_| ())?
-            && let Some(repair) = self.world.next_repair()
-        {
+        for _ in 0..REPAIRS_MAX {
+            if !self.follow(step, seen, |_| ())? {
+                return Ok(());
+            }
+            let Some(repair) = self.world.next_repair() else { return Ok(()) };
             step = repair;
         }
-        Ok(())
+        Err(Breach(ENDLESS_REPAIRS.to_owned()))
     }
 }

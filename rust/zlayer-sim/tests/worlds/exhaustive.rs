@@ -196,6 +196,12 @@ fn an_update_that_interrupts_a_return_to_the_proven_version_can_roll_back() {
 }
 
 #[test]
+fn no_update_stops_the_only_replica_that_fits_of_several() {
+    let trace = assert_holds("port/1on1", "migrating,wait,wait,wait,scale:3,crashing");
+    assert!(!trace.contains("stop #2"), "{trace}");
+}
+
+#[test]
 fn a_volume_stays_on_its_node_if_a_rival_takes_the_room_on_the_target() {
     let trace = assert_holds("crowded-volume/1on2", "move-to:b,job");
     assert!(trace.contains("volume: Release"), "{trace}");

@@ -23,7 +23,7 @@ mod stops;
 pub(super) use honesty::check_status;
 pub(super) use network::check_endpoints;
 pub(super) use observations::{Gap, Observations};
-pub(super) use rest::check_rest;
+pub(super) use rest::{check_rest, needs_outage};
 pub(super) use rivals::check_capacity;
 pub(super) use scene::{Requests, Scene};
 pub(super) use stops::{

@@ -81,7 +81,7 @@ fn can_return(scene: Scene<'_>, slot: u32, observed: ObservedSlot, home: &Machin
 
 /// Whether an update could continue only by stopping the last serving replica of a service that was
 /// declared with several.
-fn needs_outage(scene: Scene<'_>) -> bool {
+pub(crate) fn needs_outage(scene: Scene<'_>) -> bool {
     let shape = scene.shape;
     let is_outdated = scene.serving().any(|process| process.version != scene.declared.version);
     is_outdated
