@@ -403,7 +403,7 @@ class RaftLog:
     def last_index(self) -> int:
         """The index of the last entry, even if it was purged; 0 in a new log."""
     def stats(self) -> dict[str, int]:
-        """Return `bytes`, as `bytes_max` counts them, `disk_bytes`, and `syncs` since opening."""
+        """Return a dict: `bytes` (limited by `bytes_max`), `disk_bytes`, `syncs` (since open)."""
     def close(self) -> None:
         """Close the log and unlock its folder, as the end of a `with` block does."""
     def __enter__(self) -> Self: ...

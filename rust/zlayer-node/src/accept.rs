@@ -108,7 +108,7 @@ pub(crate) fn register(socket: TcpStream, runtime: &Handle) -> io::Result<tokio:
 }
 
 impl BoundListener {
-    /// Return the address that it listens on; of several, the first.
+    /// Return the address of the first listening socket.
     pub(crate) fn local_addr(&self) -> SocketAddr {
         self.address
     }

@@ -35,7 +35,7 @@ struct OpenBatch<T, A> {
     bytes: usize,
 }
 
-/// Gathers items of type `T`, whose answers are of type `A`.
+/// Batches items of type `T`, each of which gets a response of type `A`.
 pub(crate) struct Batcher<T, A> {
     calls: Arc<Semaphore>,
     open: Mutex<Option<OpenBatch<T, A>>>,
@@ -50,7 +50,7 @@ pub(crate) enum Batched<A> {
     Alone(Option<OwnedSemaphorePermit>),
     /// The item was sent in a batch, and this is its response.
     Answered(A),
-    /// The task of its batch ended without an answer; it may have been sent.
+    /// The batch's task ended without a response. The item may have been sent.
     Lost,
 }
 

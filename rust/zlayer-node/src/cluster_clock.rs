@@ -76,8 +76,8 @@ struct Inner {
     /// Another offset that a majority agrees on, and since when.
     candidate: Option<(i64, MonoMs)>,
     is_agreed: bool,
-    /// Whether `offset` was chosen while too few servers responded. It may come from the log's
-    /// newest timestamp, so no clock is compared with it.
+    /// Whether `offset` was chosen while too few servers responded. Such an offset may come from
+    /// the log's newest timestamp, so it is not used to decide that a clock is wrong.
     is_guessed: bool,
     wrong: SortedSet<NodeId>,
 }
@@ -376,7 +376,7 @@ mod tests {
             let mut servers = Servers::new(3, START - 10);
             servers.run(2_000, &[1, 2, 3]);
             servers.wrong.insert(1, jump);
-            // The third one is down: its last reading is soon too old.
+            // Server 3 is down, so the last reading of its clock soon expires.
             servers.run(100_000, &[1, 2]);
             assert_eq!(servers.error(), 0, "by {jump}");
         }

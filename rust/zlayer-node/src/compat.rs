@@ -91,7 +91,7 @@ fn rename_refusal(headers: &mut HeaderMap) {
         _ => return,
     };
     headers.insert(refusal::KEY, http::HeaderValue::from_static(old_name));
-    // The first release had no details, and these name today's reason.
+    // Drop the details: the first release had none, and they contain the reason's new name.
     headers.remove(Status::GRPC_STATUS_DETAILS);
 }
 

@@ -103,7 +103,7 @@ impl Completions {
         (PendingWrites { completions, tickets, results: Vec::new() }, requests)
     }
 
-    /// Begin a request that may take for ever; it does not count against `commands_max`.
+    /// Begin a request that may wait indefinitely, and so does not count against `commands_max`.
     pub(crate) fn begin_uncounted(self: &Arc<Self>, ticket: u64) -> PendingCompletion {
         self.pending(ticket, false)
     }
@@ -140,7 +140,7 @@ impl Drop for PendingCompletion {
         queue.in_progress -= usize::from(self.is_counted);
         queue.done.push_back(Completion { ticket: self.ticket, result });
         drop(queue);
-        // In `drop`, so that a request is answered also when the thread that works on it ends.
+        // This happens in `drop`, so that a request is answered even if its thread ends.
         self.completions.wake.wake();
     }
 }

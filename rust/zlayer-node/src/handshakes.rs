@@ -45,7 +45,7 @@ pub(crate) struct Handshakes {
     greeted: Arc<Admission>,
 }
 
-/// One unfinished handshake. Dropping it frees its place.
+/// One unfinished handshake. Dropping it frees its admission slot.
 #[derive(Debug)]
 pub(crate) struct Handshake {
     slot: Slot,

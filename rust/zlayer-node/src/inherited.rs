@@ -17,8 +17,8 @@ const FREE: i32 = -1;
 /// locked for ever in the child.
 static SOCKETS: [AtomicI32; SLOTS] = [const { AtomicI32::new(FREE) }; SLOTS];
 
-/// Take the registered sockets of this process. For a forked child, before anything else runs in
-/// it.
+/// Take the registered sockets of this process. A forked child must call this before it does
+/// anything else.
 pub fn inherited_sockets() -> Vec<RawFd> {
     let sockets = SOCKETS.iter().map(|slot| slot.swap(FREE, Ordering::AcqRel));
     sockets.filter(|&socket| socket != FREE).collect()

@@ -36,7 +36,8 @@ impl ConnectionLimit {
         Arc::new(Self { total_max, source_max, used: Mutex::default() })
     }
 
-    /// Admit one more from the source of `address`, or return `None` at either maximum.
+    /// Admit a connection from `address`. Returns `None` if the total limit or the limit of its
+    /// source is reached.
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Permit> {
         let source = source_address(address);
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
@@ -179,7 +180,8 @@ impl RateLimits {
         Self { per_second, per_second_per_source, buckets: Mutex::new(buckets) }
     }
 
-    /// Admit one more from the source of `address`; false when it exceeds either rate.
+    /// Admit a connection from `address`. Returns false if it exceeds the total rate or the rate of
+    /// its source.
     pub(crate) fn admit(&self, now: MonoMs, address: IpAddr) -> bool {
         let source = source_address(address);
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);

@@ -80,7 +80,7 @@ pub(crate) fn caller_identity(
     cluster_id: &str,
 ) -> Result<WorkerIdentity, PeerIdentityError> {
     match worker_identity(chain, cluster_id) {
-        // The key, the usage and the trust domain have passed by then.
+        // Only the role is wrong: the key, the usage and the trust domain have been checked.
         Err(PeerIdentityError::Role) => {}
         other => return other,
     }

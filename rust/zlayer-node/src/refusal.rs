@@ -161,7 +161,7 @@ impl SessionRefusal {
     /// refused again.
     pub const fn retry_after_ms(self) -> Option<u64> {
         match self {
-            // The worker has to act first, and need not wait.
+            // The worker may reconnect immediately, once it has dealt with the cause.
             Self::CertificateExpired | Self::Aged | Self::Replaced => Some(0),
             Self::Protocol
             | Self::TooFast

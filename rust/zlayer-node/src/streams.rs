@@ -114,7 +114,8 @@ impl Drop for Carrier {
     }
 }
 
-/// Make a socket pair: the end that is carried, and the one for the program.
+/// Create a socket pair: one end is copied to and from the connection, and the embedding program
+/// gets the other.
 pub(crate) fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (carried, local_end) = UnixStream::pair()?;
     carried.set_nonblocking(true)?;

@@ -237,7 +237,7 @@ impl RaftLog {
         self.with_log(py, StandaloneLog::bounds).map(|(_, last)| last)
     }
 
-    /// Return `bytes`, as `bytes_max` counts them, `disk_bytes`, and `syncs` since opening.
+    /// Return a dict: `bytes` (limited by `bytes_max`), `disk_bytes`, `syncs` (since open).
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         self.with_log(py, StandaloneLog::stats)?.into_py_dict(py)
     }

@@ -83,7 +83,8 @@ impl ServerTime {
         }
     }
 
-    /// Return the awake time. It keeps passing while the server is down, as a worker's lease does.
+    /// Return the simulated time minus the pauses of the server's process. Time in which no server
+    /// process exists is not subtracted, because a worker's lease keeps running then.
     pub(crate) fn awake(&self) -> u64 {
         self.stopped_at.unwrap_or(self.now) - self.slept
     }

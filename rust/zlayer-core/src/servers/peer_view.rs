@@ -50,8 +50,8 @@ struct Observation {
     refused: Option<String>,
     /// The leader that the peer named in its last healthy response.
     leader: Option<NodeId>,
-    /// `None` until this process has received all of the peer's desired state. From then on,
-    /// whether the peer was itself ready when it sent that state.
+    /// `Some(peer_was_ready)` once this process has received all of the peer's desired state, and
+    /// `None` before that.
     caught_up: Option<bool>,
     /// When the first successful probe after the peer's failure was sent.
     returned_at: Option<MonoMs>,

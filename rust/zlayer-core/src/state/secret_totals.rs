@@ -31,7 +31,8 @@ impl SecretTotals {
         totals
     }
 
-    /// Return the count and total bytes of job secrets, or of ordinary secrets.
+    /// Return `(count, bytes)` of the secrets that belong to jobs if `for_job` is set, and of all
+    /// other secrets if not.
     pub(super) fn used(&self, for_job: bool) -> (usize, usize) {
         self.used[usize::from(for_job)]
     }

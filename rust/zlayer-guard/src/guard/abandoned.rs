@@ -24,8 +24,9 @@ pub(super) enum StartKind {
     Command,
     /// A cancelled probe whose program did start. It has a result, so it blocks no other probe.
     CancelledProbe,
-    /// A service's run with only abandoned processes left. It counts as `Main`, but the next run
-    /// gets another cgroup.
+    /// A service's run with only abandoned processes left. It counts towards the `PER_JOB_MAX`
+    /// limit of `Main` starts. Unlike a hung `Main` start, it does not block its replica, whose
+    /// next run gets another cgroup.
     Run,
 }
 

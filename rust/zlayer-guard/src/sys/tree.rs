@@ -42,8 +42,8 @@ impl Tree {
     /// Whether a run whose main process was reaped certainly left no process. False if only a full
     /// scan could tell.
     ///
-    /// Whatever is left descends from an orphan, and each orphan is a child of the watching
-    /// process.
+    /// Any surviving process is an orphan or descends from one. The kernel reparents orphans to the
+    /// guard's parent, which is the subreaper, so checking that process's children is enough.
     pub(crate) fn has_no_orphans(&self) -> bool {
         let reaper = std::os::unix::process::parent_id() as i32;
         let guard = std::process::id() as i32;

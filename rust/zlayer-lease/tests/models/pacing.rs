@@ -174,7 +174,8 @@ fn peak(times: &[u64], window_ms: u64) -> usize {
     most
 }
 
-/// Returns the minimum and maximum number of times per whole second of `from..to`.
+/// Counts the sorted timestamps in each second of `from..to`, and returns the lowest and highest
+/// count.
 fn per_second(times: &[u64], from: u64, to: u64) -> (usize, usize) {
     let counts = (from..to).step_by(SECOND as usize).map(|start| {
         times.partition_point(|&at| at < start + SECOND) - times.partition_point(|&at| at < start)
@@ -381,7 +382,8 @@ fn without_a_cap_beats_are_still_spread() {
 
 #[test]
 fn every_feasible_cap_is_respected() {
-    // Cap, longest TTL in seconds, workers: cells of one beat and of many, of 1 ms and of seconds.
+    // Each case is (heartbeats per second, longest TTL in seconds, workers). The cases cover
+    // schedule cells that hold one heartbeat or many, and that are from 1 ms to seconds wide.
     let cases = [
         (1, 600, 600),
         (3, 600, 1_000),

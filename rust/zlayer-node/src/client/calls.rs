@@ -166,7 +166,8 @@ impl Calls {
                 self.channel.report_unusable(number);
                 return match repeat {
                     Repeat::Idempotent | Repeat::LongPoll => None,
-                    // Its answer may still come: the old connection stays for a while.
+                    // The call can't be retried, so keep waiting: the old connection stays open for
+                    // a while, and may still deliver the response.
                     Repeat::Never => Some(call.await),
                 };
             }

@@ -79,7 +79,7 @@ pub struct ClusterClient {
     watches: Arc<Watches>,
     completions: Arc<Completions>,
     wake: Arc<WakeFd>,
-    /// Cancelled when it is stopped.
+    /// Cancelled when the client is stopped.
     stopping: CancellationToken,
     standalone: Option<OwnConnection>,
 }
@@ -122,7 +122,7 @@ impl ClusterClient {
         let mut client = Self::over(channel, runtime.handle().clone(), clock)?;
         let mut jitter = Jitter::new(u64::from(std::process::id()) ^ *node_id);
         let (configured, reconfigured) = watch::channel(servers.clone());
-        // Clients of one configuration don't all begin with the same server.
+        // Start at a random server, so that clients with the same configuration spread out.
         let servers = Servers::new(&servers, &known, |last| jitter.upto(last));
         let (learned, learning) = watch::channel(known);
         let (renewal, renewals) = watch::channel(0);

@@ -44,7 +44,7 @@ pub(super) struct Connector {
     pub(super) servers: Servers,
     /// The configured servers; never empty.
     pub(super) configured: watch::Receiver<Vec<String>>,
-    /// Asks the server of each new connection for the others.
+    /// Used to request the list of servers on each new connection.
     pub(super) calls: Calls,
     /// The servers that the cluster has announced, for the owner to store for the next start.
     pub(super) learned: watch::Sender<Vec<String>>,
@@ -83,7 +83,7 @@ impl Connector {
         let mut listing = pin!(ask_servers(&calls, wait));
         let replaced = loop {
             tokio::select! {
-                // Closed as idle, or too old.
+                // The server closed the connection because it was idle or too old.
                 () = connection.ended() => break false,
                 Ok(()) = self.identity.changed() => break true,
                 () = self.slot.unusable() => {

@@ -98,7 +98,7 @@ impl FrameReader {
         None
     }
 
-    /// Return the bytes of memory that it holds.
+    /// Return the buffer's allocated size in bytes.
     #[cfg(test)]
     pub(super) fn capacity(&self) -> usize {
         self.bytes.capacity()

@@ -40,7 +40,7 @@ impl FrameWriter {
         let _ = message.encode(&mut self.0);
     }
 
-    /// Return the number of bytes that wait.
+    /// Return the number of queued bytes.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

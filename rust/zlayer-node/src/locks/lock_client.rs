@@ -47,9 +47,9 @@ pub(crate) struct LockClient {
 struct Lease {
     lock: HeldLock,
     ttl: Duration,
-    /// When it ends unless it is renewed.
+    /// When the lease expires unless it is renewed.
     ends: Duration,
-    /// When to renew it.
+    /// When the next renewal is due.
     next: Duration,
 }
 

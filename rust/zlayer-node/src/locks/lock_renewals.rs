@@ -35,7 +35,8 @@ impl LockRenewals {
     /// Renew one lock.
     pub(crate) async fn renew(&self, lock: HeldLock) -> Renewed {
         let (answer, answered) = oneshot::channel();
-        // Fails only if the server stops, as the wait for the answer does.
+        // Sending fails only if the server is stopping, and then the wait for the response fails
+        // too.
         let _ = self.0.send((lock, answer));
         answered.await.unwrap_or_else(|_| Err("the server is shutting down".into()))
     }

@@ -70,7 +70,7 @@ pub(super) struct PeerChannel {
     target: Target,
     /// Thread that dials.
     dialling: Handle,
-    /// Thread that serves the connection.
+    /// The thread that serves the connection once it is open.
     serving: Handle,
     credentials: Arc<Credentials>,
     addresses: Arc<AddressBook>,
@@ -84,7 +84,7 @@ pub(super) struct PeerChannel {
 #[derive(Default)]
 struct State {
     dial: Option<Dial>,
-    /// Number of that dial, counted from 1.
+    /// Sequence number of the latest dial, counted from 1.
     number: u64,
     /// Generation of the credential that it was dialled with.
     generation: u64,
@@ -131,7 +131,7 @@ impl PeerChannel {
         state.dial.take_if(|dial| matches!(dial.peek(), Some(Err(_))));
     }
 
-    /// Return the number of the connection that is open or being dialled; the next one has another.
+    /// Return the sequence number of the connection that is open or being dialled.
     pub(super) fn number(&self) -> u64 {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).number
     }

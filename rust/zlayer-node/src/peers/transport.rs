@@ -251,7 +251,7 @@ fn broken(status: &Status) -> TransportError {
 /// Return the error for the status of a call that forwards.
 fn forward_error(status: &Status) -> TransportError {
     match status.code() {
-        // The server refused it, and did nothing.
+        // The server rejected the request without executing it.
         Code::PermissionDenied | Code::InvalidArgument | Code::Unimplemented => {
             TransportError::Unreachable(status.message().to_owned())
         }

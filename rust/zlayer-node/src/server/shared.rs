@@ -1,5 +1,5 @@
-//! Combines the parts of a server's state. No folder sees the whole state: each receives only the
-//! part that it needs.
+//! Combines the parts of a server's state. Each submodule of `server` receives only the part that
+//! it needs.
 
 use std::sync::Arc;
 

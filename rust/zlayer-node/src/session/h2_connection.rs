@@ -31,9 +31,9 @@ type ConnectionTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Drives a connection while it is polled; ready when the connection has ended.
 pub struct H2Connection {
-    /// None once it has ended.
+    /// `None` once the connection has ended.
     http: Option<Http>,
-    /// Why it ended; None while it is open.
+    /// Why the connection ended; `None` while it is open.
     ended: Option<Failure>,
     /// Tasks that hyper has handed over since the last poll.
     new_tasks: TaskList,

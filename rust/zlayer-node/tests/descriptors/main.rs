@@ -1,4 +1,5 @@
-//! A process that may open few files: sockets leave some for the log. The limit is the process's, so this test is alone.
+//! Tests that sockets leave file descriptors for the log when the limit is low. The limit applies
+//! to the whole process, so this test has its own binary.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)] // A test fails by panicking.
 
@@ -27,7 +28,7 @@ fn accepted_sockets_leave_descriptors_for_the_log() {
     let before = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: Some(FILES_MAX), ..before }).unwrap();
     let cluster = Cluster::limited(|limits| {
-        // Nothing is closed by a deadline or a limit while the test looks.
+        // Use long timeouts, so that the server closes no socket during the test.
         limits.first_byte_timeout_ms = 60_000;
         limits.handshake_timeout_ms = 60_000;
     });
@@ -35,7 +36,8 @@ fn accepted_sockets_leave_descriptors_for_the_log() {
     while files.last().unwrap().as_raw_fd() < 180 {
         files.push(File::open("/dev/null").unwrap());
     }
-    // Both ends are of this process: 38 connections have no room without a reserve.
+    // Both ends of each connection are in this process, so 38 connections reach into the reserved
+    // descriptors.
     let mut sockets: Vec<TcpStream> =
         (0..38).map(|_| TcpStream::connect(cluster.address()).unwrap()).collect();
     let mut last = sockets.pop().unwrap();

@@ -52,7 +52,7 @@ fn block_bytes(size: usize) -> u64 {
     (size as u64 + 8).next_multiple_of(16)
 }
 
-// SAFETY: each call is passed on as it came.
+// SAFETY: each call is forwarded unchanged to the system allocator.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -81,20 +81,22 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// Bytes of this process that are allocated and not freed. Resident memory can't show a few KiB for each worker: they fit into
-/// what the enrolments have freed.
+/// Return the bytes that this process currently has allocated. Resident memory would miss a few KiB
+/// per worker, which fit into the memory freed after enrolment.
 fn allocated_bytes() -> u64 {
     ALLOCATOR.0.load(Ordering::Relaxed)
 }
 
-/// Bytes of the texts of an event, its node's name and how a connection ended, as the heap rounds them up.
+/// Heap bytes of an event's strings (the node's name, and how the connection ended), including the
+/// allocator's rounding.
 const EVENT_TEXT_BYTES: u64 = 96;
 
-/// Environment variable that marks the process of a measurement. Each has its own: memory that one has freed would hide what the
-/// next one takes.
+/// Environment variable that marks a measuring process. Each measurement has its own process,
+/// because memory freed by an earlier measurement would hide new allocations.
 const MEASURING: &str = "ZLAYER_MEMORY_TEST_MEASURING";
 
-/// Most of it is the buffers of h2, which become resident once the fleet has reconnected.
+/// Most of the memory is in the buffers of `h2`, which become resident once the fleet has
+/// reconnected.
 #[test]
 fn a_worker_over_grpc_costs_at_most_50_kib() {
     run("a_worker_over_grpc_costs_at_most_50_kib", Transport::Grpc, resident_bytes, 50 * 1024);
@@ -118,7 +120,8 @@ fn a_worker_with_a_lock_and_a_watch_costs_at_most_10_kib() {
     run(WITH_CALLS, Transport::Compact, allocated_bytes, 10 * 1024);
 }
 
-/// Play this process's part in a test. `bytes_max` is the limit of the design, with mutual TLS and both streams open.
+/// Run this process's role in a test. `bytes_max` is the memory budget of one worker, with mutual
+/// TLS and both streams open.
 fn run(test: &str, transport: Transport, used: fn() -> u64, bytes_max: u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", test, "--nocapture"]);
@@ -144,7 +147,8 @@ fn measure(child: Command, used: fn() -> u64, bytes_max: u64) {
             let counts = ["connected_workers", "open_connections"].map(|name| cluster.metric(name));
             counts == [connections as u64; 2]
         });
-        // Events are kept up to a number of their own: reconnecting more often costs no more once there are so many.
+        // Subtract the retained events. They have their own limit, so they do not keep growing with
+        // reconnects.
         let event_bytes = size_of::<EventRecord>() as u64 + EVENT_TEXT_BYTES;
         used() - cluster.metric("events_kept_liveness") * event_bytes
     };
@@ -230,7 +234,7 @@ fn swarm(certificates: &Path, transport: Transport, makes_calls: bool) {
         links = runtime.block_on(opening.buffer_unordered(4).collect::<Vec<_>>());
         println!("{} connections are open", links.len());
     }
-    // Ends with the parent, or when it asks for the end.
+    // Wait until the parent closes this process's input, or exits.
     assert!(asked.next().is_none());
 }
 

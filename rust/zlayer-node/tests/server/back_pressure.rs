@@ -1,4 +1,5 @@
-//! Members that send much are slowed down and keep their connection; where a limit ends one, the event names it.
+//! Tests that members that send too fast are throttled and stay connected. If a limit does close a
+//! connection, the event names the limit.
 
 use std::time::{Duration, Instant};
 
@@ -104,7 +105,8 @@ async fn calls_beyond_the_byte_rate_are_delayed_without_closing_the_connection()
     let cluster = limited(|limits| limits.bytes_per_second_per_worker = 16 << 10);
     let (mut client, _connection) = connect(&cluster, cluster.enrol().0).await;
     let began = Instant::now();
-    // Ten seconds' worth, of which eight are answered at once.
+    // Send ten seconds' worth of bytes. The first eight seconds' worth are answered without a
+    // delay.
     for _ in 0..40 {
         assert_eq!(client.transact(put(4 << 10)).await.unwrap_err().code(), Code::PermissionDenied);
     }

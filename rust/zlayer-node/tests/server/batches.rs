@@ -1,4 +1,5 @@
-//! `TransactBatch` as a client of another origin calls it: what one connection can make a server do.
+//! Tests of `TransactBatch` as a third-party client calls it, and of the limits on one connection's
+//! work.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::pki::CLUSTER;
 use crate::worker::soon;
 
-/// Most transactions of a batch, and most calls of a connection.
+/// The limit on transactions per batch, and on concurrent calls per connection.
 const MOST: usize = 128;
 
 pub(crate) async fn connect(

@@ -1,4 +1,4 @@
-//! A server under test with its CA, and waiting for its answers and events.
+//! A server under test with its CA, and helpers that wait for its responses and events.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use zlayer_node::{AdminResponse, Completion, ServerLimits, ServerNode, ServerOpt
 use crate::pki::{CLUSTER, Ca, Leaf};
 use crate::ports::ReservedPort;
 
-/// Time limit of every wait. Chosen: far beyond what any of them takes, also on a busy machine.
+/// Timeout of every wait. It is far longer than any wait needs, even on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 const HOUR_MS: u64 = 3_600_000;
@@ -68,7 +68,7 @@ impl Cluster {
             certificate_pem: server.cert,
             key_pem: server.key,
             ca_pem: ca.pem.clone(),
-            // No lease ends while a test is slow.
+            // Use a long TTL, so that no lease expires in a slow test.
             ttl: AdaptiveTtlConfig {
                 min_ttl_secs: 600,
                 max_ttl_secs: 600,

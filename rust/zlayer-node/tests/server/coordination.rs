@@ -18,10 +18,10 @@ use crate::cluster::{Cluster, PATIENCE};
 use crate::paused_time::PausedTime;
 use crate::pki::CLUSTER;
 
-/// Chosen: no lock ends while a test is slow.
+/// A TTL so long that no lock expires in a slow test.
 const TTL_MS: u64 = 600_000;
 
-/// A client with its answers.
+/// A client, and the responses that it has received.
 pub(crate) struct Asker {
     pub(crate) id: NodeId,
     pub(crate) client: ClusterClient,
@@ -37,7 +37,7 @@ impl Cluster {
         cluster
     }
 
-    /// As [`Cluster::with_clients`], where the server and its clients go by this time.
+    /// As [`Cluster::with_clients`], but the server and its clients use the given paused time.
     fn paused(time: &PausedTime) -> Self {
         let cluster = Self::with_clock(time.clock(), |_| {});
         cluster.wait_metric("feature_level", 3);
@@ -203,11 +203,11 @@ fn a_client_can_use_its_grants_and_refusals_name_the_missing_grant() {
         refusal(client.answer(lock)),
         Refusal::NotGranted { node_id: client.id, grant: needed }
     );
-    // A condition is a way to read.
+    // A condition reveals a key's revision, so it needs a grant too.
     let probe =
         json!({"transact": {"conditions": [{"key": "other", "revision": 0}], "writes": []}});
     assert!(matches!(client.refused(probe), Refusal::NotGranted { .. }));
-    // A grant that is given later counts at once.
+    // A new grant takes effect immediately.
     let add = vec!["nodes:read".parse().unwrap()];
     cluster.propose(Command::SetGrants { node_id: client.id, add, remove: Vec::new() });
     assert_eq!(
@@ -234,7 +234,8 @@ fn concurrent_transactions_are_applied_once_or_refused_individually() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&["kv:rw:app/"]);
     let mut writes = Vec::new();
-    // Each writes only if its key is new: one that was done twice would be refused.
+    // Each write is conditional on its key's revision, so a write that was executed twice would be
+    // refused.
     let asked: Vec<_> = (0..900)
         .map(|number| {
             let key = format!("{}/{number}", if number % 3 == 1 { "other" } else { "app" });
@@ -243,7 +244,8 @@ fn concurrent_transactions_are_applied_once_or_refused_individually() {
                                               "writes": [{"key": key, "value": "YQ=="}]}});
             let ticket = client.next_ticket();
             writes.push((ticket, transaction(&request["transact"])));
-            // Some go by themselves, some in groups, and some in groups that are too long for one call.
+            // Send some writes alone, some in groups, and some in groups that are too large for one
+            // call.
             if number < 200 || number % 300 == 299 || number % 300 == 50 {
                 client.client.write(std::mem::take(&mut writes));
             }
@@ -282,7 +284,7 @@ fn locks_are_granted_to_clients_in_request_order() {
             locks["items"].as_array().is_some_and(|all| !all.is_empty()) && waiters == at
         });
     }
-    // One that does not wait hears who has it.
+    // A request that does not wait is told who holds the lock.
     let mut other = cluster.client(&["lock:"]);
     let (ticket, _) = other.acquire("jobs/a", Some(0));
     assert!(
@@ -356,7 +358,7 @@ fn a_watch_starts_with_existing_values_and_survives_a_server_restart() {
     let third = client.news(1, &watched(seen));
     assert_eq!(third["changes"][0]["key"], "a/1");
     assert_eq!(third["changes"][0]["value"], Value::Null);
-    // Taken away, the grant ends the watch too.
+    // Revoking the grant also ends the watch.
     let remove = vec!["kv:rw:a/".parse().unwrap()];
     cluster.propose(Command::SetGrants { node_id: client.id, add: Vec::new(), remove });
     cluster.propose(Command::Put {
@@ -438,7 +440,7 @@ fn revoking_a_grant_loses_only_the_locks_that_it_covered() {
     client.granted(lost);
     let remove = vec!["lock:b".parse().unwrap()];
     cluster.propose(Command::SetGrants { node_id: client.id, add: Vec::new(), remove });
-    // Both are due for renewal, and neither has run out.
+    // Advance until both locks are due for renewal, but have not expired.
     time.now_ms.fetch_add(TTL_MS / 2, Ordering::SeqCst);
     let AdminResponse::Document(end) = client.answer(lost_ended).unwrap() else { panic!("no end") };
     assert!(end["lost"].is_string(), "{end}");

@@ -61,7 +61,7 @@ fn busy_cluster() -> Cluster {
     Cluster::limited(|limits| {
         limits.handshakes_max = 12;
         limits.handshakes_per_source_max = 8;
-        // No place becomes free by itself while a test looks.
+        // Use long timeouts, so that no handshake slot is freed during the test.
         limits.first_byte_timeout_ms = 60_000;
         limits.handshake_timeout_ms = 60_000;
         limits.beats_per_second_per_worker = 0;
@@ -70,7 +70,7 @@ fn busy_cluster() -> Cluster {
 
 /// Whether a handshake from this address succeeds.
 fn gets_in(cluster: &Cluster, leaf: &crate::pki::Leaf, last: u8) -> bool {
-    // Made first: whoever is honest does not connect and then take its time.
+    // Build the hello before connecting: a legitimate client sends it without a delay.
     let (mut client, hello) = first_words(client(&cluster.ca.pem, Some(leaf), &server_name()));
     let mut stream = connect_from([127, 0, 0, last], cluster.address());
     if stream.write_all(&hello).is_err() {
@@ -178,7 +178,7 @@ async fn s10_certificates_of_another_ca_by_the_hundred_do_not_stop_the_fleet() {
     fleet.was_well(&cluster).await;
 }
 
-/// Pause between two dials of a flood: some thousand a second at most.
+/// Pause between two dials of a flood, which limits it to a few thousand per second.
 const PACE: Duration = Duration::from_millis(1);
 
 /// Silent sockets that are dialled anew whenever the server closes them, until this is dropped.
@@ -188,7 +188,8 @@ struct Flood {
 }
 
 impl Flood {
-    /// Hold `counts` sockets, each number from an address of its own; `words` is all that they send.
+    /// For each entry of `counts`, keep that many sockets open from a separate source address. Each
+    /// socket sends `words` and nothing else.
     fn of(cluster: &Cluster, words: &[u8], counts: &[usize]) -> Self {
         let (address, words, stop) =
             (cluster.address(), words.to_vec(), Arc::<AtomicBool>::default());
@@ -232,7 +233,7 @@ async fn s19_valid_peers_connect_despite_hundreds_of_silent_sockets() {
     for words in [&hello[..0], &hello[..50]] {
         let flood = Flood::of(&cluster, words, &[600, 64, 64, 64]);
         cluster.wait_metric("refused_connections_total_source_limit", 300);
-        // Not one try is turned away: from an address of the flood, and from another one.
+        // Every handshake succeeds, both from the flood's addresses and from another address.
         for round in 0..15 {
             for last in [1, 2, 9] {
                 assert!(gets_in(&cluster, &leaf, last), "round {round}, 127.0.0.{last}");
@@ -269,7 +270,7 @@ fn s19_a_connection_without_a_first_byte_is_closed_early() {
     begun.write_all(&hello[..50]).unwrap();
     answer(&mut connect(cluster.address()));
     cluster.wait_metric("handshakes_failed_total_no_request", 1);
-    // A failure is counted before its place is given back.
+    // Wait, because a failed handshake is counted before its slot is freed.
     cluster.wait("one is left", |cluster| cluster.metric("handshakes_in_flight") == 1);
     assert!(!is_closed(&begun), "the one that has begun stays");
 }

@@ -53,7 +53,7 @@ impl Peer {
     }
 }
 
-/// A server that closes no connection as idle while a test looks.
+/// Start a server that closes no idle connection during the test.
 fn waiting_cluster(bytes_per_second: u32) -> Cluster {
     Cluster::limited(|limits| {
         limits.first_request_timeout_ms = 600_000;
@@ -91,7 +91,7 @@ async fn s18_frames_and_fields_of_a_later_release_are_ignored() {
     let (id, leaf) = cluster.enrol();
     let mut peer = Peer::open(&cluster, &leaf).await;
     assert!(peer.send(&frame(0xbe, &vec![REPORT; 300_000])).await);
-    // Each byte in a record of its own.
+    // Send each byte in a separate TLS record.
     for byte in frame(REPORT, &[&HELLO[..], &[0xf8, 7, 1]].concat()) {
         assert!(peer.send(&[byte]).await);
     }
@@ -186,7 +186,7 @@ async fn s19_peers_without_a_session_or_watch_are_closed() {
 async fn heartbeats_are_answered_while_assignments_wait_for_credit() {
     let cluster = cluster_with_services();
     let (id, leaf) = cluster.enrol();
-    // Ten bytes each at least: more than the window.
+    // At ten or more bytes each, these assignments exceed the flow-control window.
     Service::declare(&cluster, &vec![id; 10_000]);
     let mut peer = Peer::open(&cluster, &leaf).await;
     assert!(peer.send(&frame(WATCH, &[])).await);

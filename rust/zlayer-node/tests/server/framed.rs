@@ -79,7 +79,8 @@ pub(crate) async fn socket(cluster: &Cluster, leaf: &Leaf) -> io::Result<TlsStre
     TlsConnector::from(Arc::new(config)).connect(name, socket).await
 }
 
-/// Where the messages of a stream go. They are read as a gRPC response, so that tests see one type.
+/// Receives the messages of a stream, and presents them as a gRPC response, so that tests use one
+/// type for both transports.
 struct Sink {
     messages: UnboundedSender<Result<Frame<Bytes>, Status>>,
     is_fresh: bool,
@@ -109,7 +110,7 @@ impl Sink {
     }
 }
 
-/// Who gets the frames that arrive.
+/// The streams to which incoming frames are dispatched.
 #[derive(Default)]
 struct Routes {
     acks: Option<Sink>,
@@ -139,7 +140,7 @@ impl Framed {
         let reading = route(reader, Arc::clone(&routes), outgoing.clone());
         let writing = async move {
             while let Some(frame) = queue.recv().await {
-                // The server may have closed the connection; the reader tells.
+                // If the server has closed the connection, the reading half reports that.
                 let _ = writer.write_all(&frame).await;
                 let _ = writer.flush().await;
             }

@@ -32,7 +32,7 @@ fn number(n: usize, bytes: usize) -> Vec<u8> {
     (n as u64).to_be_bytes()[8 - bytes..].to_vec()
 }
 
-/// Bytes behind their length.
+/// Prefix the bytes with their length.
 fn sized(bytes_of_length: usize, body: &[u8]) -> Vec<u8> {
     [&number(body.len(), bytes_of_length), body].concat()
 }
@@ -64,7 +64,7 @@ impl Hello {
     /// Replace an extension, or add it.
     pub(crate) fn set(&mut self, kind: u16, body: Vec<u8>) {
         self.extensions.retain(|(other, _)| *other != kind);
-        // Not as the last one: that is where a pre-shared key would have to be.
+        // Insert at the front, because the last position is reserved for a pre-shared key.
         self.extensions.insert(0, (kind, body));
     }
 

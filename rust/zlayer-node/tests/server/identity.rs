@@ -32,7 +32,8 @@ fn refused(cluster: &Cluster, what: &str, leaf: Option<&Leaf>, why: &str) {
     let before = cluster.metric(&name);
     let mut stream = connect(cluster.address());
     let mut client = client(&cluster.ca.pem, leaf, &server_name());
-    // A client of TLS 1.3 is done before the server has looked at its certificate.
+    // In TLS 1.3, the client finishes its handshake before the server has checked the client's
+    // certificate.
     let _ = shake(&mut client, &mut stream);
     let mut through = rustls::StreamOwned::new(client, stream);
     let mut heard = Vec::new();
@@ -73,7 +74,8 @@ fn s10_invalid_certificates_are_refused_in_the_tls_handshake() {
     let mut authority = Profile::worker(id).params();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     refused(&cluster, "a CA", Some(&ca.sign(&authority)), "tls");
-    // A certificate that is another's: the key does not fit, so no honest library would send it.
+    // Use a certificate without its private key. The TLS library rejects such a pair before sending
+    // it.
     let stolen = Leaf { cert: good.cert, key: ca.worker(id).key };
     let honest = std::panic::catch_unwind(|| tls::config(&cluster.ca.pem, Some(&stolen)));
     assert!(honest.is_err(), "certificate and key must not fit each other");
@@ -157,7 +159,7 @@ async fn s10_unknown_nodes_are_refused_with_a_named_reason() {
     ] {
         let worker = Worker::dial(&cluster, leaf).await.unwrap();
         assert_eq!(worker.refused().await, why);
-        // The connection is of no other use either.
+        // Other calls on the connection are refused too.
         assert_eq!(refusal(&worker.watch(0).await.unwrap_err()), why);
     }
     assert_eq!(cluster.metric("sessions_opened_total"), 0);
@@ -191,7 +193,7 @@ fn s13_tls_session_tickets_are_neither_issued_nor_accepted() {
         shake(&mut client, &mut stream).unwrap();
         assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
         cluster.wait_metric("connections_opened_total", opened);
-        // The server's first words come after any ticket.
+        // Read the server's first HTTP/2 frame, which would follow any session ticket.
         let mut through = rustls::StreamOwned::new(client, stream);
         through.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").unwrap();
         through.read_exact(&mut [0; 9]).unwrap();
@@ -210,14 +212,15 @@ async fn s12_a_stream_ends_when_its_certificate_expires() {
     let mut watch = worker.watch(0).await.unwrap();
     watch.message().await.unwrap().unwrap();
     session.beat().await.unwrap();
-    // Nobody says anything any more.
+    // The server ends the streams when the certificate expires, even without any traffic.
     let ended = session.next().await.unwrap_err();
     assert_eq!(refusal(&ended), SessionRefusal::CertificateExpired);
     let ended = soon("the watch", watch.message()).await.unwrap_err();
     assert_eq!(refusal(&ended), SessionRefusal::CertificateExpired);
     let late = Clock::unix().0.saturating_sub((now + 3) * 1_000);
     assert!(late < 5_000, "closed {late} ms after its end");
-    // It opens no other connection; in its last second, it is the first report that is refused.
+    // The certificate opens no new session. In its last second the handshake may succeed, but the
+    // first report is refused.
     if let Ok(worker) = Worker::dial(&cluster, &leaf).await
         && let Ok(mut session) = worker.open().await
     {
@@ -234,7 +237,8 @@ fn a_refused_certificate_gets_an_alert_even_if_the_peer_keeps_sending() {
         let mut stream = connect(cluster.address());
         let mut client = client(&cluster.ca.pem, Some(&wrong), &server_name());
         let _ = shake(&mut client, &mut stream);
-        // Bytes that the server does not read: a close would answer them with a reset, which overtakes the alert.
+        // Send bytes that the server does not read. A plain close would then cause a TCP reset,
+        // which could discard the alert.
         for _ in 0..8 {
             let _ = client.writer().write_all(&[7; 4096]);
             let _ = client.write_tls(&mut stream);

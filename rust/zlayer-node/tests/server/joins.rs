@@ -39,7 +39,7 @@ fn wait_open(cluster: &Cluster, open: bool) {
 fn a_client_can_renew_where_there_is_neither_a_node_nor_a_token() {
     let cluster = Cluster::with_clients();
     let _client = cluster.client(&[]);
-    // The ticks look anew who could use the name.
+    // Wait for some ticks, in which the server rechecks whether to accept enrolment connections.
     let ticks = cluster.metric("ticks_total");
     cluster.wait_metric("ticks_total", ticks + 20);
     assert!(is_open(&cluster), "its token is used up");
@@ -52,7 +52,7 @@ fn s21_the_join_name_is_served_only_while_enrolment_or_renewal_is_possible() {
         limits.splices_per_second_per_source = 0;
     });
     assert!(!is_open(&cluster), "neither token nor node");
-    // A token that ends by itself.
+    // A token that expires.
     let jti = format!("{:032x}", cluster.number());
     let brief = Command::CreateToken {
         jti: jti.clone(),
@@ -67,12 +67,13 @@ fn s21_the_join_name_is_served_only_while_enrolment_or_renewal_is_possible() {
     assert_eq!(cluster.propose(brief), Outcome::Done);
     wait_open(&cluster, true);
     wait_open(&cluster, false);
-    // One that is revoked.
+    // A token that is revoked.
     let jti = cluster.token();
     wait_open(&cluster, true);
     assert_eq!(cluster.propose(Command::RevokeToken { jti }), Outcome::Done);
     wait_open(&cluster, false);
-    // One that is used up: then there is a node, which may renew its certificate.
+    // A token that is used up. Connections are still accepted, because its node may renew its
+    // certificate.
     let (id, _) = cluster.enrol();
     wait_open(&cluster, true);
     cluster.remove(id);
@@ -146,13 +147,13 @@ fn s21_new_join_connections_are_limited_by_rate() {
         answer(&mut stream);
         refused() > 0
     });
-    // Another source has a rate of its own.
+    // Another source address has its own rate limit.
     let passed = cluster.metric("join_connections_total");
     let mut stream = connect_from(THERE, cluster.address());
     stream.write_all(&hello(&cluster)).unwrap();
     answer(&mut stream);
     cluster.wait_metric("join_connections_total", passed + 1);
-    // In the long run five a second, after a burst of as many.
+    // The sustained rate is five connections per second, after a burst of five.
     while began.elapsed() < Duration::from_millis(1_500) {
         let mut stream = connect(cluster.address());
         stream.write_all(&hello(&cluster)).unwrap();
@@ -180,19 +181,19 @@ fn s21_the_total_join_rate_limit_applies_across_sources() {
 #[test]
 fn a_join_connection_has_a_byte_limit_in_both_directions() {
     let (cluster, service) = open_join(|limits| limits.splice_bytes_max = 10_000);
-    // Up: the hello counts.
+    // From the client to the service. The hello counts towards the limit.
     let (mut outer, mut inner) = through(&cluster, &service, HERE);
     let _ = outer.write_all(&vec![7; 20_000]);
     let heard = answer(&mut inner);
     assert!(heard.len() <= 10_000 - hello(&cluster).len(), "{}", heard.len());
     answer(&mut outer);
     cluster.wait_metric("joins_ended_total_bytes", 1);
-    // Down.
+    // From the service to the client.
     let (mut outer, mut inner) = through(&cluster, &service, HERE);
     let _ = inner.write_all(&vec![7; 20_000]);
     assert!(answer(&mut outer).len() <= 10_000);
     cluster.wait_metric("joins_ended_total_bytes", 2);
-    // As many as the limit, both ways.
+    // Exactly the limit is allowed in each direction.
     let (mut outer, mut inner) = through(&cluster, &service, HERE);
     inner.write_all(&[7; 10_000]).unwrap();
     outer.read_exact(&mut [0; 10_000]).unwrap();
@@ -207,7 +208,7 @@ fn s19_a_join_connection_that_falls_silent_is_closed() {
     let idle = Duration::from_secs(1);
     let (cluster, service) = open_join(|limits| limits.splice_idle_ms = idle.as_millis() as u64);
     let (mut outer, mut inner) = through(&cluster, &service, HERE);
-    // Words in between keep it, from either side.
+    // Traffic in either direction resets the idle timeout.
     let began = Instant::now();
     while began.elapsed() < 2 * idle {
         std::thread::sleep(Duration::from_millis(20));
@@ -239,15 +240,15 @@ fn a_stuck_or_missing_enrollment_service_leaks_no_connections() {
         limits.splice_bytes_max = 64 << 20;
     });
     let (mut outer, inner) = through(&cluster, &service, HERE);
-    // More than the sockets hold.
+    // The service does not read. Send more than the socket buffers hold.
     let _ = outer.write_all(&vec![0; 32 << 20]);
     cluster.wait_metric("joins_ended_total_total", 1);
     drop(inner);
-    // It hangs up.
+    // The service closes the connection.
     let (mut outer, inner) = through(&cluster, &service, HERE);
     drop(inner);
     assert_eq!(answer(&mut outer), b"");
-    // It does not listen.
+    // The service is not listening.
     drop(service);
     std::fs::remove_file(&cluster.options.join_socket).unwrap();
     let unavailable = cluster.metric("joins_ended_total_unavailable");

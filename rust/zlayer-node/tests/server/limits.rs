@@ -54,7 +54,7 @@ fn s20_oversized_headers_are_refused_and_the_connection_stays_open() {
     let (_, leaf) = cluster.enrol();
     let mut wire = Wire::open(&cluster, &leaf);
     let most = cluster.options.limits.header_list_bytes_max as usize;
-    // A list that just fits, by the measure of RFC 9113: 32 bytes more for each field.
+    // A header list just below the limit. RFC 9113 counts 32 extra bytes for each field.
     let fits = [call("WatchAssignments"), field("x", &"y".repeat(most - 400))].concat();
     wire.send(&frame(HEADERS, END_HEADERS, 1, &fits)).unwrap();
     wire.send(&frame(DATA, END_STREAM, 1, &EMPTY_MESSAGE)).unwrap();
@@ -63,7 +63,7 @@ fn s20_oversized_headers_are_refused_and_the_connection_stays_open() {
     let (first, second) = block.split_at(16_000);
     wire.send(&frame(HEADERS, 0, 3, first)).unwrap();
     wire.send(&frame(CONTINUATION, END_HEADERS, 3, second)).unwrap();
-    // ":status: 431" in Huffman's code.
+    // The expected payload is `:status: 431`, Huffman-encoded.
     let refused = wire.wait("a refusal", |frame| frame.stream == 3);
     assert_eq!(
         (refused.kind, &refused.payload[..]),
@@ -96,7 +96,7 @@ impl Neighbour {
     }
 }
 
-/// The n-th piece of a flood.
+/// A function that returns the bytes of a flood's nth message.
 type Words = Box<dyn Fn(u32) -> Vec<u8>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -130,7 +130,7 @@ async fn s20_floods_close_only_the_flooding_connection() {
         cluster.wait_metric("connections_closed_total", closed);
         neighbour.is_well(&cluster).await;
     }
-    // On one stream: data that says nothing, and headers without an end.
+    // Floods within one stream: empty or tiny DATA frames, and headers that never end.
     let streams = [
         ("empty DATA", END_HEADERS, frame(DATA, 0, 1, &[])),
         ("tiny DATA", END_HEADERS, frame(DATA, 0, 1, &[0])),
@@ -189,7 +189,7 @@ fn s20_frames_that_break_the_protocol_end_the_connection() {
             let _ = tls::open(&cluster, &leaf).write_all(&words);
         } else {
             let mut wire = Wire::open(&cluster, &leaf);
-            // Only now the server's settings are binding.
+            // The server's settings apply only once they are acknowledged.
             wire.wait("settings", |frame| frame.kind == SETTINGS && frame.flags == 0);
             wire.send(&frame(SETTINGS, ACK, 0, &[])).unwrap();
             let _ = wire.send(&words);
@@ -205,7 +205,8 @@ fn s19_peers_that_stay_silent_after_the_handshake_are_closed() {
     let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 300);
     let (_, leaf) = cluster.enrol();
     answer(&mut tls::open(&cluster, &leaf));
-    // The preface only; half a head; a request without its message; pings in between.
+    // Send only the preface, then incomplete headers, then a request without its message, then
+    // pings.
     Wire::open(&cluster, &leaf).rest();
     let mut wire = Wire::open(&cluster, &leaf);
     // The server may have closed the connection before a write.

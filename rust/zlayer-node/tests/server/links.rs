@@ -184,7 +184,7 @@ async fn a_connection_for_calls_has_no_session_and_ends_with_its_last_caller() {
     soon("the end", connection.ended()).await;
 }
 
-/// As a worker of a44bb0f0 makes its calls.
+/// Makes calls as a worker of release a44bb0f0 does.
 #[tokio::test]
 async fn calls_work_after_their_idle_http2_connection_was_closed() {
     let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 600_000);

@@ -59,7 +59,7 @@ async fn a_restarted_server_gives_every_worker_the_failover_ttl() {
         });
     }
     assert_eq!(cluster.show(left)["state"], "Left");
-    // Coming back counts as a beat, and is no event.
+    // A reconnect counts as a heartbeat, and records no event.
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
     session.beat().await.unwrap();
     assert_eq!(cluster.show(back)["connected"], true);
@@ -124,7 +124,7 @@ fn commands_beyond_the_limit_are_refused_with_a_named_reason() {
 /// The certificate that the server presents.
 fn server_of(cluster: &Cluster, leaf: &Leaf) -> Vec<u8> {
     let mut stream = connect(cluster.address());
-    // Believes whatever CA the cluster had first: the server's certificates here are all of that one.
+    // Trust the cluster's first CA, which signs all server certificates in these tests.
     let mut client = client(&cluster.ca.pem, Some(leaf), &server_name());
     shake(&mut client, &mut stream).unwrap();
     client.peer_certificates().unwrap()[0].to_vec()
@@ -142,7 +142,8 @@ async fn a_new_identity_is_for_new_connections_only() {
     assert_ne!(server_of(&cluster, &leaf), before);
     let (_second, mut second) = Worker::join(&cluster, &next.worker(id)).await;
     second.beat().await.unwrap();
-    // The first CA is retired: what is open goes on, what is new is refused.
+    // Retire the first CA. Open connections continue, but new connections with its certificates are
+    // refused.
     cluster.node.set_identity(&renewed.cert, &renewed.key, &next.pem).unwrap();
     second.beat().await.unwrap();
     let failed = cluster.metric("handshakes_failed_total_tls");
@@ -201,7 +202,7 @@ fn a_failed_start_names_the_cause_and_releases_its_resources() {
         let error = ServerNode::start(&bad).err().unwrap().to_string();
         assert!(error.starts_with(why) || error.contains(&format!("can't {why}")), "{error}");
     }
-    // Neither the address nor the directory is held by those that failed.
+    // The failed starts have released both the address and the directory.
     ServerNode::start(&good).unwrap().shutdown(PATIENCE);
     ServerNode::start(&good).unwrap().shutdown(PATIENCE);
 }

@@ -7,7 +7,8 @@ use serde_json::Value;
 use zlayer_node::ServerNode;
 use zlayer_node::clock::Clock;
 
-/// One tick of a server, milliseconds. A server takes a much longer gap for a sleep of its own, and extends every lease by it.
+/// The server's tick interval, in milliseconds. A server treats a much longer gap as a pause of its
+/// own process, and extends every lease by that gap.
 const STEP_MS: u64 = 100;
 
 /// The time of all leases in a test. Timers, such as those of Raft and of sockets, go on in real time.
@@ -27,7 +28,8 @@ impl PausedTime {
         Clock::manual(self.now_ms)
     }
 
-    /// Advance by one tick if each of these servers has ticked since the last step: a stall of the machine takes no time.
+    /// Advance by one tick if each of these servers has ticked since the last step. A stall of the
+    /// test machine thus uses up no lease.
     pub(crate) fn step<'a>(&self, servers: impl IntoIterator<Item = &'a ServerNode>) {
         let mut before = self.ticks.lock().unwrap();
         let metrics = servers.into_iter().map(|one| serde_json::from_slice(&one.metrics_json()));

@@ -34,7 +34,7 @@ pub(crate) async fn socket(cluster: &Cluster, leaf: &Leaf) -> TlsStream<TcpStrea
 /// An HTTP/2 connection of a worker.
 pub(crate) struct Frames {
     send: SendRequest<Bytes>,
-    /// Sides of streams that have not ended.
+    /// The send halves of unfinished streams, kept so that the streams stay open.
     open: Vec<SendStream<Bytes>>,
 }
 
@@ -66,7 +66,7 @@ impl Frames {
     pub(crate) async fn open(cluster: &Cluster, leaf: &Leaf) -> Self {
         let socket = socket(cluster, leaf).await;
         let (send, connection) = soon("HTTP/2", h2::client::handshake(socket)).await.unwrap();
-        // Carries it, and ends with it.
+        // This task drives the connection until it closes.
         tokio::spawn(connection);
         Self { send, open: Vec::new() }
     }
@@ -79,7 +79,7 @@ impl Frames {
     /// Make a call with this body; return how it ended.
     pub(crate) async fn call(&mut self, path: &str, body: &[u8]) -> Status {
         let (response, mut stream) = self.start(request(path)).await;
-        // Refused before all was sent, it may be reset.
+        // The server may refuse the call and reset the stream before the whole body is sent.
         let _ = stream.send_data(Bytes::copy_from_slice(body), true);
         let response = soon("a response", response).await.unwrap();
         match status_in(response.headers()) {

@@ -62,7 +62,7 @@ async fn reported_resource_usage_is_shown() {
     let report =
         ReportStatusRequest { resources: Some(resources), ..ReportStatusRequest::default() };
     session.ask(report).await.unwrap();
-    // It stays when a report says nothing of it.
+    // A report without resources keeps the previous values.
     session.beat().await.unwrap();
     let shown = &cluster.show(id)["resources"];
     assert_eq!(shown["cpu_millicores"], u32::MAX);
@@ -83,10 +83,10 @@ async fn the_next_ack_reports_draining() {
             reason: String::new(),
         });
         cluster.wait_state(id, if draining { "Draining" } else { "Ready" });
-        // The command is applied before its connection is told.
+        // Loop, because the connection is notified a moment after the command is applied.
         while session.beat().await.unwrap().draining != draining {}
     }
-    // A new connection knows it from the start.
+    // A new connection gets the draining flag with its first ack.
     cluster.propose(Command::SetDraining {
         node_id: id,
         draining: true,
@@ -108,9 +108,9 @@ async fn s11_another_workers_id_in_a_report_ends_the_session_and_touches_no_leas
     for named in [theirs, 1, mine + 1_000, u64::MAX] {
         let (worker, mut session) = Worker::join(&cluster, &leaf).await;
         let mut watch = worker.watch(0).await.unwrap();
-        // Awaited first: a connection that was refused gets no snapshot any more.
+        // Read the snapshot now: none is sent once the connection has been refused.
         soon("the snapshot", watch.message()).await.unwrap().unwrap();
-        // Its own id may be said.
+        // A report may name the worker's own id.
         session
             .ask(ReportStatusRequest { node_id: mine, ..ReportStatusRequest::default() })
             .await
@@ -119,12 +119,12 @@ async fn s11_another_workers_id_in_a_report_ends_the_session_and_touches_no_leas
         let lie =
             ReportStatusRequest { node_id: named, leaving: true, ..ReportStatusRequest::default() };
         assert_eq!(refusal(&session.ask(lie).await.unwrap_err()), SessionRefusal::WrongNode);
-        // Everything on that connection ends.
+        // The connection's other streams end too.
         let ended = soon("the watch", watch.message()).await.unwrap_err();
         assert_eq!(refusal(&ended), SessionRefusal::WrongNode);
         assert_eq!(cluster.metric("beats_total"), beats);
         assert!(leases(&cluster) >= before, "the other's lease was renewed");
-        // Also as the first word.
+        // A wrong id in the hello is refused too.
         let worker = Worker::dial(&cluster, &leaf).await.unwrap();
         let mut session = worker.open().await.unwrap();
         let lie = ReportStatusRequest { node_id: named, ..hello(7) };
@@ -217,7 +217,7 @@ async fn one_connection_carries_one_session_at_a_time() {
     assert!(refused.message().contains("one ReportStatus at a time"), "{refused:?}");
     session.beat().await.unwrap();
     cluster.wait_state(id, "Ready");
-    // One after the other is in order.
+    // A second stream is allowed once the first has ended.
     drop(session);
     cluster.wait_state(id, "Suspect");
     let mut session = worker.open().await.unwrap();
@@ -231,7 +231,8 @@ async fn reports_above_the_rate_end_the_session_and_reconnecting_does_not_reset_
     let (_, leaf) = cluster.enrol();
     let (_, of_another) = cluster.enrol();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
-    // A burst of four seconds' worth, the hello among them, and as much as the seconds of this test add.
+    // The limit allows a burst of four seconds' worth of reports, including the hello, plus the
+    // refill during this test.
     let mut taken = 1;
     let ended = loop {
         match session.beat().await {
@@ -296,7 +297,7 @@ async fn s18_unreadable_messages_end_their_stream_with_a_named_reason() {
         assert!(!ended.message().contains("panic"), "{what}: {ended:?}");
     }
     cluster.wait_story(id, &[""; 0]);
-    // Fields that a later version adds are passed over.
+    // Unknown fields from a later version are ignored.
     let mut later = hello_message.to_vec();
     later.extend([0xf8, 7, 1, 0x82, 8, 3, 1, 2, 3]);
     let _open = frames.first_ack(&message(0, &later)).await;

@@ -87,7 +87,8 @@ fn s29_the_server_name_ignores_case_and_a_trailing_dot() {
         hello.ask_for(&[name.as_bytes()]);
         let mut stream = connect(cluster.address());
         stream.write_all(&hello.record()).unwrap();
-        // The transcripts differ now, so the handshake can't be finished; that the server begins it is enough.
+        // The edited hello changes the TLS transcript, so the handshake can't finish. Check only
+        // that the server begins it.
         let mut head = [0; 1];
         stream.read_exact(&mut head).unwrap();
         assert_eq!(head, [22], "{name}: no handshake");
@@ -107,7 +108,7 @@ fn s29_bytes_for_the_join_name_arrive_unchanged() {
         let mut heard = vec![0; words.len()];
         inner.read_exact(&mut heard).unwrap();
         assert_eq!(heard, words);
-        // And on, both ways, up to the end of each.
+        // Later bytes are forwarded in both directions, until each side closes.
         inner.write_all(b"from the service").unwrap();
         let mut heard = [0; 16];
         stream.read_exact(&mut heard).unwrap();
@@ -145,7 +146,7 @@ fn s29_any_other_name_is_refused_by_an_alert() {
         hello.ask_for(&[name.as_bytes()]);
         assert_eq!(refused(&cluster, "server_name", &hello.record()), UNRECOGNIZED, "{name}");
     }
-    // None at all, as a client sends that dials an address.
+    // No server name, as from a client that dials an IP address.
     let mut silent = hello.clone();
     silent.extensions.retain(|(kind, _)| *kind != SERVER_NAME);
     assert_eq!(refused(&cluster, "server_name", &silent.record()), UNRECOGNIZED);
@@ -237,18 +238,18 @@ fn s29_an_oversized_hello_is_refused() {
     cluster.enrol();
     let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
     let hello = Hello::parse(&hello);
-    // All in order, and too long: in records of the usual size, and byte by byte in records of their own.
+    // Valid but oversized hellos: first in ordinary records, then with one record per byte.
     let mut padded = hello.clone();
     padded.set(PADDING, vec![0; 17 * 1024]);
     refused(&cluster, "hello_too_long", &padded.in_records(4_096));
     let mut short = hello.clone();
     short.set(PADDING, vec![0; 3 * 1024]);
     refused(&cluster, "hello_too_long", &short.in_records(1));
-    // A length that nobody would wait for.
+    // A hello that announces an absurd length.
     let mut endless = hello.record();
     endless[6..9].copy_from_slice(&[0xff; 3]);
     refused(&cluster, "hello_malformed", &endless);
-    // One that just fits is served.
+    // A large hello within the limit is served.
     let mut fits = hello.clone();
     fits.set(PADDING, vec![0; 12 * 1024]);
     let mut stream = connect(cluster.address());
@@ -282,10 +283,11 @@ fn s29_a_hello_without_tls_1_3_reaches_neither_name() {
 
 #[test]
 fn s19_a_slow_hello_times_out() {
-    // Long enough for the first bytes to arrive on a busy machine: without them the reason is another one.
+    // The timeout lets the first bytes arrive even on a busy machine. Without them, the failure
+    // would be counted under another reason.
     let cluster = Cluster::limited(|limits| limits.handshake_timeout_ms = 1_500);
     let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
-    // Silence, a part of the hello, and the hello without what must follow.
+    // Send nothing, then a part of the hello, then the hello without the rest of the handshake.
     for (length, why) in [(0, "no_request"), (40, "timeout"), (hello.len(), "timeout")] {
         let counter = format!("handshakes_failed_total_{why}");
         let before = cluster.metric(&counter);
@@ -294,7 +296,7 @@ fn s19_a_slow_hello_times_out() {
         answer(&mut stream);
         cluster.wait_metric(&counter, before + 1);
     }
-    // One that never stops, and never gets anywhere.
+    // A client that keeps sending one byte at a time also times out.
     let mut stream = connect(cluster.address());
     for byte in hello {
         if stream.write_all(&[byte]).is_err() {

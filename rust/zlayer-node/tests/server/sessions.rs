@@ -29,7 +29,8 @@ over_both!(
 /// Time between two beats of a test's worker.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// A timeout of the server that a test sets. Chosen: a busy machine opens a session and a watch within it.
+/// The value for server timeouts that a test sets. It lets even a busy machine open a session and a
+/// watch.
 const TIMEOUT_MS: u64 = 2_000;
 
 /// Send beats until the server ends the session; return its status.
@@ -48,7 +49,8 @@ async fn a_watch_starts_with_an_empty_snapshot_and_lasts_as_long_as_the_connecti
     let (_, leaf) = cluster.enrol();
     let (worker, mut session) = Worker::join(&cluster, &leaf).await;
     let mut watches = Vec::new();
-    // At first, anew, and beyond what there ever was.
+    // A first watch, a repeated watch, and watches from revisions that never existed all get a
+    // snapshot.
     for last_revision in [0, 0, 1, u64::MAX] {
         let mut watch = worker.watch(last_revision).await.unwrap();
         let event = soon("a snapshot", watch.message()).await.unwrap().unwrap();
@@ -56,7 +58,7 @@ async fn a_watch_starts_with_an_empty_snapshot_and_lasts_as_long_as_the_connecti
         assert!(matches!(event.kind, Some(Kind::Snapshot(_))));
         watches.push(watch);
     }
-    // Nothing more comes, and beats go by.
+    // The watches stay silent, and heartbeats still work.
     for watch in &mut watches {
         let more = tokio::time::timeout(Duration::from_millis(20), watch.message()).await;
         assert!(more.is_err(), "{more:?}");
@@ -80,7 +82,7 @@ async fn a_watch_without_a_session_changes_nothing_and_outlives_the_first_reques
     let mut session = worker.open().await.unwrap();
     session.ask(hello(7)).await.unwrap();
     cluster.wait_state(id, "Ready");
-    // Without any stream it is closed.
+    // A connection without any stream is closed.
     drop((watch, session));
     cluster.wait_metric("connections_closed_total", 1);
 }
@@ -133,7 +135,7 @@ async fn a_lost_connection_makes_the_node_suspect_while_its_lease_lasts() {
     cluster.wait_state(id, "Suspect");
     assert_eq!(cluster.show(id)["reason"], "connection_lost");
     assert!(cluster.show(id)["lease_remaining_ms"].as_u64().unwrap() > 300_000);
-    // It comes back as the same process.
+    // The same worker process reconnects.
     let _joined = Worker::join(&cluster, &leaf).await;
     cluster.wait_state(id, "Ready");
     cluster.wait_story(id, &["joined", "suspect", "recovered"]);
@@ -186,7 +188,7 @@ async fn a_reconnecting_process_replaces_its_session_silently() {
     let (_first, mut old) = Worker::join(&cluster, &leaf).await;
     let (_second, mut new) = Worker::join(&cluster, &leaf).await;
     new.beat().await.unwrap();
-    // The old one may not renew any more, and says so when it tries.
+    // The old session can no longer renew the lease, and its next heartbeat is refused.
     assert_eq!(refusal(&old.beat().await.unwrap_err()), SessionRefusal::Replaced);
     new.beat().await.unwrap();
     cluster.wait_story(id, &["joined"]);
@@ -257,7 +259,7 @@ async fn a_worker_that_does_not_come_back_after_a_hand_over_is_suspect() {
     assert_eq!(refusal(&session.next().await.unwrap_err()), SessionRefusal::Aged);
     cluster.wait_story(id, &["joined", "suspect"]);
     assert_eq!(cluster.show(id)["state"], "Suspect");
-    // A connection lives up to a tenth longer than its age.
+    // With jitter, a connection lives up to 10 % longer than its maximum age.
     let least = Duration::from_millis(TIMEOUT_MS * 11 / 10) + Duration::from_secs(1);
     assert!(dialled.elapsed() > least, "it had no time to come back");
 }
@@ -284,7 +286,7 @@ async fn s12_a_removed_node_loses_its_streams_within_5_s_and_cannot_reconnect() 
         assert_eq!(refusal(&ended), SessionRefusal::Removed);
     }
     cluster.wait("its connections are closed", |c| c.metric("open_connections") == 1);
-    // Nothing else would have closed them within the time limit of a wait.
+    // The maximum age is too long to have closed these connections, so the removal did.
     let limits = ServerLimits::default();
     let patience_ms = crate::cluster::PATIENCE.as_millis() as u64;
     assert!(limits.connection_age_ms > patience_ms);

@@ -1,4 +1,5 @@
-//! Runs a test over both transports at the same time, so that one that only waits takes no longer.
+//! Runs a test over both transports concurrently, so that a test that mostly waits does not take
+//! twice as long.
 
 use std::cell::Cell;
 
@@ -28,7 +29,8 @@ pub(crate) fn run_over_both<F: Future<Output = ()>>(test: fn() -> F) {
     });
 }
 
-/// Make a test over both transports of each of these functions. One that is not listed is reported as dead code.
+/// Define a test for each listed function, which runs it over both transports. The compiler reports
+/// an unlisted function as dead code.
 macro_rules! over_both {
     ($($test:ident),+ $(,)?) => {
         mod over_both {

@@ -73,7 +73,7 @@ fn length(n: usize) -> Vec<u8> {
 /// The headers of a call.
 pub(crate) fn call(method: &str) -> Vec<u8> {
     let path = format!("/zlayer.cluster.v1.ControlPlaneService/{method}");
-    // POST and https have numbers of their own.
+    // `:method: POST` and `:scheme: https` are in HPACK's static table.
     let numbered = vec![0x83, 0x87];
     let named = [
         field(":path", &path),

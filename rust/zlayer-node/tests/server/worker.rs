@@ -176,7 +176,7 @@ impl Session {
     /// Send a report.
     pub(crate) fn send(&mut self, report: ReportStatusRequest) {
         self.seq += 1;
-        // The stream may have ended; what comes of it is what the test looks at.
+        // If the stream has ended, the test sees that in the next response.
         let _ = self.reports.send(ReportStatusRequest { seq: self.seq, ..report });
     }
 

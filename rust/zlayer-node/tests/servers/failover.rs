@@ -30,7 +30,7 @@ impl Crew {
         fleet.pass_until("all are served", || {
             workers.iter().all(|(_, worker)| session(worker)["state"] == "connected")
         });
-        // Where each is: it chose by itself.
+        // Find the server that each worker has chosen.
         let listens: Vec<_> = fleet.options.iter().map(|options| options.listen.clone()).collect();
         let placed = workers.into_iter().map(|(node, worker)| {
             let server = session(&worker)["server"].as_str().unwrap().to_owned();
@@ -69,7 +69,7 @@ fn the_leaders_death_makes_no_worker_of_another_server_suspect() {
     let killed = fleet.clock();
     fleet.pass_without_leader_until("a second", || killed.now().0 >= 1_000);
     fleet.token(); // Writes flow again.
-    // Each is answered by the new leader, at least twice.
+    // Wait until the new leader has acknowledged at least two heartbeats of each worker.
     fleet.pass_until("every worker is answered anew", || {
         crew.workers
             .iter()
@@ -102,7 +102,7 @@ fn the_leaders_death_makes_no_worker_of_another_server_suspect() {
 #[test]
 fn a_graceful_stop_of_the_leader_avoids_the_election_timeout() {
     const HEARTBEAT_MS: u64 = 10_000;
-    // A follower notices that its leader is gone after four heartbeats' time without one, and not before.
+    // A follower notices the loss of its leader only after four missed heartbeats.
     let noticed = Duration::from_millis(4 * HEARTBEAT_MS);
     let mut fleet = Fleet::paused(3, HEARTBEAT_MS, 3).form();
     let crew = Crew::start(&mut fleet);
@@ -164,7 +164,7 @@ fn alone(fleet: &mut Fleet, alone: usize) {
     fleet.pass_until("Ready", || {
         fleet.state(alone, node) == "Ready" && fleet.state(alone, lost) == "Ready"
     });
-    // By whoever leads, and noted there a moment after it is committed.
+    // Only the leader counts the two transitions, and it does so a moment after their commit.
     let before = 2 * fleet.metric(alone, "raft_leads");
     until("noted", || fleet.metric(alone, "transitions_total") == before);
     let others: Vec<_> = fleet.up().filter(|at| *at != alone).collect();
@@ -173,7 +173,8 @@ fn alone(fleet: &mut Fleet, alone: usize) {
     }
     until("it leads no more", || fleet.metric(alone, "raft_leads") == 0);
     drop(other);
-    // 3 s and 3 s of grace, by this worker's own clock: it has heard nothing.
+    // The worker gets no acks, so by its own clock the lease expires after 3 s of TTL and 3 s of
+    // grace.
     fleet.pass_without_leader_until("its lease has ended", || {
         session(&worker)["lease_remaining_ms"].as_u64() == Some(0)
     });

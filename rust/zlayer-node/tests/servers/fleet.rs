@@ -25,10 +25,10 @@ use crate::paused_time::PausedTime;
 use crate::pki::{CLUSTER, Ca, Leaf};
 use crate::ports::ReservedPort;
 
-/// Time limit of every wait. Chosen: far beyond what any of them takes, also on a busy machine.
+/// Timeout of every wait. It is far longer than any wait needs, even on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Leases in real time: none ends while a test is slow.
+/// Lease settings for tests in real time, so long that no lease expires in a slow test.
 const LONG_TTL: AdaptiveTtlConfig = AdaptiveTtlConfig {
     min_ttl_secs: 600,
     max_ttl_secs: 600,
@@ -103,8 +103,8 @@ impl Fleet {
         Self::with_timers(count, heartbeat_ms, LONG_TTL, None)
     }
 
-    /// As [`Fleet::beating`], for a test of leases: time passes only by [`Fleet::step`] and its like, and a worker's lease lasts 3 s of it
-    /// and this grace.
+    /// As [`Fleet::beating`], for tests of leases. Time advances only through methods such as
+    /// [`Fleet::step`], and a worker's lease lasts 3 s plus the given grace.
     pub(crate) fn paused(count: u64, heartbeat_ms: u64, grace_secs: u32) -> Self {
         let ttl = AdaptiveTtlConfig { min_ttl_secs: 3, grace_secs, ..LONG_TTL };
         Self::with_timers(count, heartbeat_ms, ttl, Some(PausedTime::new()))
@@ -191,7 +191,7 @@ impl Fleet {
         });
     }
 
-    /// As [`Fleet::pass_until`], where time passes also while nobody leads.
+    /// As [`Fleet::pass_until`], but time also advances while there is no leader.
     pub(crate) fn pass_without_leader_until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
         until(what, || {
             self.step_also_without_leader();
@@ -199,7 +199,7 @@ impl Fleet {
         });
     }
 
-    /// Let so many milliseconds pass.
+    /// Advance the time by this many milliseconds.
     pub(crate) fn pass(&self, ms: u64) {
         let clock = self.clock();
         self.pass_until("time passes", || clock.now().0 >= ms);
@@ -216,7 +216,7 @@ impl Fleet {
         }
     }
 
-    /// Return the address of a port that stays this fleet's.
+    /// Reserve a port for the lifetime of this fleet, and return its address.
     pub(crate) fn reserve_port(&mut self) -> String {
         let port = ReservedPort::new();
         let address = port.address().to_string();
@@ -440,7 +440,7 @@ impl Fleet {
         self.worker_with(node_id, leaf, servers, None)
     }
 
-    /// As [`Fleet::worker`], with what it has for replicas.
+    /// As [`Fleet::worker`], with the resources that the worker offers to replicas.
     pub(crate) fn worker_with(
         &self,
         node_id: NodeId,
@@ -460,7 +460,8 @@ impl Fleet {
             version: "0".into(),
             inventory,
             machine: None,
-            // A machine that does other things too answers late, which is no loss of a connection.
+            // Use a long timeout, so that a late ack on a busy machine does not count as a lost
+            // connection.
             timing: Timing { ack_timeout_ms: 8_000, ..Timing::default() },
         };
         WorkerSession::with_clock(options, self.clock()).unwrap()

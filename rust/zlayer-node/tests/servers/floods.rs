@@ -12,7 +12,7 @@ use socket2::{Domain, Socket, Type};
 use crate::fleet::{Fleet, until};
 use crate::identity::call;
 
-/// Pause between two dials of a flood: some thousand a second at most.
+/// Pause between two dials of a flood, which limits it to a few thousand per second.
 const PACE: Duration = Duration::from_millis(1);
 
 /// Silent sockets that are dialled anew whenever they are closed, until this is dropped.
@@ -36,7 +36,7 @@ fn is_open(stream: &TcpStream) -> bool {
 }
 
 impl Flood {
-    /// Hold 600 sockets of 127.0.0.`first` and 64 of each of the next three addresses.
+    /// Keep 600 sockets open from `127.0.0.{first}`, and 64 from each of the next three addresses.
     fn of(first: u8, port: SocketAddr) -> Self {
         let sources = [(first, 600), (first + 1, 64), (first + 2, 64), (first + 3, 64)];
         let mut open: Vec<_> = sources
@@ -91,7 +91,8 @@ fn restarted_servers_elect_a_leader_despite_silent_sockets() {
     let mut fleet = Fleet::formed(3);
     let ports: Vec<_> = fleet.up().map(|at| fleet.server(at).raft_addr().unwrap()).collect();
     let jti = fleet.token();
-    // Not from the servers' own address: a socket that dials a port that is down could take that port itself.
+    // Avoid the servers' own address as the source: a socket that dials a closed port could be
+    // given that same port.
     let _floods: Vec<_> = ports.into_iter().map(|port| Flood::of(2, port)).collect();
     for at in fleet.up() {
         until("the flood is at its limit", || {

@@ -35,7 +35,7 @@ fn a_follower_forwards_commands_and_queries() {
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let outcome = fleet.propose_at(follower, redeem(&jti, 1)).unwrap();
     assert!(matches!(outcome, Outcome::Redeemed { node_id: 1_000, first: true, .. }));
-    // What it answered is read there, once it is asked for.
+    // After a read barrier, the follower's own state includes the write.
     assert_eq!(fleet.admin_request(follower, AdminRequest::Barrier {}), Ok(Outcome::Done));
     assert_eq!(fleet.state(follower, 1_000), "Suspect");
     let refused =
@@ -57,7 +57,7 @@ fn requests_during_an_election_wait_for_the_new_leader() {
     let outcome = loop {
         let asked = Instant::now();
         match fleet.propose_at(follower, redeem(&jti, 1)) {
-            // On a busy machine an election can take longer than anybody waits for it.
+            // On a busy machine, the election may outlast the request's wait for a leader.
             Err(
                 AdminError::Log(ProposeError::NoLeader)
                 | AdminError::Members(MembershipError::NoQuorum { .. }),
@@ -68,11 +68,11 @@ fn requests_during_an_election_wait_for_the_new_leader() {
         }
     };
     assert!(matches!(outcome, Outcome::Redeemed { first: true, .. }), "{outcome:?}");
-    // Nor does anybody wait for ever.
+    // Without a quorum, the request fails instead of waiting indefinitely.
     let other = fleet.up().find(|at| *at != follower).unwrap();
     fleet.kill(other);
     let outcome = fleet.propose_at(follower, redeem(&jti, 2));
-    // It says who is missing, unless the command may have been carried out.
+    // The error names the unreachable servers, unless the command's outcome is unknown.
     let silent: BTreeSet<u64> =
         [leader, other].into_iter().map(|at| fleet.options[at].node_id).collect();
     match outcome {
@@ -148,7 +148,7 @@ fn a_server_that_was_removed_is_refused() {
         Ok(Outcome::Done)
     );
     let outcome = fleet.propose_at(follower, redeem(&jti, 1));
-    // It may have learned already that it was removed.
+    // The server may already have learned of its removal, and stopped.
     let is_refused = matches!(
         outcome,
         Err(AdminError::Log(ProposeError::NoLeader | ProposeError::Stopped { .. }))
@@ -159,7 +159,7 @@ fn a_server_that_was_removed_is_refused() {
     assert!(why.contains(&format!("server {id} was removed")), "{why}");
     let token = json(&fleet.server(leader).token_json(&jti).unwrap());
     assert_eq!(token["use_count"], 0);
-    // It says the same after a restart.
+    // After a restart, the server again reports that it was removed.
     fleet.kill(follower);
     fleet.start(follower);
     until("it ends again", || fleet.server(follower).was_removed());
@@ -177,7 +177,7 @@ fn a_restarted_server_counts_towards_a_removals_quorum_immediately() {
         actor: String::new(),
     };
     fleet.kill(lost);
-    // Until the leader's pause between dials is at its longest.
+    // Keep trying until the leader's dial backoff has reached its maximum.
     let began = std::time::Instant::now();
     until("some dials have failed", || {
         assert!(fleet.admin_request(leader, remove()).is_err());
@@ -201,7 +201,7 @@ fn a_graceful_stop_transfers_the_leadership() {
     assert!(matches!(outcome, Outcome::Redeemed { first: true, .. }), "{outcome:?}");
     until("it is counted", || fleet.metric(follower, "raft_elections_total") > elections);
     assert_eq!(fleet.metric(follower, "raft_elections_total"), elections + 1, "one, at once");
-    // Alone among the voters there is nobody to hand over to.
+    // The last running voter has no server to transfer the leadership to.
     let last = fleet.leader();
     let other = fleet.up().find(|at| *at != last).unwrap();
     fleet.kill(other);

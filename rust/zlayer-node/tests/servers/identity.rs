@@ -72,7 +72,8 @@ fn s28_the_raft_port_accepts_only_servers_of_the_cluster() {
     until("it leads on", || fleet.metric(0, "raft_leads") == 1);
 }
 
-/// The alert by which the raft port refuses a certificate, also to a peer that talks on.
+/// Return the TLS alert with which the Raft port refuses a certificate, even if the peer keeps
+/// sending.
 fn alert(fleet: &Fleet, leaf: &Leaf) -> AlertDescription {
     let roots = [CertificateDer::from_pem_slice(fleet.ca.pem.as_bytes()).unwrap()];
     let mut store = rustls::RootCertStore::empty();
@@ -97,7 +98,8 @@ fn alert(fleet: &Fleet, leaf: &Leaf) -> AlertDescription {
             panic!("{error} in place of an alert");
         }
     }
-    // Bytes that the server does not read: a close would answer them with a reset, which overtakes the alert.
+    // Send bytes that the server does not read. A plain close would then cause a TCP reset, which
+    // could discard the alert.
     for _ in 0..8 {
         let _ = client.writer().write_all(&[7; 4096]);
         let _ = client.write_tls(&mut stream);
@@ -144,7 +146,7 @@ fn forwarded_requests_are_accepted_only_from_members() {
     let worker = fleet.ca.worker(1000);
     assert!(ask(&fleet.ca, &address, Some(&worker), Some(hold)).is_err());
     assert!(ask(&fleet.ca, &address, None, Some(hold)).is_err());
-    // What a server does for whoever runs it alone, it does for no other server.
+    // A local request is not accepted from another server.
     let local = r#"{"asked": {"barrier": {}}}"#;
     let refused = ask(&fleet.ca, &address, Some(&member), Some(local)).unwrap_err();
     assert!(refused.why.contains("can't be forwarded"), "{}", refused.why);
@@ -177,7 +179,7 @@ fn a_dialled_server_must_have_the_expected_identity() {
     );
     fleet.leader();
     let second = fleet.member(1);
-    // Server 2 is where server 3 is said to be.
+    // Try to add server 3 with the address of server 2.
     let wrong = MemberOptions { id: 3, ..second.clone() };
     match fleet.admin_request(0, AdminRequest::Add(wrong)) {
         Err(AdminError::Members(MembershipError::Unreachable { id: 3, why })) => {
@@ -199,7 +201,8 @@ fn a_cluster_moves_to_another_ca_while_it_runs() {
             let leaf = ca.member(fleet.options[at].node_id);
             fleet.server(at).set_identity(&leaf.cert, &leaf.key, trusted).unwrap();
         }
-        // Every lane is dialled anew: an append, a vote, and the hello of the transfer.
+        // A leadership transfer redials every kind of channel: it needs an append, a vote and a
+        // hello.
         let leader = fleet.leader();
         let to = fleet.options[fleet.follower()].node_id;
         assert!(fleet.admin_document(leader, AdminRequest::Transfer { to: Some(to) }).is_ok());

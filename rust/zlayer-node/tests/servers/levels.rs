@@ -1,4 +1,5 @@
-//! Servers of two versions in one cluster: a rolling upgrade under writes, the way back, and its end.
+//! Tests of servers of two versions in one cluster: a rolling upgrade under writes, a downgrade,
+//! and the point after which a downgrade is refused.
 
 use serde_json::{Value, json as document};
 use zlayer_core::command::{Command, Outcome};
@@ -12,7 +13,7 @@ use zlayer_node::{AdminRequest, JobQuery, ServerNode, TokensQuery};
 use crate::fleet::{Fleet, json, until};
 use crate::services::{ask, spec};
 
-/// The highest level of the version before.
+/// The highest feature level of the previous version.
 const OLD: u32 = MAX - 1;
 
 /// Replaces a server's process by one of another version, while others take writes.
@@ -27,7 +28,7 @@ pub(crate) fn replace(fleet: &mut Fleet, at: usize, feature_level_max: u32) {
     });
 }
 
-/// Writes a value for each number that the fleet has drawn.
+/// Writes a value under a new key.
 fn write(fleet: &mut Fleet) {
     let key = format!("key-{:04}", fleet.number());
     let put = Command::Put { key, value: Bytes(vec![1]), if_revision: None };
@@ -38,7 +39,7 @@ pub(crate) fn levels(fleet: &Fleet, at: usize) -> Value {
     fleet.status(at)["feature_level"].clone()
 }
 
-/// Everything that a server's state shows, once it has all that was acknowledged.
+/// Returns a server's visible state, once it has applied every acknowledged write.
 fn contents(fleet: &mut Fleet, at: usize) -> Value {
     until("a barrier", || fleet.admin_request(at, AdminRequest::Barrier {}).is_ok());
     let server = fleet.server(at);
@@ -72,7 +73,7 @@ fn a_rolling_upgrade_under_writes_can_be_reversed_while_the_level_is_held() {
         replace(&mut fleet, at, MAX);
     }
     assert_equal_states(&mut fleet);
-    // Every server speaks the next level, and each can still go back.
+    // Every server supports the next level, but can still be downgraded while the level is held.
     replace(&mut fleet, 1, OLD);
     assert_equal_states(&mut fleet);
     for at in 0..3 {
@@ -86,7 +87,8 @@ fn a_rolling_upgrade_under_writes_can_be_reversed_while_the_level_is_held() {
     until("the level rises everywhere", || (0..3).all(|at| levels(&fleet, at)["level"] == MAX));
     write(&mut fleet);
     assert_equal_states(&mut fleet);
-    // From here on the version before refuses to start, by name, and changes nothing.
+    // Now the previous version refuses to start. Its error names the feature level, and it changes
+    // no data.
     fleet.kill(2);
     fleet.options[2].feature_level_max = OLD;
     let error = ServerNode::start(&fleet.options[2]).err().map(|error| error.to_string());

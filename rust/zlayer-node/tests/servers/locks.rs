@@ -5,7 +5,7 @@ use zlayer_node::{AdminError, AdminResponse, LockRequest};
 
 use crate::fleet::{Fleet, until};
 
-/// In paused time.
+/// TTL of the locks, in the test's paused time.
 const TTL_MS: u64 = 5_000;
 
 fn lock_request(name: &str, holder: u64, wait_ms: Option<u64>) -> LockRequest {
@@ -66,7 +66,7 @@ fn a_lock_has_one_holder_at_a_time_across_servers() {
     };
     assert_eq!(owner, "holder 1");
     assert_eq!(ended(&fleet, leader, never), None);
-    // Longer than its time: it is renewed without anybody doing anything.
+    // The lock outlasts its TTL, because it is renewed automatically.
     let (second, second_ends) = acquire(&mut fleet, leader, lock_request("a", 3, None));
     fleet.pass(2 * TTL_MS);
     assert!(release(&mut fleet, follower, "a", first).is_ok());
@@ -101,10 +101,10 @@ fn locks_survive_the_death_of_the_leader() {
     let first = fence(&fleet, follower, first);
     fleet.kill(leader);
     fleet.leader();
-    // Well beyond its time, under the next leader.
+    // The lock is still held well beyond its TTL under the next leader.
     fleet.pass(2 * TTL_MS);
     assert!(!fleet.has_answer(follower, first_ends), "it was lost");
-    // Without a quorum it is lost, by its holder's own clock.
+    // Without a quorum, the holder gives up the lock when the TTL ends on its own clock.
     let other = fleet.up().find(|at| *at != follower).unwrap();
     fleet.kill(other);
     fleet.pass_without_leader_until("it is lost", || fleet.has_answer(follower, first_ends));

@@ -65,7 +65,7 @@ fn servers_with_the_same_member_list_form_a_cluster_automatically() {
         fleet.kill(at);
         fleet.options[at].raft.as_mut().unwrap().members.clone_from(&members);
     }
-    // The one that forms is there first, and has to wait for the others.
+    // The server that forms the cluster starts first, and has to wait for the others.
     for at in 0..3 {
         fleet.start(at);
     }
@@ -120,7 +120,7 @@ fn an_eighth_server_is_refused_and_unreached_servers_are_listed() {
     let ids: Vec<_> = joining.iter().map(|server| server["id"].as_u64().unwrap()).collect();
     assert_eq!(ids, [2, 3, 4, 5, 6, 7]);
     assert_eq!(joining[0]["raft_addr"], "127.0.0.1:2");
-    // One less, and there is room for another.
+    // Removing a server makes room for another server to enrol.
     assert_eq!(
         fleet.admin_request(
             0,
@@ -197,7 +197,7 @@ fn an_enrolled_server_becomes_a_voter_and_a_removed_server_stays_out() {
         enrol_server(&mut fleet, at);
     }
     until("three vote", || voters(&fleet, 0) == [1, 2, 3]);
-    // The leader dies, and the next one goes on where it was.
+    // The leader dies, and the next leader finishes adding the server.
     enrol_server(&mut fleet, 3);
     fleet.kill(0);
     until("four vote, one of them is down", || voters(&fleet, 1) == [1, 2, 3, 4]);
@@ -239,7 +239,7 @@ fn an_enrolled_server_that_never_starts_blocks_no_other() {
     let seen = fleet.admin_document(0, AdminRequest::Members {}).unwrap();
     let roles: Vec<_> = seen["items"].as_array().unwrap().iter().map(|m| &m["role"]).collect();
     assert_eq!(roles, ["leader", "voter"]);
-    // It was never a member, and never will be.
+    // Remove the server that never became a Raft member.
     for _ in 0..2 {
         assert_eq!(
             fleet.admin_request(

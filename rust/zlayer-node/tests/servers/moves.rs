@@ -5,7 +5,7 @@ use zlayer_node::AdminRequest;
 
 use crate::fleet::{Fleet, json, until};
 
-/// Stop a server, and start it on another port for servers. Its options go on naming the others where they were.
+/// Restart a server with another Raft port. Its options keep the other servers' original addresses.
 fn restart_elsewhere(fleet: &mut Fleet, at: usize) {
     fleet.kill(at);
     let free = fleet.reserve_port();
@@ -15,7 +15,7 @@ fn restart_elsewhere(fleet: &mut Fleet, at: usize) {
     fleet.start(at);
 }
 
-/// Whether the server at this position knows all others where they are.
+/// Whether the server at this position knows the current addresses of all others.
 fn knows_all(fleet: &Fleet, at: usize) -> bool {
     let known = json(&fleet.server(at).members_json());
     let known = known["items"].as_array().unwrap();
@@ -32,7 +32,8 @@ fn a_server_finds_others_that_moved_while_it_ran_though_its_options_name_old_add
         options.raft.as_mut().unwrap().members.clone_from(&before);
     }
     for at in [1, 2, 0] {
-        // The last one is where nobody can tell it anything: it has to find the others by itself.
+        // No server knows the restarted server's new address, so it has to contact the others
+        // itself.
         restart_elsewhere(&mut fleet, at);
         let moved = fleet.member(at);
         until("its new address is recorded", || {

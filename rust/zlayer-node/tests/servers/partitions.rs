@@ -40,8 +40,9 @@ fn worker(fleet: &mut Fleet, at: usize) -> (u64, WorkerSession) {
 
 #[test]
 fn workers_of_a_server_that_the_leader_cannot_reach_go_to_another() {
-    // The server that is cut off asks for votes all the time. At the default timers it rightly gets one as soon as this
-    // process stands still for 350 ms. Slower timers notice the cut later, so the lease is longer too.
+    // The isolated server keeps asking for votes. With the default timers, it would get a vote
+    // whenever this process stalls for 350 ms. Slower timers detect the partition later, so the
+    // lease is longer too.
     let (mut fleet, proxies) = formed_of(Fleet::paused(3, 400, 6));
     let cut_off = fleet.follower();
     let (node, worker) = worker(&mut fleet, cut_off);
@@ -91,7 +92,8 @@ fn a_full_partition_stops_all_decisions_until_it_heals() {
 
 #[test]
 fn a_departure_that_a_dead_leader_did_not_commit_is_acknowledged_by_the_next() {
-    // Slow enough for a busy machine, and fast enough for an election before the workers are sent away.
+    // The heartbeat is slow enough for a busy machine, and fast enough for an election to end
+    // before workers are told to try other servers.
     let (mut fleet, proxies) = formed_of(Fleet::beating(3, 400));
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
@@ -99,7 +101,7 @@ fn a_departure_that_a_dead_leader_did_not_commit_is_acknowledged_by_the_next() {
     let mut worker = RawSession::open(&fleet, follower, &leaf);
     worker.send(false);
     assert_eq!(worker.next().unwrap().unwrap().seq, 1);
-    // The goodbye reaches the leader, and the leader reaches nobody.
+    // The worker's departure reaches the leader, but the leader can't replicate it.
     let others = (0..3).filter(|at| *at != leader);
     others.clone().for_each(|at| proxies[at].cut(true));
     worker.send(true);
@@ -109,7 +111,7 @@ fn a_departure_that_a_dead_leader_did_not_commit_is_acknowledged_by_the_next() {
     let mut answer = worker.next();
     until("an answer", || {
         let Err(refused) = &answer else { return true };
-        // An election that takes long. The worker is asked to try again, and does.
+        // If the election is slow, the worker is told to retry.
         assert_eq!(SessionRefusal::of(refused), Some(SessionRefusal::NoLeader), "{refused:?}");
         answer = RawSession::try_open(&fleet, follower, &leaf).and_then(|again| {
             worker = again;
@@ -140,7 +142,7 @@ fn a_new_leader_counts_the_lost_server_in_the_reconnect_spread() {
                 one.send(false);
                 one.next()
             });
-        // Two workers for each server, which takes 500 a second.
+        // Each server has two workers and accepts 500 reconnects per second, which gives 4 ms.
         answer.is_ok_and(|ack| ack.is_some_and(|ack| ack.reconnect_spread_ms == 4))
     });
 }

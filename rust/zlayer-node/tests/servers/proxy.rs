@@ -14,10 +14,11 @@ pub(crate) struct Proxy {
 #[derive(Default)]
 struct State {
     is_cut: Mutex<bool>,
-    /// Each dial during a cut leaves a thread that waits for this: polling, they would use up a busy machine.
+    /// Signals a change of the cut. Each dial during a cut leaves a waiting thread, and polling by
+    /// all of them would overload a busy machine.
     changed: Condvar,
     is_over: AtomicBool,
-    /// Number of pieces that have come back.
+    /// Number of chunks of data received from the target.
     answers: AtomicUsize,
 }
 
@@ -49,7 +50,8 @@ impl Proxy {
         Self { address, state }
     }
 
-    /// Number of pieces of data that the other side has sent: an answer has one or more.
+    /// Return the number of chunks of data received from the target. Each response has at least
+    /// one.
     pub(crate) fn answers(&self) -> usize {
         self.state.answers.load(Ordering::Acquire)
     }

@@ -20,7 +20,7 @@ pub(crate) struct RawSession {
     reports: UnboundedSender<ReportStatusRequest>,
     acks: Streaming<ReportStatusResponse>,
     seq: u64,
-    /// Of its hello.
+    /// The incarnation that the session's hello carries.
     pub(crate) incarnation: u64,
 }
 

@@ -16,12 +16,13 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
     let leader = fleet.leader();
     for at in 0..3 {
         let (node, leaf) = fleet.enrol(&jti);
-        // This server alone: nobody else could answer.
+        // Give the worker only this server's address, so that no other server can answer it.
         let worker = fleet.worker(node, &leaf, vec![fleet.options[at].listen.clone()]);
         fleet.pass_until("Ready everywhere", || (0..3).all(|at| fleet.state(at, node) == "Ready"));
         fleet.pass_until("three beats", || session(&worker)["beats"].as_u64() >= Some(3));
         assert_eq!(session(&worker)["lapses"], 0);
-        // The leader alone knows of beats, and all that a worker tells, wherever it is.
+        // Only the leader tracks heartbeats. It gets a worker's reports whichever server the worker
+        // is connected to.
         worker.set_resources(Resources {
             cpu_millicores: 7,
             memory_bytes: 8,
@@ -45,7 +46,8 @@ fn a_late_abandoned_session_does_not_stop_its_worker() {
     let (node, leaf) = fleet.enrol(&jti);
     let worker = fleet.worker(node, &leaf, vec![fleet.options[fleet.leader()].listen.clone()]);
     fleet.pass_until("connected", || session(&worker)["state"] == "connected");
-    // As a follower that stood still announces it: of the same process, and newer to the leader.
+    // Simulate a session that a stalled follower announces late. It belongs to the same process,
+    // and the leader regards it as the newer session.
     let mut late = RawSession::open(&fleet, fleet.follower(), &leaf);
     late.incarnation = node;
     late.send(false);
@@ -61,7 +63,7 @@ fn a_late_abandoned_session_does_not_stop_its_worker() {
 fn a_follower_reports_its_role_and_proposes_nothing() {
     let mut fleet = Fleet::steady(3);
     let (leader, follower) = (fleet.leader(), fleet.follower());
-    // It hears of an election behind the one who won it.
+    // A follower learns the result of an election later than the winner does.
     until("it knows who leads", || {
         fleet.status(follower)["leader"] == fleet.options[leader].node_id
     });

@@ -16,7 +16,7 @@ pub(crate) struct Runner {
     pub(crate) session: WorkerSession,
     /// The replicas by fence, with what they were started with.
     pub(crate) replicas: SortedMap<u64, Value>,
-    /// What it reported last.
+    /// The worker's last report.
     reported: Option<NodeReport>,
     /// Replicas of this version never become healthy.
     pub(crate) fails: Option<u64>,

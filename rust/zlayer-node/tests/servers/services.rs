@@ -11,13 +11,13 @@ use zlayer_node::{AdminRequest, ServiceQuery, ServiceRequest, ServicesQuery};
 use crate::fleet::{Fleet, until};
 use crate::runner::Runner;
 
-/// A fleet of three servers with workers, one after another at each server.
+/// Start three servers, and workers that are spread over them round-robin.
 fn fleet(workers: usize) -> (Fleet, Vec<Runner>) {
-    // Slow heartbeats, so that the one that leads goes on, however slow this machine is.
+    // Use slow heartbeats, so that the leader stays the same even on a slow machine.
     with_workers(Fleet::formed_beating(3, 500), workers)
 }
 
-/// Start workers of a fleet, one after another at each server.
+/// Start workers, spread round-robin over the fleet's servers.
 pub(crate) fn with_workers(mut fleet: Fleet, workers: usize) -> (Fleet, Vec<Runner>) {
     until("the feature level", || fleet.metric(fleet.leader(), "feature_level") >= 2);
     let jti = fleet.token();
@@ -70,7 +70,7 @@ fn look(fleet: &mut Fleet, at: usize) -> Value {
     fleet.admin_document(at, AdminRequest::Service(query)).unwrap()
 }
 
-/// Let the workers work until the service is as it is wanted.
+/// Step the workers until the service has reached the expected state.
 pub(crate) fn settle(fleet: &mut Fleet, runners: &mut [Runner], ready: u64, phase: &str) -> Value {
     let mut seen = Value::Null;
     until("the service as it is wanted", || {
@@ -116,13 +116,14 @@ fn a_service_applied_at_a_follower_runs_on_the_workers() {
     let counted: u64 =
         service["reasons"].as_array().unwrap().iter().map(|r| r["nodes"].as_u64().unwrap()).sum();
     assert_eq!((counted, service["nodes"].as_array().unwrap().len()), (3, 3));
-    // The answer to a scale says what it started: both are one entry.
+    // The response to a scale request counts the started replicas, because one log entry has both
+    // changes.
     let changed = fleet.admin_document(at, ask(ServiceVerb::ScaleBy { by: 2 })).unwrap();
     assert_eq!(changed["start"], 2);
     settle(&mut fleet, &mut runners, 5, "done");
     let page = fleet.admin_document(at, AdminRequest::Services(ServicesQuery::default())).unwrap();
     assert_eq!((&page["items"][0]["name"], &page["items"][0]["ready"]), (&json!("web"), &json!(5)));
-    // What it needs and nobody has is said, and changes nothing when it is only tried.
+    // A dry run reports the resource that no node has, and changes nothing.
     let place = Demand { memory_bytes: 1 << 40, ..Demand::default() };
     let big = Spec { place, ..spec("a") };
     let verb = ServiceVerb::Apply { replicas: Some(1), spec: Box::new(big) };
@@ -146,7 +147,7 @@ fn a_service_applied_at_a_follower_runs_on_the_workers() {
         fleet.admin_request(at, AdminRequest::Service(none)),
         Ok(Outcome::Refused { refusal })
     );
-    // Removed: the last replica ends, then the service.
+    // A removed service disappears once its last replica has ended.
     fleet.admin_document(at, ask(ServiceVerb::Remove)).unwrap();
     until("it is gone", || {
         runners.iter_mut().for_each(Runner::step);
@@ -180,7 +181,7 @@ fn a_lost_workers_replicas_move_and_it_stops_them_on_its_return() {
     let service = settle(&mut fleet, &mut runners, 3, "done");
     let replicas = service["replicas"].as_array().unwrap();
     assert!(replicas.iter().all(|replica| replica["node_id"] != node), "{replicas:?}");
-    // It comes back with the replica that it still has.
+    // The worker reconnects, still running its old replica.
     let mut back = Runner::with(&fleet, node, leaf, 0);
     back.replicas = held;
     runners.push(back);
@@ -207,7 +208,7 @@ fn a_failing_version_is_rolled_back_and_healthy_replicas_keep_running() {
     let service = settle(&mut fleet, &mut runners, 3, "rolled_back");
     assert_eq!(running(&runners), before, "nothing that was healthy was touched");
     assert_eq!(service["version"], 1);
-    // A version that works replaces them one by one.
+    // A working version replaces the replicas one by one.
     fleet.admin_document(0, apply(3, spec("c"))).unwrap();
     settle(&mut fleet, &mut runners, 3, "done");
     assert!(running(&runners).is_disjoint(&before));
@@ -234,7 +235,7 @@ fn a_drain_empties_the_worker_and_keeps_the_service_available() {
     });
     assert_eq!(least, 2, "a replica was stopped before its successor ran");
     settle(&mut fleet, &mut runners, 2, "done");
-    // A worker that wants to stop is left in the same way, and comes back with its next report.
+    // End that drain. Replicas also move off a worker that itself reports that it is draining.
     fleet.propose(&Command::SetDraining {
         node_id: node,
         draining: false,
@@ -256,7 +257,7 @@ fn a_drain_empties_the_worker_and_keeps_the_service_available() {
 #[test]
 fn replicas_move_immediately_from_a_worker_that_stops_running_services() {
     let (mut fleet, mut runners) = fleet(2);
-    // Its lease is no reason: it would be waited for.
+    // Use a long `lost_after`, so that a lost lease can't be what moves the replicas.
     let disconnect = Disconnect { lost_after_ms: 600_000, ..Disconnect::default() };
     fleet.admin_document(0, apply(2, Spec { disconnect, ..spec("a") })).unwrap();
     settle(&mut fleet, &mut runners, 2, "done");

@@ -1,4 +1,5 @@
-//! Clusters without a vote: nodes that probe each other over links that can be cut one by one.
+//! Tests of mode `static`, with nodes that probe each other over links that can be cut
+//! individually.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -38,7 +39,7 @@ fn the_lowest_node_that_is_alive_leads() {
 
 #[test]
 fn a_stopping_node_announces_it_and_the_next_node_leads_immediately() {
-    // Nobody is missed within the time of this test.
+    // Use a threshold so long that no node times out during this test.
     let mut nodes = Nodes::start_with(3, |options| options.threshold_ms = 600_000);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     assert!(nodes.node(1).hand_over(PATIENCE));
@@ -103,7 +104,8 @@ fn concurrent_changes_succeed_even_while_the_leader_changes() {
         for answer in [2, 3].iter().flat_map(|at| nodes.node(*at).drain(usize::MAX)) {
             match answer.result {
                 Ok(AdminResponse::Document(_)) => done += 1,
-                // It was asked of a leader that stopped: made or not.
+                // The leader stopped during the request, so the change may or may not have been
+                // made.
                 Err(AdminError::Log(ProposeError::Unknown { .. } | ProposeError::NoLeader)) => {
                     unknown += 1;
                 }
@@ -117,7 +119,7 @@ fn concurrent_changes_succeed_even_while_the_leader_changes() {
     nodes.kill(1);
     nodes.pass_until("every answer", || collect(&nodes).1 == 50);
     nodes.await_leaders(&[0, 2, 2]);
-    // No permit is lost, and both know the same.
+    // Further changes still work, so no permit has leaked, and both nodes agree.
     nodes.change(3, ServiceVerb::ScaleBy { by: 1 }).unwrap();
     assert_eq!(nodes.wanted(2), nodes.wanted(3));
 }
@@ -129,7 +131,7 @@ fn each_partition_has_its_own_leader_and_reports_the_split() {
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.cut(1, 3, true);
     nodes.await_leaders(&[1, 1, 2]);
-    // Node 2 hears both.
+    // Node 2 still reaches both other nodes, and sees that they disagree.
     nodes.pass_until("it is told", || nodes.status(2)["other_leaders"] == json!([2]));
     nodes.pass_until("it is an event", || nodes.events(2, "split_brain") == 1);
     nodes.cut(2, 3, true);
@@ -148,7 +150,7 @@ fn the_leaders_decisions_reach_every_node_and_survive_its_death() {
     assert_eq!((&answer["wanted"], &answer["partial"]), (&2.into(), &Value::Null));
     nodes.kill(1);
     nodes.await_leaders(&[0, 2, 2]);
-    // It is there at once, and can be changed, through any node.
+    // The service is available immediately, and can be changed through any node.
     assert_eq!(nodes.wanted(3), 2);
     let answer = nodes.change(3, ServiceVerb::Scale { replicas: 5 }).unwrap();
     assert_eq!(answer["partial"], json!([1]), "it is told who lacks it");
@@ -166,7 +168,7 @@ fn one_cut_link_does_not_create_a_second_acting_leader() {
     nodes.change(1, apply(2)).unwrap();
     nodes.cut(1, 3, true);
     nodes.await_leaders(&[1, 1, 2]);
-    // Node 3 takes 2 for the leader, which follows 1: nobody but 1 decides.
+    // Node 3 regards node 2 as the leader. But node 2 follows node 1, and so rejects the change.
     let refused = nodes.change(3, ServiceVerb::Scale { replicas: 9 }).unwrap_err();
     assert_eq!(refused.to_string(), "this request needs the leader, which is server 1");
     nodes.change(2, ServiceVerb::Scale { replicas: 3 }).unwrap();
@@ -242,7 +244,7 @@ fn a_change_right_after_a_partition_heals_is_kept() {
         nodes.change(2, ServiceVerb::Scale { replicas }).unwrap();
     }
     nodes.cut(1, 2, false);
-    // It follows 1, which may not have heard of it yet.
+    // Node 2 follows node 1, which may not have noticed node 2's return yet.
     nodes.await_leaders(&[1, 1]);
     nodes.change(2, ServiceVerb::Scale { replicas: 7 }).unwrap();
     nodes.await_wanted(7);
@@ -257,7 +259,8 @@ fn two_halves_accept_no_changes_if_a_majority_is_required() {
     nodes.await_leaders(&[1, 1, 3, 3]);
     std::thread::scope(|threads| {
         let nodes = &nodes;
-        // A leader hears of the others for a moment after they have given it up.
+        // Retry, because a leader still counts the other nodes for a moment after they have
+        // declared it failed.
         let refuses = |at| nodes.change(at, ServiceVerb::Scale { replicas: 9 }).is_err();
         for at in [1, 3] {
             threads.spawn(move || nodes.pass_until("a half acts no more", || refuses(at)));
@@ -277,7 +280,8 @@ fn conflicting_changes_of_three_partitions_resolve_identically_on_all_nodes() {
     nodes.change(1, apply(1)).unwrap();
     nodes.split(&[&[1, 2], &[3], &[4]]);
     nodes.await_leaders(&[1, 1, 3, 4]);
-    // Each as often as the others: no part is larger than half of all, so that the highest leader wins.
+    // Each partition makes one change, and none has a majority, so the leader with the highest id
+    // wins.
     for (at, replicas) in [(2, 2), (3, 3), (4, 4)] {
         nodes.change(at, ServiceVerb::Scale { replicas }).unwrap();
     }
@@ -354,7 +358,7 @@ fn a_node_that_answers_for_less_than_an_interval_does_not_lead_again() {
         nodes.cut(1, 2, false);
         nodes.pass_until("it answers", || !nodes.is_silent(2, 1));
         nodes.cut(1, 2, true);
-        // On a busy machine it may have answered for longer.
+        // On a busy machine, the link may have been open for longer than a probe interval.
         let is_short = opened.now().0 < INTERVAL_MS;
         nodes.pass_until("it is gone again", || nodes.is_silent(2, 1));
         assert!(!is_short || nodes.status(2)["leader"] == 2);
@@ -366,7 +370,8 @@ fn a_node_that_answers_for_less_than_an_interval_does_not_lead_again() {
 #[test]
 fn hanging_nodes_do_not_delay_other_probes() {
     const PROBES: usize = 20;
-    // Each silent node takes a second or more: one after the other, so many probes would take longer than a test waits.
+    // Each probe of a silent node takes a second or more. If probes ran sequentially, this many
+    // would exceed the test's timeout.
     let mut nodes = Nodes::prepare(6);
     for silent in 2..=5 {
         nodes.links[0][silent - 1].cut(true);

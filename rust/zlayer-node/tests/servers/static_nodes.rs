@@ -1,4 +1,4 @@
-//! Nodes without a vote, and the links between them, which can be cut one by one.
+//! Nodes in mode `static`, and the links between them, which can be cut individually.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -25,9 +25,10 @@ pub(crate) const THRESHOLD_MS: u64 = 2_000;
 pub(crate) struct Nodes {
     pub(crate) options: Vec<ServerOptions>,
     pub(crate) running: Vec<Option<ServerNode>>,
-    /// The links by the positions of who probes and who answers.
+    /// The links, indexed by the probing node's position and then by the probed node's.
     pub(crate) links: Vec<Vec<Proxy>>,
-    /// Thresholds and leases are counted in it. It passes while a test waits: see [`Nodes::pass_until`].
+    /// The paused time that thresholds and leases use. It advances while a test waits in
+    /// [`Nodes::pass_until`].
     pub(crate) time: PausedTime,
     _dir: TempDir,
 }
@@ -129,7 +130,7 @@ impl Nodes {
         });
     }
 
-    /// Whether a node has used up half of its lease at another one that can reach it.
+    /// Whether any node has used up half of its lease at a peer that can reach it.
     fn is_probe_late(&self, at: usize, id: usize) -> bool {
         let Some(node) = self.node(at).node_json(id as u64) else { return false };
         let (node, others) = (json(&node), self.options[at - 1].static_cluster.as_ref().unwrap());
@@ -154,7 +155,8 @@ impl Nodes {
         peers.any(|peer| peer["id"] == id && !peer["refused"].is_null())
     }
 
-    /// Wait until each node takes this one for the leader; 0 stands for a node that is down.
+    /// Wait until each node follows the leader at its position in `leaders`. 0 stands for a node
+    /// that is down.
     pub(crate) fn await_leaders(&self, leaders: &[u64]) {
         for (id, leader) in (1..).zip(leaders).filter(|(_, leader)| **leader != 0) {
             self.pass_until(&format!("node {id} sees {leader}"), || {
@@ -163,7 +165,7 @@ impl Nodes {
         }
     }
 
-    /// Cut the nodes into parts, or put all links right if there is a single one.
+    /// Partition the nodes into these groups. A single group restores all links.
     pub(crate) fn split(&self, parts: &[&[usize]]) {
         let part_of = |id| parts.iter().position(|part| part.contains(&id));
         for one in 1..=self.links.len() {
@@ -208,9 +210,11 @@ impl Nodes {
         self.ask(at, AdminRequest::ChangeService(request))
     }
 
-    /// Wait until every node has this number of replicas of `web` in its own desired state: it says so when it is alone.
+    /// Wait until every node's own desired state has this many replicas of `web`. The nodes are
+    /// isolated for the check, so that each answers from its own state.
     pub(crate) fn await_wanted(&self, replicas: u64) {
-        /// Pieces of data from each node to the leader: that is several probes, and what they lead to.
+        /// Chunks of data to wait for from each node to the leader: enough for several probes, and
+        /// the replication that they trigger.
         const ANSWERS: usize = 20;
         let ids: Vec<_> = (1..=self.running.len()).collect();
         let alone: Vec<_> = ids.chunks(1).collect();
@@ -227,7 +231,8 @@ impl Nodes {
         });
     }
 
-    /// The replicas of `web` that are wanted, as the leader says that a node sees.
+    /// Return the desired number of replicas of `web`, according to the leader that node `at`
+    /// follows.
     pub(crate) fn wanted(&self, at: usize) -> u64 {
         let query = ServiceQuery { name: "web".into(), why: false };
         let service = self.ask(at, AdminRequest::Service(query));

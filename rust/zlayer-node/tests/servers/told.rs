@@ -1,4 +1,5 @@
-//! Workers and clients are told where the servers are, so that one address is enough for ever.
+//! Tests that workers and clients learn the servers' addresses, so that they need only one
+//! configured address.
 
 use zlayer_node::session::{SessionEvent, WorkerSession};
 use zlayer_node::{AdminResponse, ClientOptions, ClientRequest, ClusterClient};
@@ -66,7 +67,7 @@ fn a_client_configured_with_one_server_fails_over_to_the_others() {
     let read = || ClientRequest::GetValue { key: "a".into(), stale: true };
     client.request(1, read());
     let (mut ticket, mut known) = (1, Vec::new());
-    // A cluster that was just formed may tell of its servers one by one.
+    // A newly formed cluster may announce its servers one by one.
     while known != listed {
         ticket += 1;
         client.next_servers(ticket, known);
@@ -75,7 +76,8 @@ fn a_client_configured_with_one_server_fails_over_to_the_others() {
     }
     fleet.kill(0);
     client.request(0, read());
-    // Any answer shows the way: this one says which grant is missing.
+    // Any response proves that the client has reached another server. This one reports a missing
+    // grant.
     assert!(matches!(answer(&client, 0), AdminResponse::Outcome(_)));
 }
 
@@ -85,7 +87,7 @@ fn a_worker_learns_a_servers_new_address_immediately() {
     let jti = fleet.token();
     let (node, leaf) = fleet.enrol(&jti);
     let listed: Vec<_> = fleet.options.iter().map(|options| options.listen.clone()).collect();
-    // On a heartbeat it would learn that too late: in a large fleet the next one is minutes away.
+    // The new address must not wait for a heartbeat, which may be minutes away in a large fleet.
     let worker = fleet.worker(node, &leaf, vec![listed[1].clone()]);
     await_told(&worker, &listed);
     let session_before = session(&worker)["reconnects"].clone();

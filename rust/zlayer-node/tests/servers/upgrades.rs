@@ -12,7 +12,8 @@ use crate::services::{apply, ask, running, settle, spec, with_workers};
 /// The first level with services.
 const SERVICES: u32 = 2;
 
-/// The highest level of the version before, if that has services; else both versions have the same.
+/// The previous version's highest feature level, or the current level if the previous version has
+/// no services.
 const OLD: u32 = if MAX > SERVICES { MAX - 1 } else { MAX };
 
 /// Let the workers work until the condition holds; every replica must run all the time.
@@ -42,7 +43,7 @@ fn an_upgrade_of_all_servers_and_workers_restarts_no_replica() {
         fleet.start(at);
     }
     let (mut fleet, mut runners) = with_workers(fleet.form(), 3);
-    // A slow machine is no reason to move anything.
+    // Use a long `lost_after`, so that a slow test machine causes no moves.
     let disconnect = Disconnect { lost_after_ms: 3_600_000, ..Disconnect::default() };
     fleet.admin_document(0, apply(6, Spec { disconnect, ..spec("a") })).unwrap();
     settle(&mut fleet, &mut runners, 6, "done");
@@ -54,7 +55,7 @@ fn an_upgrade_of_all_servers_and_workers_restarts_no_replica() {
         work(&mut runners, &before, "the worker is back", || {
             fleet.state(fleet.leader(), node) == "Ready"
         });
-        // The leader may be another one by now, and decides with what it was told.
+        // The leader may have changed, and then decides from the reports that it has received.
         settle(&mut fleet, &mut runners, 6, "done");
         assert_eq!(running(&runners), before, "after the upgrade of server and worker {}", at + 1);
     }

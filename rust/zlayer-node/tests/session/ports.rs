@@ -1,11 +1,11 @@
-//! Ports that stay a test's own while its server is down.
+//! Ports that stay reserved for a test while its server is down.
 
 use std::net::SocketAddr;
 
 use socket2::{Domain, Socket, Type};
 
-/// A port of loopback that a server can listen on, and that the kernel hands to nobody who asks for a free one. While no server
-/// listens, connections to it are refused.
+/// A loopback port that a server can listen on, and that the kernel does not assign as a free port.
+/// While no server listens, connections to it are refused.
 pub(crate) struct ReservedPort(Socket);
 
 impl ReservedPort {

@@ -29,7 +29,7 @@ fn expect_error(ca: &Ca, worker: &Leaf, tls: &Tls, error: &str) -> (Server, Work
 /// Expect the error, and that the worker has not sent a report.
 fn expect_silence(tls: &Tls, ca: &Ca, error: &str) {
     let (server, worker) = expect_error(ca, &ca.worker(NODE), tls, error);
-    // It goes on dialling, with waits in between.
+    // The worker keeps dialling, with a backoff.
     server.state.wait("another try", |seen| seen.handshakes_failed + seen.clients.len() >= 3);
     assert_eq!(worker.state()["beats"], 0);
     assert!(server.state.seen().reports.is_empty());
@@ -124,7 +124,7 @@ fn reports_that_the_server_refused_its_certificate() {
             Ca::named("other CA"),
             "the server refused this certificate: it is not signed by the server's CA",
         ),
-        // With the same name, so that only the signature differs.
+        // This CA has the same name, so that only the signature differs.
         (Ca::new(), "the server refused this certificate"),
     ] {
         let tls = Tls { client_ca: other.pem.clone(), ..Tls::good(&ca) };
@@ -154,7 +154,7 @@ fn a_removed_worker_reports_its_removal_and_retries_slowly() {
     let why = "this node was removed from the cluster".to_owned();
     assert_eq!(event, SessionEvent::Refused { why, removed: true, superseded: false });
     assert_eq!(worker.state()["state"], "removed");
-    // At least half of the slow retry lies between two tries.
+    // Attempts are at least half of `slow_retry_ms` apart.
     let tried = std::time::Instant::now();
     let hellos = server.state.seen().hellos();
     server.state.wait("three more", |seen| seen.hellos() >= hellos + 3);

@@ -79,7 +79,7 @@ fn a_server_without_batches_gets_each_transaction_once_and_no_further_batches() 
     let put = zlayer_node::ValueWrite::Put { key: "k".into(), value, if_revision: None };
     let mut rounds = 0;
     let mut round = || {
-        // Half of them one by one, and half together.
+        // Send half of the writes individually, and half as one group.
         for ticket in 0..AT_ONCE / 2 {
             client.write(vec![(ticket, put.clone())]);
         }
@@ -206,7 +206,7 @@ fn leave_times_out_without_an_ack() {
 #[test]
 fn stops_while_a_dial_hangs() {
     let ca = Ca::new();
-    // Accepted by the kernel, and never answered.
+    // The kernel accepts the connection, but nothing ever responds.
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let worker = Worker::start(&[address], &ca, &ca.worker(NODE));

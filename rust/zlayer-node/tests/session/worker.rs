@@ -58,7 +58,7 @@ impl Worker {
         Self { session, seen: Vec::new() }
     }
 
-    /// Wait for the first event that fits, after the last one that was waited for.
+    /// Wait for the next matching event, starting after the previous match.
     pub(crate) fn wait(
         &mut self,
         what: &str,

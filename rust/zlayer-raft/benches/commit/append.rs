@@ -1,5 +1,6 @@
-//! Measures the log alone beside the limit of the disk, in rounds in which each subject has a turn, with another first
-//! subject each time, so that other load on the machine affects all subjects alike.
+//! Compares appends to the write-ahead log with raw writes to the same disk. Each round measures
+//! every variant once, starting with a different one, so that other load on the machine affects all
+//! variants alike.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -21,7 +22,8 @@ const DEPTHS: [usize; 4] = [1, 8, 64, 512];
 /// Number of rounds. Odd, so that one of them is the median.
 const ROUNDS: usize = 15;
 
-/// Bytes of zeros that the prepared file is filled with, and overwritten from the start in each turn.
+/// Size of the preallocated file in bytes. It is filled with zeros, and each round overwrites it
+/// from the start.
 const PREPARED: u64 = 64 << 20;
 
 #[derive(Debug, Serialize)]
@@ -29,11 +31,11 @@ pub(crate) struct Appends {
     append_rounds: usize,
     /// One write and one fdatasync each; the file grows with each write.
     raw_growing: Rate,
-    /// The same; the file was filled with zeros before.
+    /// As `raw_growing`, but in a file that was filled with zeros beforehand.
     pub(crate) raw_prepared: Rate,
-    /// The next record is appended by the callback of one before.
+    /// The log at each of `DEPTHS`. Each record's completion callback appends the next record.
     wal: Vec<Rate>,
-    /// One record at a time from another thread, which waits for it: two switches of threads more.
+    /// The log with a caller that waits for each record, which costs two more thread switches.
     wal_awaited: Rate,
     wal_of_raw_growing: Ratio,
     wal_of_raw_prepared: Ratio,
@@ -43,7 +45,7 @@ pub(crate) struct Appends {
     wal_depths_of_raw_prepared: Vec<Ratio>,
 }
 
-/// Ratio of two rates within a round: median, least and most over all rounds.
+/// The ratio of two rates within a round: its median, minimum and maximum over all rounds.
 #[derive(Debug, Serialize)]
 struct Ratio {
     median: f64,
@@ -60,7 +62,7 @@ impl Ratio {
     }
 }
 
-/// A subject of the measurement, and the results of its turns.
+/// One variant of writing, and its measurements from all rounds.
 struct Turns {
     in_flight: usize,
     subject: Subject,
@@ -91,7 +93,8 @@ impl Turns {
             Subject::Awaited(wal) => Seen::of(|| awaited(wal, time)),
         };
         if let Subject::Wal(wal) | Subject::Awaited(wal) = &self.subject {
-            // Ends this subject's work before the next one's turn.
+            // Purge the log and wait for that, so that its I/O does not affect the next
+            // measurement.
             let last = append_and_wait(wal);
             wal.purge(last - 1);
             append_and_wait(wal);
@@ -137,7 +140,8 @@ fn open(dir: &Path, name: &str) -> Arc<Wal> {
     Arc::new(log.recover_whole(WalLimits::default(), &mut |_, _| Ok(())).unwrap())
 }
 
-/// Keeps a record in flight: the next one is appended where one is reported as durable.
+/// Keeps one record in flight until `stop` is set: each record's completion callback appends the
+/// next.
 fn append(wal: &Arc<Wal>, stop: &Arc<AtomicBool>, us: &Arc<Mutex<Vec<u64>>>) {
     let (again, stopping, times) = (Arc::clone(wal), Arc::clone(stop), Arc::clone(us));
     let began = Instant::now();
@@ -158,7 +162,7 @@ fn appends(wal: &Arc<Wal>, in_flight: usize, time: Duration) -> Vec<u64> {
     }
     std::thread::sleep(time);
     stop.store(true, Ordering::Relaxed);
-    // Waits for all that is in flight.
+    // Wait for the records that are still in flight.
     append_and_wait(wal);
     std::mem::take(&mut *us.lock().unwrap())
 }
@@ -181,7 +185,7 @@ fn append_and_wait(wal: &Wal) -> u64 {
     written.recv().unwrap()
 }
 
-/// Measures each for `time` in all.
+/// Measures each variant for a total of `time`.
 pub(crate) fn measure(dir: &Path, time: Duration) -> Appends {
     let mut all = vec![
         Turns::new(1, raw_file(dir, false)),

@@ -1,12 +1,16 @@
-//! Measures how fast servers commit, beside the limit of their disk. Prints one JSON object.
+//! Measures how fast servers commit, compared with the raw speed of their disk. Prints one JSON
+//! object.
 //!
 //! ```console
 //! $ cargo bench -p zlayer-raft --features sim --bench commit -- [--dir DIR] [--seconds N] [--kills N] [--append-only]
 //! ```
 //!
-//! Three servers in this process, with real files in DIR, joined by a network in memory: no sockets and no TLS, so that
-//! what is measured is the log, the engine and the disk. `raw` is a loop of one write and one fdatasync of as many
-//! bytes in the same directory, in turns with the log alone: what the disk allows. `--append-only` ends after those.
+//! Three servers run in this process, with real files in `DIR` and an in-memory network. Without
+//! sockets and TLS, only the log, the Raft engine and the disk are measured.
+//!
+//! The `raw_*` results are the baseline: one write and one `fdatasync` per record, in the same
+//! directory. The `wal*` results measure the write-ahead log without Raft. `--append-only` stops
+//! after these two.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed unwrap is a failed run")]
 #![allow(clippy::print_stdout, reason = "it prints its result")]
 
@@ -29,7 +33,7 @@ use zlayer_raft::{
 use crate::append::{Appends, RECORD};
 use crate::rate::{Rate, Seen};
 
-/// Length of a command's text, bytes: a record has about 200 bytes then.
+/// Length of a command's text in bytes, which makes a record of about 200 bytes.
 const TEXT: usize = 128;
 const DEPTHS: [usize; 3] = [1, 64, 512];
 
@@ -48,7 +52,7 @@ struct Report {
 struct Commits {
     single_voter: Vec<Rate>,
     three_servers: Vec<Rate>,
-    /// Median time of one commit at a time, in fdatasyncs of this disk.
+    /// Median latency of sequential commits, as a multiple of this disk's `fdatasync` latency.
     commit_in_fdatasyncs: f64,
     /// Elections while the commits were measured, after the first.
     elections_under_load: u64,
@@ -92,7 +96,7 @@ fn settings() -> Settings {
                 settings.kills = args.next().and_then(|n| n.parse().ok()).expect("--kills N");
             }
             "--append-only" => settings.append_only = true,
-            // An argument of cargo.
+            // Ignore the arguments that cargo adds.
             _ => {}
         }
     }
@@ -100,11 +104,12 @@ fn settings() -> Settings {
 }
 
 fn command() -> Command {
-    // Refused when it is applied, since there is no such token; committed all the same.
+    // No such token exists, so the command is committed but changes nothing.
     Command::RevokeToken { jti: "0".repeat(TEXT) }
 }
 
-/// Measures so many clients, each of which proposes one command after another.
+/// Measures commits from `clients` concurrent clients, each of which proposes one command at a
+/// time.
 fn commits(runtime: &Runtime, log: &Arc<dyn ControlLog>, time: Duration, clients: usize) -> Rate {
     let work = || {
         let began = Instant::now();
@@ -176,10 +181,10 @@ impl Cluster {
         }
     }
 
-    /// Ends the leader; returns the time until another one has acknowledged a write.
+    /// Kills the leader, and returns the time until a new leader has acknowledged a write.
     fn kill(&mut self, runtime: &Runtime) -> Duration {
         let (id, leader) = self.leader();
-        // Under load.
+        // Have writes in flight when the leader is killed.
         let writes: Vec<_> = (0..32).map(|_| leader.propose(command())).collect();
         drop(writes);
         let began = Instant::now();

@@ -14,7 +14,7 @@ pub(crate) struct Rate {
     pub(crate) cpu_us: f64,
 }
 
-/// Measurements of one or several spans of time.
+/// The latencies, elapsed time and CPU time of one or more measurements.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     /// Time of each operation, microseconds.

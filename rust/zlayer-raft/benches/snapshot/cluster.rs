@@ -22,7 +22,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts server 1 and forms a cluster of it.
+    /// Starts server 1 as a single-server cluster.
     pub(crate) fn of_one(runtime: &Runtime, dir: &Path) -> Self {
         let (network, dir) = (Arc::default(), dir.to_owned());
         let mut cluster = Self { network, dir, servers: BTreeMap::new() };
@@ -75,7 +75,7 @@ impl Cluster {
         self.add_watched(runtime, id, &mut Phases::begin());
     }
 
-    /// Adds a new server and notes while the snapshot is sent to it, and while it installs it.
+    /// Adds a new server, and records in `phases` when its snapshot is being sent and installed.
     pub(crate) fn add_watched(&mut self, runtime: &Runtime, id: u64, phases: &mut Phases) {
         let server = self.start(id);
         let pieces =
@@ -90,7 +90,8 @@ impl Cluster {
             phases.note(if is_sent { Phase::Installing } else { Phase::Sending });
         }
         runtime.block_on(added).unwrap().unwrap();
-        // The next one begins with the servers at rest, and what the new one saved is no part of what it is compared to.
+        // Wait for the new server's own snapshot, so that saving it does not affect the next
+        // measurement.
         self.wait_until_idle();
     }
 
@@ -111,7 +112,7 @@ impl Cluster {
         ids.iter().map(|id| self.servers[id].health().snapshots).sum()
     }
 
-    /// Returns the number of elections that one of these servers has seen: of the one that saw most.
+    /// Returns the highest term among these servers, as a count of elections.
     pub(crate) fn elections(&self, ids: &[u64]) -> u64 {
         ids.iter().map(|id| self.servers[id].health().term).max().unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! Fills the state: nodes with as many labels as they may have, and values.
+//! Fills the state with values, and with nodes that have many labels.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,13 +12,14 @@ use zlayer_core::state::{LABELS_MAX, NODES_MAX};
 use zlayer_core::time::UnixMs;
 use zlayer_raft::{ControlLog, ProposeError, Replicated};
 
-/// Bytes of the values: the most but one eighth, which is left for the filler of the log.
+/// Budget for values in bytes: seven eighths of the limit. The rest is left for the large commits
+/// in `load.rs`.
 const VALUES_BYTES: u64 = 56 << 20;
 
 /// Bytes of one value.
 const VALUE_BYTES: u64 = 4 << 10;
 
-/// Bytes of a node in a snapshot beside its labels, about.
+/// Approximate size of a node in a snapshot, without its labels, in bytes.
 const NODE_BYTES: u64 = 600;
 
 /// Time between two attempts of one command.
@@ -54,7 +55,7 @@ fn propose_all(runtime: &Runtime, log: &Arc<Replicated>, commands: impl Iterator
             waiting.spawn(async move {
                 loop {
                     match log.propose(command.clone()).await {
-                        // Faster than snapshots can be saved.
+                        // The log is growing faster than snapshots can be saved.
                         Err(ProposeError::LogFull { .. }) => sleep(AGAIN).await,
                         answer => return answer,
                     }
@@ -67,11 +68,11 @@ fn propose_all(runtime: &Runtime, log: &Arc<Replicated>, commands: impl Iterator
     });
 }
 
-/// Fills the state until its snapshot has about so many bytes.
+/// Fills the state until its snapshot has a size of about `bytes`.
 pub(crate) fn fill(runtime: &Runtime, log: &Arc<Replicated>, bytes: u64) -> Filled {
     let values = bytes.min(VALUES_BYTES) / 8 * 7 / VALUE_BYTES;
     let rest = bytes - values * VALUE_BYTES;
-    // As many nodes as there may be, if that leaves each of them labels.
+    // Use the maximum number of nodes, unless that leaves too few bytes for their labels.
     let nodes = (rest / (2 * NODE_BYTES)).min(NODES_MAX as u64);
     let labels_bytes = rest / nodes - NODE_BYTES;
     let count = LABELS_MAX.min((labels_bytes / 140) as usize).max(1);

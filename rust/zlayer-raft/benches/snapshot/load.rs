@@ -1,4 +1,5 @@
-//! Commits at a fixed rate, and larger ones beside them that make the log long.
+//! Generates the load: small commits at a fixed rate, and large filler commits that make the log
+//! grow.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,10 +18,10 @@ pub(crate) const RATE: u64 = 200;
 /// Larger commits that are begun each second.
 pub(crate) const FILLER_RATE: u64 = 32;
 
-/// Bytes of a larger one.
+/// Size of a large commit's value, in bytes.
 pub(crate) const FILLER_BYTES: usize = 64_000;
 
-/// Keys that the commits put to in turns, so that the state does not grow.
+/// Number of keys that the commits overwrite in rotation, so that the state does not grow.
 const KEYS: u64 = 64;
 
 /// A commit: when it was due, and when it was answered.
@@ -36,13 +37,13 @@ pub(crate) struct Load {
     filler: JoinHandle<Vec<Commit>>,
 }
 
-/// Time after which a commit that is not acknowledged is a failed run.
+/// The benchmark fails if a commit is not acknowledged within this time.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Time between two attempts of one commit.
 const AGAIN: Duration = Duration::from_millis(2);
 
-/// Puts a value, at whichever server leads, again and again until it is acknowledged.
+/// Writes a value through the current leader, and retries until the write is acknowledged.
 async fn put_one(servers: &[Arc<Replicated>], due: Instant, key: String, bytes: usize) -> Commit {
     while due.elapsed() < PATIENCE {
         let leader = servers.iter().find(|server| server.leadership().borrow().own.is_some());

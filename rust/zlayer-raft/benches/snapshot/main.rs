@@ -4,11 +4,15 @@
 //! $ cargo bench -p zlayer-raft --features sim --bench snapshot -- [--dir DIR] [--mib N] [--saves N] [--adds N]
 //! ```
 //!
-//! Three servers in this process, with real files in DIR, joined by a network in memory, hold a state whose snapshot has
-//! N MiB. Small commits are begun at a fixed rate, whether those before them were answered or not, and each is timed
-//! from when it was due, so that a stall counts for all that were due in it. Beside them larger ones make the log long
-//! enough for snapshots. Then new servers are added, which get the snapshot. A commit belongs to a phase if it overlaps
-//! it: `before` is when nobody saves, sends or installs.
+//! Three servers run in this process, with real files in `DIR` and an in-memory network. Their
+//! state makes a snapshot of `--mib` MiB.
+//!
+//! The load is open-loop: small commits start at a fixed rate, and each is timed from when it was
+//! due, so a stall counts for every commit that it delays. Large commits grow the log enough to
+//! trigger snapshots. Then new servers are added, which receive the snapshot.
+//!
+//! A commit counts for every phase that it overlaps. The phase `before` is the baseline, in which
+//! no snapshot is being saved, sent or installed.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed unwrap is a failed run")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it prints its result")]
 
@@ -29,13 +33,14 @@ use crate::cluster::Cluster;
 use crate::load::Load;
 use crate::phases::{Latency, Phase, Phases};
 
-/// Time in which the commits before the first snapshot are measured, at least.
+/// Minimum duration of the measurement before new servers are added.
 const BEFORE: Duration = Duration::from_secs(10);
 
-/// Time for what filling has left to the system to end: it would count for `before`, and flatter all ratios.
+/// Pause after filling the state. Leftover I/O would slow the baseline, and make all ratios look
+/// better.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// Ratio that the p99 of a phase to that before should not exceed.
+/// Target for the highest ratio of a phase's p99 latency to the baseline's.
 const BAR: f64 = 3.0;
 
 #[derive(Debug, Serialize)]
@@ -50,11 +55,13 @@ struct Report {
     commits_per_second: u64,
     filler_bytes_per_second: u64,
     elections: u64,
-    /// Voters' snapshots that were saved, and new servers that got one.
+    /// Number of snapshots that voters saved. `adds` counts the new servers that received a
+    /// snapshot.
     saves: u64,
     adds: u64,
     phases: Vec<Measured>,
-    /// Whether every phase has at most three times the p99 before, with no election.
+    /// Whether there was no election, and no phase's p99 latency exceeds three times the
+    /// baseline's.
     holds: bool,
 }
 
@@ -84,7 +91,7 @@ fn settings() -> Settings {
             "--saves" => settings.saves = number("--saves"),
             "--adds" => settings.adds = number("--adds"),
             "--dir" => settings.dir = args.next().expect("--dir DIR").into(),
-            // An argument of cargo.
+            // Ignore the arguments that cargo adds.
             _ => {}
         }
     }

@@ -1,4 +1,5 @@
-//! Spans of time in which something goes on, and the commits that overlap them.
+//! Records when snapshots are saved, sent and installed, and computes the commit latency in each
+//! phase.
 
 use std::time::Instant;
 
@@ -10,7 +11,7 @@ use crate::load::Commit;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Phase {
-    /// Nobody saves, sends or installs a snapshot.
+    /// The baseline: no server is saving, sending or installing a snapshot.
     Before,
     /// A voter saves a snapshot, or several do.
     Saving,
@@ -35,7 +36,7 @@ pub(crate) struct Phases {
     at: Instant,
 }
 
-/// Times of the commits of a phase.
+/// Latency statistics of the commits in one phase.
 #[derive(Debug, Serialize)]
 pub(crate) struct Latency {
     seconds: f64,
@@ -61,7 +62,7 @@ impl Phases {
         }
     }
 
-    /// Makes the time up to now no part of a phase.
+    /// Excludes the time since the last call from all phases.
     pub(crate) fn skip(&mut self) {
         self.at = Instant::now();
     }

@@ -61,7 +61,7 @@ pub(crate) async fn run(task: &Task, open: fn(&Task) -> Opened) -> io::Result<()
         formed.await.map_err(io::Error::other)?;
     }
     let term = lead(&*log).await?;
-    // After this, all that was committed before is applied.
+    // Wait until every committed entry has been applied.
     log.read_barrier().await.map_err(io::Error::other)?;
     say(&format!("found {term}"));
     log.state().with_state(|state| {

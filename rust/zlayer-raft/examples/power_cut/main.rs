@@ -1,13 +1,16 @@
-//! Writes to a log until the power is cut, and prints what is there afterwards. `tests/cluster/faults/test_power_cuts.py` runs it
-//! on a file system that it cuts off.
+//! Writes to a log until the power is cut, and prints the recovered contents on the next run.
+//! `tests/cluster/faults/test_power_cuts.py` runs this program, and simulates the power cuts.
 //!
 //! ```console
 //! $ power_cut raft-log|single-voter|replicated|plain read|write DIR [--life N] [--from N] [--in-flight N] [--unsynced]
 //! ```
 //!
-//! Prints a line each, at once and whole: `found …` what the directory holds, `open` when that was all, `+ N …` before
-//! something is begun, `= N` when it is acknowledged. Ends with 3 when the disk refuses, which is how a power cut looks
-//! from inside. `plain` is a loop of one write and one fdatasync, for comparison; `--unsynced` makes every sync a lie.
+//! The program prints `found …` for the recovered data, and `open` when recovery is complete. It
+//! then prints `+ N …` before each operation, and `= N` once the operation is acknowledged. It
+//! exits with status 3 on a disk error, which is how it sees a simulated power cut.
+//!
+//! `plain` is a baseline with one write and one `fdatasync` per record. `--unsynced` turns every
+//! sync into a no-op, to check that the test detects lost data.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed unwrap is a failed run")]
 #![allow(clippy::print_stderr, reason = "it says why it ends")]
 
@@ -38,12 +41,12 @@ const LIMITS: WalLimits = WalLimits {
     queue_bytes_max: 32 << 20,
 };
 
-/// The task from the command line.
+/// The command-line arguments.
 pub(crate) struct Task {
     pub(crate) dir: PathBuf,
-    /// Whether to write on behind what was found, until the disk fails.
+    /// Whether to append to the recovered data until the disk fails.
     writes: bool,
-    /// Number of this run; part of all that it writes.
+    /// Number of this run of the program. It is included in every command.
     pub(crate) life: u64,
     /// Number of the first write.
     pub(crate) from: u64,
@@ -64,14 +67,15 @@ impl Task {
         environment
     }
 
-    /// Prints that all that was found is printed. Returns whether to write.
+    /// Prints `open`, which ends the list of recovered data. Returns whether the program should go
+    /// on to write.
     pub(crate) fn opened(&self) -> bool {
         say("open");
         self.writes
     }
 }
 
-/// Prints a line in one write, past all buffers.
+/// Prints a line immediately, in a single write.
 pub(crate) fn say(line: &str) {
     io::stdout().lock().write_all(format!("{line}\n").as_bytes()).unwrap();
 }
@@ -79,7 +83,7 @@ pub(crate) fn say(line: &str) {
 /// Returns a command that contains its number and its run, with a length that follows from the number.
 pub(crate) fn command(key: &str, number: u64, life: u64) -> Command {
     let mut value = format!("{number} {life} ").into_bytes();
-    // Some values are longer than a page, and their batch than several pages.
+    // Make some values span several pages.
     let length = if number.is_multiple_of(97) { 20_000 } else { number * 7_919 % 601 };
     value.extend((0..length).map(|at| (number + at * 31) as u8));
     Command::Put { key: key.into(), value: Value(value), if_revision: None }

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 
 use super::{Task, say};
 
-/// Length of a record, bytes: its number, eight times.
+/// Length of a record in bytes. A record consists of its number, repeated eight times.
 const RECORD: usize = 64;
 
 fn record(number: u64) -> [u8; RECORD] {

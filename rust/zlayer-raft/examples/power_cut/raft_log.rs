@@ -20,9 +20,9 @@ struct Life<'a> {
     term: u64,
     purged: u64,
     last: u64,
-    /// No truncation may reach up to here: a snapshot covers it.
+    /// Entries up to this index must not be truncated, because a snapshot covers them.
     committed: u64,
-    /// The last index that was acknowledged; may have been voided since.
+    /// The last acknowledged index. Its entry may have been truncated since.
     durable: u64,
     /// Number of the next entry, and of the next step.
     number: u64,
@@ -59,7 +59,7 @@ pub(crate) async fn run(task: &Task) -> io::Result<()> {
         term,
         purged,
         last,
-        // The newest snapshot is not read: it may cover all that was found.
+        // The newest snapshot is not read, so assume that it covers all recovered entries.
         committed: last,
         durable: last,
         number: task.from,
@@ -122,7 +122,8 @@ impl Life<'_> {
         let purge_to = self.log.save_snapshot(upto).await?;
         if purge_to > self.purged {
             self.purged = purge_to;
-            // The purge's record follows the appends in flight; it is acknowledged by the next one.
+            // The purge is logged after the appends in flight, and is durable once the next append
+            // is acknowledged.
             self.begin(&format!("purge {purge_to}"));
             self.log.purge(purge_to).await?;
         }

@@ -1,4 +1,4 @@
-//! The error that reports a violated promise.
+//! The error that reports a violated promise, which is a guarantee that the search checks.
 
 use std::fmt;
 

@@ -24,9 +24,9 @@ pub(super) struct Worker {
     pub(super) lease: Option<SessionLease>,
     /// Time of the next heartbeat or dial. Queued timers for other times are stale.
     pub(super) wake_at: Ms,
-    /// Maximum delay before the first redial, from the last ack.
+    /// Maximum delay before the first redial, as specified by the last ack.
     pub(super) spread_ms: Ms,
-    /// TTL + grace from the last ack; `lease_end` is the end of that lease.
+    /// TTL plus grace, as granted by the last ack. `lease_end` is the end of that lease.
     pub(super) lease_ms: Ms,
     pub(super) lease_end: Ms,
     /// Time at which the leader last heard of the session: from a report, or from its server after

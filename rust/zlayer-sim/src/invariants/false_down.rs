@@ -33,13 +33,13 @@ pub(super) struct FalseDown {
 struct Worker {
     processes: u32,
     acked_at: Option<Ms>,
-    /// Number of light impacts since the last ack.
+    /// Number of minor faults (`Impact::Light`), such as a lost message, since the last ack.
     light_impacts: u32,
-    /// Whether there was a heavy impact since the last ack.
+    /// Whether a fault has kept the worker from sending since the last ack.
     heavy: bool,
-    /// Times of the last two light impacts.
+    /// Times of the last two minor faults.
     light_at: [Ms; 2],
-    /// Time of the last heavy impact.
+    /// Time of the last fault that kept the worker from sending.
     heavy_at: Ms,
     refused_at: Option<Ms>,
 }

@@ -282,7 +282,8 @@ fn the_recorded_liveness_may_lag_by_one_second() {
     fixture.accept_at(2_000, &[closed(1), proposed(Liveness::Suspect)]);
     fixture.accept_at(3_000, &[Fact::Audit]);
     assert_eq!(fixture.violation_at(3_001, Fact::Audit), Some("record"));
-    // A slow commit extends the deadline by its duration, and the usual second follows.
+    // The one-second deadline for recording a change is extended by the time in which commits are
+    // slow.
     let mut fixture = Fixture::connected();
     fixture
         .accept_at(2_000, &[closed(1), proposed(Liveness::Suspect), Fact::Busy { until: 4_000 }]);

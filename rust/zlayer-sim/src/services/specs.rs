@@ -49,10 +49,10 @@ impl Flaw {
     }
 }
 
-/// Millicores of a replica during the storm, so that machines are sometimes full.
+/// Millicores of a replica while faults are injected, so that machines are sometimes full.
 pub(super) const LARGE: u32 = 500;
 
-/// Millicores of a replica after the storm, so that every update fits.
+/// Millicores of a replica after the faults have ended, so that every update fits.
 pub(super) const SMALL: u32 = 50;
 
 /// Declare a version of a service.

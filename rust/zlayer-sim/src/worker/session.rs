@@ -118,8 +118,8 @@ impl Worker {
         self.record_answer(answer, at);
         if overdue {
             self.announced = true;
-            // The link recovered before another one was up. Keep a candidate that has sent its
-            // hello, because the server may already have received it.
+            // The link recovered before its replacement was open. Keep a candidate that has sent
+            // its hello, because the server may already have received it.
             let greets = matches!(self.candidate, Some(Candidate::Greeting { .. }));
             if !self.wants_candidate() && !greets {
                 self.drop_candidate(now, out);

@@ -9,7 +9,7 @@ use crate::worker::Ending;
 
 /// Time that reading the sockets takes after a sleep: less than the engine's drain hold.
 const DRAIN_MS: Ms = 250;
-/// Time within which timers and commit responses are handled after a sleep.
+/// Time within which timers and commit responses are handled after the server's process resumes.
 const FIRST_MS: Ms = 30;
 
 impl World {

@@ -123,7 +123,8 @@ impl Artifacts {
                     link.send(&Answer::Ok(size))?;
                     return link.send_file(&path, offset, &self.common.stopping);
                 }
-                // Only workers wait: two servers that each have a part would wait for each other.
+                // Only workers wait. Two servers that each have a partial copy would wait for each
+                // other.
                 if let Caller::Worker(_) = caller {
                     if is_arriving(&path) {
                         let busy =

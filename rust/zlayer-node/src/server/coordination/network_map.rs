@@ -42,7 +42,7 @@ pub(super) async fn answer(
     services: &Services,
     request: NetworkMapRequest,
 ) -> Result<Vec<u8>, Status> {
-    // A server that lags would take the worker back to an older map.
+    // Catch up first, or a lagging server would send the worker an older map than it already has.
     caller.catch_up().await?;
     let mut is_known = false;
     let page = changed_page(services, caller.node_id(), request, &mut is_known);

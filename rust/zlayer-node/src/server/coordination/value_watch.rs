@@ -20,7 +20,7 @@ pub(super) struct ValueWatch {
     cursor: ValueCursor,
     /// The last revision that was sent to the caller.
     sent_revision: u64,
-    /// The caller waits for the mark of the revision that it named.
+    /// The caller waits for the checksum (`mark`) of the revision that it started from.
     wants_mark: bool,
     /// The cursor has read all changes that the state had at the last poll.
     has_followed: bool,

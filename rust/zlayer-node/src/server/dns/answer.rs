@@ -164,7 +164,7 @@ fn look_up(
         }],
         _ => return Some(false),
     };
-    // They are sorted, IPv4 first.
+    // The addresses are sorted, with IPv4 first.
     let (v4, v6) = addresses.split_at(addresses.partition_point(IpAddr::is_ipv4));
     let wanted = match query.query_type {
         RecordType::A => v4,

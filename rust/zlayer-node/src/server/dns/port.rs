@@ -165,11 +165,11 @@ impl Responder {
     fn respond(&self, query: &[u8], transport: Transport, may_wait: bool) -> Option<Poll<Vec<u8>>> {
         let common = &self.services.common;
         let metrics = &self.services.sessions.metrics;
-        // Below that level nodes have no addresses, and every service would seem to have no
-        // endpoints.
+        // Below this feature level nodes have no recorded addresses, so every service would seem to
+        // have no endpoints.
         let has_addresses = common.state.with_state(State::feature_level) >= ANNOUNCED_FROM;
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        // Scrambled: a client that asks for A and AAAA in turn would otherwise get only every
+        // Scramble the counter, or a client that alternates A and AAAA queries would get only every
         // second rotation.
         let turn = ((turn as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize;
         let ((bytes, code), has_zone) = self.zone.read(|zone| {

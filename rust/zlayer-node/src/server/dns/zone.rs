@@ -108,7 +108,7 @@ impl Zone {
         Some(entry)
     }
 
-    /// Whether the name of a service ends with a dot and this name.
+    /// Whether any service of the project is a subdomain of `name`, as `api.shop` is of `shop`.
     pub(super) fn has_below(&self, project: &str, name: &str) -> bool {
         let all = self.services.keys().map(|known| QualifiedName::parse(known));
         let in_project = all.filter(|known| known.project == project);

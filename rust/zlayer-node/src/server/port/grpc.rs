@@ -82,9 +82,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Transport for Grpc<S> {
 fn builder(sessions: &Sessions, streams: Streams) -> http2::Builder<Streams> {
     // HTTP/2's initial window: a heartbeat has some 50 bytes.
     const WINDOW_BYTES: u32 = 65_535;
-    // The minimum of HTTP/2.
+    // The smallest frame size limit that HTTP/2 allows.
     const FRAME_BYTES: u32 = 16_384;
-    // For acks that wait because the worker does not read.
+    // Buffer size for acks that queue up because the worker is not reading.
     const SEND_BUFFER_BYTES: usize = 16_384;
     // No dynamic table: the two requests of a connection are not worth one.
     const HEADER_TABLE_BYTES: u32 = 0;

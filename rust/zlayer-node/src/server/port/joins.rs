@@ -1,4 +1,4 @@
-//! Limits of connections to the join name.
+//! Limits of enrolment connections, which use the TLS server name `join.<cluster>`.
 
 use std::net::IpAddr;
 use std::sync::Arc;

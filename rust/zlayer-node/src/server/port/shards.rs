@@ -51,7 +51,8 @@ impl Shards {
     /// # Errors
     /// The operating system's error.
     pub(crate) fn start(count: usize) -> io::Result<Self> {
-        // Made first: if a later thread can't be started, dropping this ends the earlier ones.
+        // Create the owner first: if a later thread fails to start, dropping it stops the earlier
+        // threads.
         let mut started = Self { shards: Vec::with_capacity(count), end: CancellationToken::new() };
         for index in 0..count {
             let runtime = Builder::new_current_thread().enable_all().build()?;

@@ -257,8 +257,8 @@ impl ServiceFeed {
         (Arc::clone(&inner.selected), unchecked)
     }
 
-    /// Apply the result of a refresh that started at `start`. `is_all` says that the table is
-    /// correct for all other services.
+    /// Apply the result of the leader's refresh that started at `start`. `is_all` means that
+    /// `services` lists every changed service.
     pub(crate) fn lead(
         &self,
         leader: LeaderId,

@@ -60,7 +60,8 @@ impl ServiceQuota {
         let held =
             in_project.filter_map(|service| self.counted.get(&service.id)).map(|(_, bytes)| *bytes);
         let what = "bytes of all services with their kept versions";
-        // No other server checks this store, so its reserve does not wait for the active level.
+        // Only the leader checks this quota, so the reserve for other projects applies at any
+        // feature level.
         let admitted =
             SharedStore { what, limit: self.limit, used }.admit(RESERVE_LEVEL, growth, held);
         self.at_most = Some(if admitted.is_ok() { used + growth } else { used });

@@ -43,8 +43,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// megabyte.
 const REMOVALS_MIN: usize = 100;
 
-/// Peak number of services and jobs from which the events are repacked too. Repacking blocks
-/// commits, so it is skipped in a large fleet, which retains many events.
+/// The event log is repacked to free memory only if the number of services and jobs has peaked at
+/// this value or above. A fleet with many nodes never repacks: it retains more events, and
+/// repacking blocks commits.
 const REPACK_PEAK_MIN: usize = 2_000;
 
 /// The task that runs the planner for services that have changed.
@@ -133,9 +134,9 @@ async fn end_releases(services: &Arc<Services>, leader: LeaderId) {
 /// Peak numbers of services and jobs.
 #[derive(Default)]
 struct Peaks {
-    /// Since memory was last returned to the system.
+    /// The peak since memory was last returned to the system.
     since_trim: usize,
-    /// Since there were last only a few.
+    /// The peak since the last trim that left fewer than `REMOVALS_MIN` services and jobs.
     overall: usize,
 }
 

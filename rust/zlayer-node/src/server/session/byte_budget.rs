@@ -22,7 +22,7 @@ const BURST_NS: u64 = 16 * SECOND_NS;
 /// Maximum bytes of one replica in a report: its detail in UTF-8, and five numbers.
 const REPLICA_BYTES: usize = 4 * DETAIL_MAX + 40;
 
-/// The outcomes of tasks in a report take as many bytes as this many replicas, at most.
+/// Maximum size of the task outcomes in a report, in units of `REPLICA_BYTES`.
 pub(super) const OUTCOMES_AS_REPLICAS: usize = OUTCOMES_BYTES.div_ceil(REPLICA_BYTES);
 
 /// Budget of one connection. The atomics are independent of each other, so any ordering will do.

@@ -1,5 +1,6 @@
-//! Hellos from a machine other than the node's recorded one. They wait here for a ruling before any
-//! of their contents are used.
+//! Queues claims. A claim is a worker's hello from a machine other than the one recorded for its
+//! node. The hello is not used until the server has decided whether that machine may use the node's
+//! identity.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};

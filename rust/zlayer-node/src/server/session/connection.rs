@@ -236,7 +236,8 @@ impl Connection {
         self.next_beat.load(Ordering::Relaxed) != 0
     }
 
-    /// Count a report. Without `extras`, nothing has asked for the count yet.
+    /// Count a report. Counting starts once `extras` is allocated, since nothing reads the count
+    /// before that.
     pub(crate) fn record_report(&self) {
         if let Some(extras) = self.extras.get() {
             extras.reports.fetch_add(1, Ordering::Relaxed);

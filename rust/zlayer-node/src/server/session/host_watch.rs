@@ -157,7 +157,7 @@ mod tests {
         assert!(dead.take_probe());
         assert_eq!(quiet.socket.end(), None);
 
-        // If it was only cut off, it learns that its connection is closed.
+        // A worker that was only cut off finds its connection closed when the network returns.
         SockRef::from(&dead_worker).detach_filter().unwrap();
         dead_worker.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         assert_eq!(dead_worker.read(&mut [0]).unwrap(), 0);

@@ -216,7 +216,9 @@ impl<I> ReportStream<I> {
         }
     }
 
-    /// Return the claim of a first report whose machine is not the recorded one.
+    /// If this report opens the session from a machine other than the one recorded for the node,
+    /// return that machine's claim to the node's identity. The claim must be approved before the
+    /// session opens.
     fn new_claim(&self, report: &ReportStatusRequest) -> Option<Claim> {
         let hello = report.hello.as_ref().filter(|_| matches!(self.phase, SessionPhase::Fresh))?;
         let claim = Claim::from_hello(hello, &self.caller.connection)?;

@@ -110,7 +110,7 @@ impl Sessions {
     /// [`SessionRefusal::Removed`] or [`SessionRefusal::Unknown`].
     pub(crate) fn prepare(&self, connection: &Connection) -> Result<(), SessionRefusal> {
         if connection.replica.is_some() {
-            // Each of its calls is checked against the assignment.
+            // A replica needs no check here: each of its calls is checked against its assignment.
             return Ok(());
         }
         let is_client = self.common.state.with_state(|state| state.is_client(connection.node_id));

@@ -31,7 +31,7 @@ impl TcpHandle {
         call(unsafe { BorrowedFd::borrow_raw(socket) })
     }
 
-    /// Return for how long the peer has been silent.
+    /// Read from the kernel's `TCP_INFO` how long the peer has been silent.
     pub(crate) fn heard(&self) -> io::Result<Heard> {
         self.with(|socket| {
             // SAFETY: the struct has only integers.

@@ -64,7 +64,7 @@ impl PeerLists {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The ids of this node's list.
+    /// Return the ids in this node's peer list, as ranges.
     pub(super) fn runs(&self) -> IdRanges {
         to_ranges(&self.ids)
     }

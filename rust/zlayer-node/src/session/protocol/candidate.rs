@@ -57,7 +57,7 @@ impl Candidate {
         }
     }
 
-    /// Whether its hello is sent.
+    /// Whether the candidate has sent its hello.
     pub(super) fn has_sent_hello(&self) -> bool {
         matches!(self, Self::HelloSent(_))
     }

@@ -38,7 +38,7 @@ pub(crate) struct Protocol {
     pub(super) window_ms: Option<u64>,
     /// Until this time a server may process an abandoned hello, which supersedes the session.
     pub(super) abandoned_hello_until: MonoMs,
-    /// The owner has got `Connected`, and no `Disconnected` since.
+    /// The owner has received `Connected`, and no `Disconnected` since.
     pub(super) announced: bool,
     pub(super) status: SessionStatus,
 }
@@ -88,7 +88,7 @@ impl Protocol {
         self.status.state == SessionState::Stopped
     }
 
-    /// Return the latest time of the next [`Input::Tick`]; None: none is needed.
+    /// Return the deadline for the next [`Input::Tick`]; `None` if no tick is needed.
     pub(crate) fn next_wakeup(&self) -> Option<MonoMs> {
         let beat = self.primary.as_ref().and_then(|primary| match primary.beat {
             Beat::Planned { .. } => primary.next_report(&self.replicas),
@@ -100,7 +100,7 @@ impl Protocol {
         [beat, watch, candidate].into_iter().flatten().min()
     }
 
-    /// Handle one input, and append to `out` what is to be done.
+    /// Handle one input, and append the resulting effects to `out`.
     pub(crate) fn handle(&mut self, now: MonoMs, input: Input, out: &mut Vec<Effect>) {
         if self.is_over() {
             return;

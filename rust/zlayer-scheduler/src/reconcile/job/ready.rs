@@ -18,8 +18,8 @@ pub(super) struct Retry {
     /// Fence of the replica that last ran these tasks. The next attempt needs a higher one.
     fence: u64,
     pub(super) failed_on: Vec<NodeId>,
-    /// The tasks' [`WAIT_FOR_OTHERS_MS`] has not passed yet, so they would wait for another node if
-    /// the run had a replica there.
+    /// The tasks are still within [`WAIT_FOR_OTHERS_MS`]. If the run gets a replica on a node
+    /// outside `failed_on`, this turns on `waits_for_others`.
     pub(super) would_wait: bool,
     /// The run has a replica on another node, so the tasks do not go to the nodes in `failed_on`
     /// yet.

@@ -16,6 +16,8 @@ impl FleetState {
         self.written_off.get(&slot.into()).is_none_or(|services| !services.contains(&service.id))
     }
 
+    /// Record the nodes that have been lost for so long that this `per_node` service no longer
+    /// expects a replica on them.
     pub(super) fn write_off(&mut self, service: &ServiceRecord, now: MonoMs) {
         let spec = service.spec(service.rollout.target()).ok();
         let Some(spec) = spec.filter(|spec| spec.kind == Kind::PerNode) else { return };

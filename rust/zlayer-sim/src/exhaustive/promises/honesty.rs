@@ -1,4 +1,4 @@
-//! Promises about the reported status, checked whenever the leader has processed all reports.
+//! Checks that the reported status is true, whenever the leader has processed all reports.
 
 use zlayer_scheduler::verdict::HealthState;
 

@@ -32,7 +32,7 @@ pub(crate) struct ObservedSlot {
     pub(crate) gap: Option<Gap>,
     /// The slot's resources must stay reserved, until a drain or a fault sends the slot to another machine.
     pub(crate) is_reserved: bool,
-    /// The slot's machine has been out of order during the gap.
+    /// The slot's machine has had a fault while the slot was down.
     pub(crate) has_lost_machine: bool,
 }
 

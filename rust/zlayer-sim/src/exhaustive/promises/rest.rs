@@ -1,4 +1,5 @@
-//! Promises about a cluster at rest: no slot is left down, and no change is left unfinished.
+//! Checks of a cluster that has settled (is *at rest*): no slot is left down, and no change is left
+//! unfinished.
 
 use super::observations::{Gap, Observations, ObservedSlot};
 use super::rivals::check_rival_has_free_memory;

@@ -1,4 +1,5 @@
-//! Promises about memory, and about the workloads that compete for it.
+//! Checks of memory, and of the *rivals*: the workloads that compete for it with the service under
+//! test.
 
 use zlayer_collections::SortedMap;
 

@@ -24,14 +24,15 @@ pub(in crate::services) const PERIOD_MS: Ms = 20_000;
 /// Largest error of a leader's clock.
 pub(in crate::services) const CLOCK_OFF_MS: Ms = 3_000;
 
-/// Names of the jobs that are declared during the storm. Each name always has the same kind of job.
+/// Names of the jobs that are declared while faults are injected. Each name always has the same
+/// kind of job.
 const NAMES: [&str; 8] = ["sweep", "etl", "tiles", "crawl", "train", "once", REPORT, OVERSIZED];
 
 /// Number of unfinished runs of a job at which the operator stops requesting more, so that all of
 /// them can end in time.
 const BACKLOG_MAX: usize = 2;
 
-/// Time from the end of the storm to the last declaration.
+/// Time from the end of fault injection to the last declaration.
 pub(in crate::services) const FINALE_MS: Ms = 20_000;
 
 fn declaration(name: &str, cpu_millicores: u32, program: Program, job: JobSpec) -> Spec {
@@ -47,7 +48,7 @@ fn declaration(name: &str, cpu_millicores: u32, program: Program, job: JobSpec) 
     spec
 }
 
-/// Draw a version of a job for the storm.
+/// Draw a random version of a job, for the period in which faults are injected.
 fn spec(name: &str, rng: &mut SimRng) -> Spec {
     let priority = rng.below(3) as i32;
     let job =

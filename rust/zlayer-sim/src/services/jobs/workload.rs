@@ -29,8 +29,8 @@ impl Workload {
         Self { bug, summary: JobSummary::default(), rng: SimRng::new(seed, Stream::Workers) }
     }
 
-    /// Draw the job requests of one step. `calm_ms` is the time since the storm ended, or `None`
-    /// during the storm.
+    /// Draw the job requests of one step. `calm_ms` is the time since fault injection ended, or
+    /// `None` before that.
     pub(in crate::services) fn requests(
         &mut self,
         calm_ms: Option<Ms>,

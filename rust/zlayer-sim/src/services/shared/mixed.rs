@@ -12,7 +12,7 @@ use crate::Ms;
 const JOBS: u64 = 16;
 const CORES: u64 = 4;
 
-/// Time for all tasks, if they ran one after another.
+/// Time limit of the scenario: enough for all tasks to run one after another.
 const END_MS: Ms = 90 * 60_000;
 
 /// Run the scenario; return the number of tasks that were preempted.

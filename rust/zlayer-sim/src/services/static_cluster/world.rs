@@ -28,7 +28,7 @@ use crate::services::specs::{self, Flaw, NAMES};
 const TICK_MS: Ms = 100;
 /// Time in which links are cut and nodes are killed.
 const STORM_MS: Ms = 10 * 60_000;
-/// Time without requests right after the storm.
+/// Time without requests right after the faults end.
 const HEAL_MS: Ms = 10_000;
 /// Final period, in which nothing may change.
 const STILL_MS: Ms = 60_000;

@@ -38,7 +38,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
         if round > 1 && cluster.rng.once_in(3) {
             let overtaken = edited(cluster, &last, round + 100);
             send_request(cluster, release_verb(&overtaken))?;
-            // Shorter than any rollout.
+            // Wait for less time than any rollout takes, so that the next release supersedes this
+            // one.
             (0..cluster.rng.between(0, 5)).try_for_each(|_| cluster.step())?;
         }
         let files = edited(cluster, &last, round);

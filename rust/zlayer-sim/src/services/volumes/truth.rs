@@ -15,7 +15,7 @@ pub(super) const EMPTY: Content = 0;
 pub(super) struct Truth {
     /// The content that each slot last wrote, unless a command has given it up.
     last: SortedMap<u32, Content>,
-    /// The contents that commands have put in its place since.
+    /// The contents that an operator's commands have chosen for each slot since its last write.
     offered: SortedMap<u32, Vec<Content>>,
     contents: Content,
 }

@@ -29,7 +29,7 @@ impl Stream for Inbox {
     type Item = Result<ReportStatusRequest, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        // Their lengths were checked when they arrived.
+        // No limit is needed: the reports' lengths were checked when they arrived.
         if let Some(frame) = self.reports.next(usize::MAX) {
             return Poll::Ready(Some(frame.message()));
         }

@@ -184,7 +184,7 @@ async fn a_slow_reader_applies_back_pressure() {
         assert!(ours.outgoing.len() <= RECORD_BYTES, "one record waits at most");
     }
     ours.shutdown().await.unwrap();
-    // Ends with a close_notify: `read_to_end` would fail without.
+    // The stream must end with `close_notify`, or `read_to_end` would fail.
     assert_eq!(reading.await.unwrap(), expected);
 }
 

@@ -100,7 +100,7 @@ fn a_refused_worker_just_stops() {
     harness.feed(Input::Ended(link, failure(FailureKind::Removed)));
     harness.feed(Input::Leave);
     assert!(harness.protocol.is_over() && !harness.protocol.status().left);
-    // And so does one that is refused while it leaves.
+    // A worker that is refused while it is leaving also stops.
     let (mut harness, link, _) = Harness::connected(1, 1, 9_000);
     harness.feed(Input::Leave);
     harness.feed(Input::Ended(link, failure(FailureKind::Refused)));

@@ -201,7 +201,7 @@ fn a_dial_that_hangs_is_given_up() {
     let (link, server) = harness.take_dial();
     harness.sleep_until_effect(Timing::default().dial_timeout_ms).unwrap();
     assert_eq!(harness.take()[0], Effect::Close(link));
-    // So is one whose hello is not answered.
+    // A dial whose hello gets no response times out too.
     harness.sleep_until_effect(60_000);
     let (link, next) = harness.take_dial();
     assert_ne!(server, next);
@@ -210,7 +210,7 @@ fn a_dial_that_hangs_is_given_up() {
     harness.take();
     harness.sleep_until_effect(Timing::default().dial_timeout_ms - 100).unwrap();
     assert_eq!(harness.take()[0], Effect::Close(link));
-    // Its later messages have no effect.
+    // A late ack on the abandoned link has no effect.
     harness.ack(link, 1, 1_000);
     assert_eq!(harness.state(), SessionState::Connecting);
 }
@@ -232,7 +232,7 @@ fn a_removed_worker_emits_refused_and_dials_rarely() {
         assert_eq!(harness.take(), []);
         assert_eq!(harness.state(), SessionState::Removed);
     }
-    // A new enrolment does.
+    // After a new enrolment, the worker connects again.
     harness.feed(Input::NewIdentity);
     harness.connect(1_000);
     assert_eq!(harness.state(), SessionState::Connected);
@@ -249,7 +249,7 @@ fn a_worker_refused_at_its_first_hello_emits_refused() {
         SessionEvent::Refused { why: "Refused".into(), removed: false, superseded: false };
     assert_eq!(harness.take(), [Effect::Emit(refused)]);
     assert_eq!(harness.state(), SessionState::Refused);
-    // The cluster may change its mind.
+    // The worker keeps retrying, because the cluster may accept it later.
     harness.sleep_until_effect(u64::MAX).unwrap();
     harness.connect(1_000);
     assert_eq!(harness.state(), SessionState::Connected);
@@ -285,7 +285,7 @@ fn a_report_after_the_lease_could_have_ended_is_counted() {
     let (mut harness, link, _) = Harness::connected(1, 1, 1_000);
     harness.feed(Input::Ended(link, failure(FailureKind::Lost)));
     harness.take();
-    // The process was frozen, for instance.
+    // Jump past the end of the lease, as if the process had been frozen.
     harness.now = harness.now.plus(TTL_MS + GRACE_MS + 1);
     harness.feed(Input::Tick);
     harness.connect(1_000);
@@ -306,7 +306,8 @@ fn an_answer_that_is_read_late_is_counted_from_the_sending_of_its_report() {
     // from the ack would leave only one second of the lease, so the wait counts from `sent`.
     assert_eq!(harness.protocol.status().next_beat, Some(sent.plus(TTL_MS)));
 
-    // Longer than the TTL: at once, but not in a tight loop.
+    // After an ack that took longer than the TTL, the next heartbeat follows after the minimum
+    // interval.
     harness.sleep_to(sent.plus(TTL_MS));
     harness.take();
     let sent = harness.now;
@@ -394,7 +395,8 @@ fn a_session_fails_over_to_an_announced_server() {
     );
     harness.feed(Input::ServerList(link, announced));
     assert_eq!(harness.take(), [], "the same again");
-    // That was a probe, and a loss right after one is dialled without a wait.
+    // The repeated server list counts as a probe. Let time pass, because a connection that is lost
+    // right after a probe is redialled without a delay.
     harness.sleep(2_000);
     harness.feed(Input::Ended(link, failure(FailureKind::Lost)));
     harness.take();

@@ -140,7 +140,7 @@ fn a_new_identity_gets_its_connection_before_the_old_one_goes() {
     harness.feed(Input::NewIdentity);
     let (new, to) = harness.take_dial();
     assert_eq!(to, server);
-    // The old one goes on meanwhile.
+    // Heartbeats continue on the old connection during the dial.
     harness.sleep(1_000);
     let (link, report) = harness.take_report();
     assert_eq!(link, old);
@@ -190,7 +190,7 @@ fn the_old_session_may_end_while_the_new_hello_waits() {
     let (new, _) = harness.take_dial();
     harness.feed(Input::Opened(new));
     harness.take();
-    // "Another session of this node took over": this process's own.
+    // The server ends the old session, because this process's new session has superseded it.
     harness.feed(Input::Ended(old, failure(FailureKind::Refused)));
     harness.ack(new, 1, 1_000);
     assert_eq!(harness.take(), [Effect::Watch(new, 0)]);
@@ -247,7 +247,7 @@ fn the_watch_is_resumed_from_the_last_revision() {
     harness.feed(Input::WatchEnded(link, failure(FailureKind::Lost)));
     assert!(harness.sleep_until_effect(Timing::default().backoff_base_ms).is_some());
     assert_eq!(harness.take(), [Effect::Watch(link, 42)]);
-    // And over a new connection.
+    // The watch also resumes from that revision on a new connection.
     harness.feed(Input::Ended(link, failure(FailureKind::Lost)));
     harness.take();
     harness.sleep_until_effect(5_000).unwrap();

@@ -31,7 +31,8 @@ struct Recorded {
 
 #[derive(Default)]
 pub(super) struct BrokenNode {
-    /// By [`Context::first_fence`], job, number of the run, and the time at which it was opened.
+    /// The recorded outcomes of each run. The key is [`Context::first_fence`], the job, the run's
+    /// number, and the time at which the run was last opened.
     runs: SortedMap<(u64, ServiceId, u64, u64), Recorded>,
     /// Time since which each node has continuously been schedulable.
     open_since: SortedMap<NodeId, Ms>,

@@ -30,7 +30,7 @@ struct Position {
 
 #[derive(Default)]
 pub(super) struct Instants {
-    /// By [`Context::first_fence`] and job.
+    /// The last known state of each schedule, keyed by [`Context::first_fence`] and the job.
     positions: SortedMap<(u64, ServiceId), Position>,
 }
 
