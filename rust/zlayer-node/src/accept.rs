@@ -157,7 +157,7 @@ impl Listener {
                         "not accepting connections: out of file descriptors or memory"
                     );
                     metrics.refused_connections.add(NO_DESCRIPTORS);
-                    self.shed();
+                    self.reject_waiting_connection();
                     tokio::time::sleep(SHORTAGE_PAUSE).await;
                 }
                 // The peer went away between its SYN and now.
@@ -167,7 +167,7 @@ impl Listener {
     }
 
     /// Close one waiting connection with the help of the reserved descriptor.
-    fn shed(&mut self) {
+    fn reject_waiting_connection(&mut self) {
         if self.reserve.take().is_some() {
             let cx = &mut Context::from_waker(Waker::noop());
             drop(self.poll_accept(cx));

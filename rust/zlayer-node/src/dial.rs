@@ -48,10 +48,10 @@ pub(crate) async fn dial_any<T, E: Display, F: Future<Output = Result<T, E>>>(
     if addresses.is_empty() && failures.is_empty() {
         return Err("the host name does not resolve to any address".into());
     }
-    first_open(addresses, failures, open).await
+    race_connections(addresses, failures, open).await
 }
 
-async fn first_open<T, E: Display, F: Future<Output = Result<T, E>>>(
+async fn race_connections<T, E: Display, F: Future<Output = Result<T, E>>>(
     addresses: Vec<SocketAddr>,
     mut failures: Vec<String>,
     open: impl Fn(SocketAddr) -> F,
@@ -114,7 +114,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_silent_address_delays_the_next_dial_only_briefly() {
         let began = Instant::now();
-        let opened = first_open(addresses(&[1, 1, 3]), Vec::new(), dialled).await;
+        let opened = race_connections(addresses(&[1, 1, 3]), Vec::new(), dialled).await;
         assert_eq!(opened, Ok(3));
         assert_eq!(began.elapsed(), 2 * STAGGER_DELAY + Duration::from_millis(50));
     }
@@ -122,14 +122,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn after_a_refusal_the_next_address_is_dialled_immediately() {
         let began = Instant::now();
-        assert_eq!(first_open(addresses(&[2, 2, 4]), Vec::new(), dialled).await, Ok(4));
+        assert_eq!(race_connections(addresses(&[2, 2, 4]), Vec::new(), dialled).await, Ok(4));
         assert_eq!(began.elapsed(), Duration::from_millis(50));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_first_address_may_still_win() {
         let asked = Mutex::new(Vec::new());
-        let opened = first_open(addresses(&[5, 1]), Vec::new(), |address| {
+        let opened = race_connections(addresses(&[5, 1]), Vec::new(), |address| {
             asked.lock().unwrap().push(address.port());
             async move {
                 sleep(2 * STAGGER_DELAY).await;
@@ -142,9 +142,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_error_lists_every_failure() {
-        let result = first_open(addresses(&[2]), Vec::new(), dialled).await;
+        let result = race_connections(addresses(&[2]), Vec::new(), dialled).await;
         assert_eq!(result, Err("refused".into()));
-        let result = first_open(addresses(&[2, 2]), vec!["x: unknown".into()], dialled).await;
+        let result = race_connections(addresses(&[2, 2]), vec!["x: unknown".into()], dialled).await;
         assert_eq!(result, Err("x: unknown; 192.0.2.1:2: refused; 192.0.2.1:2: refused".into()));
     }
 

@@ -145,7 +145,7 @@ impl Handshake {
 
     /// Move to the class of connections that have sent a complete hello with a name of this
     /// cluster.
-    pub(crate) fn greet(&mut self) {
+    pub(crate) fn mark_hello_received(&mut self) {
         self.slot = self.greeted.admit(self.address);
     }
 

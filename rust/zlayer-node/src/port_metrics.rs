@@ -64,7 +64,7 @@ pub(crate) struct RejectionLog {
 impl RejectionLog {
     /// Return the counts by reason since the last call, as text; `None` if no connection was
     /// rejected.
-    pub(crate) fn since_last(&mut self, metrics: &PortMetrics) -> Option<String> {
+    pub(crate) fn summarize_new_rejections(&mut self, metrics: &PortMetrics) -> Option<String> {
         let counts = metrics.refused_connections.read();
         let before = |reason| self.logged.get(reason).copied().unwrap_or(0);
         let since: Vec<_> = counts
@@ -86,15 +86,18 @@ mod tests {
     fn each_rejection_is_logged_once() {
         let metrics = PortMetrics::default();
         let mut turned_away = RejectionLog::default();
-        assert_eq!(turned_away.since_last(&metrics), None);
+        assert_eq!(turned_away.summarize_new_rejections(&metrics), None);
         metrics.record_failure(HandshakeError::Limit("source_limit"));
         metrics.record_failure(HandshakeError::Limit("source_limit"));
         metrics.record_failure(HandshakeError::Limit("port_limit"));
         metrics.record_failure(HandshakeError::Failed("closed"));
-        let summary = turned_away.since_last(&metrics);
+        let summary = turned_away.summarize_new_rejections(&metrics);
         assert_eq!(summary.as_deref(), Some("port_limit 1, source_limit 2"));
-        assert_eq!(turned_away.since_last(&metrics), None);
+        assert_eq!(turned_away.summarize_new_rejections(&metrics), None);
         metrics.record_failure(HandshakeError::Limit("source_limit"));
-        assert_eq!(turned_away.since_last(&metrics).as_deref(), Some("source_limit 1"));
+        assert_eq!(
+            turned_away.summarize_new_rejections(&metrics).as_deref(),
+            Some("source_limit 1")
+        );
     }
 }

@@ -353,7 +353,7 @@ pub(crate) fn create_control_dir(
         encode_snapshot(term, state).map_err(|reason| BackupError::unreadable(dir, reason))?;
     let environment = Environment::default();
     let log = LogDir::open(environment.fs, dir.to_owned(), owner)?;
-    log.begin_behind(state.entry_index())?;
+    log.start_after_index(state.entry_index())?;
     log.snapshots().save(state.entry_index(), &body)?;
     drop(log);
     let options = LogOptions {

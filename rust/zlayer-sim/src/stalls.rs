@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use zlayer_core::servers::running_time::{PROMISE_MIN, RunningClock, confirmed_for};
+use zlayer_core::servers::running_time::{PROMISE_MIN, RunningClock, leader_lease_remaining};
 
 use crate::Ms;
 use crate::rng::{SimRng, Stream};
@@ -134,10 +134,10 @@ impl StallWorld {
         match self.bug {
             Some(StallBug::LeaseInRunningTime) => {
                 let age = self.running_time(LEADER).saturating_sub(self.acked.running);
-                confirmed_for(age, promise).is_some()
+                leader_lease_remaining(age, promise).is_some()
             }
             Some(StallBug::OwnPromise) => real_age < promise,
-            _ => confirmed_for(real_age, promise).is_some(),
+            _ => leader_lease_remaining(real_age, promise).is_some(),
         }
     }
 

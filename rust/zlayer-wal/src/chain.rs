@@ -129,7 +129,7 @@ impl ChainEnd {
     }
 
     /// Checks that the log reaches at least as far as it did when it was last closed.
-    pub(crate) fn check_reaches(&self, mark: Option<&EndMark>) -> Result<(), WalError> {
+    pub(crate) fn check_reaches_end_mark(&self, mark: Option<&EndMark>) -> Result<(), WalError> {
         let Some(mark) = mark.filter(|mark| self.link.index < mark.next_index) else {
             return Ok(());
         };

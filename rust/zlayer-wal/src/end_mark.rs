@@ -71,6 +71,6 @@ impl EndMark {
         };
         write_all(file.as_mut(), &bytes, 0).map_err(failed("write"))?;
         file.sync_data().map_err(failed("sync"))?;
-        if is_new { files.sync_names() } else { Ok(()) }
+        if is_new { files.sync_directory() } else { Ok(()) }
     }
 }

@@ -57,7 +57,7 @@ impl FileHead {
     }
 
     /// Returns whether a head, even a damaged one, contains the owner's cluster id.
-    pub(crate) fn names_cluster_of(bytes: &[u8], owner: &LogOwner) -> bool {
+    pub(crate) fn contains_cluster_id(bytes: &[u8], owner: &LogOwner) -> bool {
         bytes.get(46..).is_some_and(|name| name.starts_with(owner.cluster_id.as_bytes()))
     }
 

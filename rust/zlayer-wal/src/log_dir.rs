@@ -65,7 +65,7 @@ impl LogDir {
             self.files.remove(&self.files.path(name))?;
         }
         // A killed process may have left directory entries that are not durable yet. They are relied on from now on.
-        self.files.sync_names()?;
+        self.files.sync_directory()?;
         Ok(self)
     }
 
@@ -74,7 +74,7 @@ impl LogDir {
     ///
     /// # Errors
     /// [`WalError::Missing`] if the directory holds a log; [`WalError::Io`].
-    pub fn begin_behind(&self, index: u64) -> Result<(), WalError> {
+    pub fn start_after_index(&self, index: u64) -> Result<(), WalError> {
         if self.files.list()?.iter().any(|name| Segment::parse(name).is_some()) {
             return Err(WalError::missing(&self.files.dir, "there is a log already"));
         }

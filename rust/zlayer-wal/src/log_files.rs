@@ -48,13 +48,13 @@ impl LogFiles {
         }
     }
 
-    /// Removes a file. Durable after [`LogFiles::sync_names`].
+    /// Removes a file. Durable after [`LogFiles::sync_directory`].
     pub(crate) fn remove(&self, path: &Path) -> Result<(), WalError> {
         self.fs.remove(path).map_err(|error| WalError::io("remove", path, error))
     }
 
     /// Syncs the directory, which makes creations, renames and removals durable.
-    pub(crate) fn sync_names(&self) -> Result<(), WalError> {
+    pub(crate) fn sync_directory(&self) -> Result<(), WalError> {
         self.fs.sync_dir(&self.dir).map_err(|error| WalError::io("sync", &self.dir, error))
     }
 

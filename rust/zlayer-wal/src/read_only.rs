@@ -81,7 +81,7 @@ impl LogReader {
         }
         let (end, mut reader) = chain.follow(newest)?;
         self.check_tail(&end, &mut reader)?;
-        end.check_reaches(mark.as_ref())?;
+        end.check_reaches_end_mark(mark.as_ref())?;
         reader.sync()?;
         Ok(LogExtent { bytes: bytes + end.offset as u64, last_index: end.link.index - 1 })
     }

@@ -106,7 +106,7 @@ fn recover_tail(
     }
     let (end, mut reader) = chain.follow(segment)?;
     let remainder = end.classify(reader.bytes_at(end.offset, usize::MAX)?, files)?;
-    end.check_reaches(mark)?;
+    end.check_reaches_end_mark(mark)?;
     let (offset, prepared) = match remainder {
         Remainder::Zeros => (end.offset, reader.len),
         Remainder::TornBatch if files.planted.has(WalBug::TailNotCut) => (reader.len, reader.len),

@@ -126,7 +126,7 @@ impl LogDir {
             let path = files.path(name);
             files.fs.rename(&path, &aside.join(name)).map_err(WalError::io_at("move", &path))?;
             files.fs.sync_dir(&aside).map_err(WalError::io_at("sync", &aside))?;
-            files.sync_names()
+            files.sync_directory()
         };
         for name in names.iter().filter(|name| Segment::is_unfinished(name)) {
             move_aside(name)?;
@@ -158,7 +158,7 @@ fn check_damaged_owner(files: &LogFiles) -> Result<(), WalError> {
                 Err(error) => return Err(error),
             }
         }
-        is_identified |= FileHead::names_cluster_of(&head, &files.owner);
+        is_identified |= FileHead::contains_cluster_id(&head, &files.owner);
     }
     if is_identified {
         return Ok(());

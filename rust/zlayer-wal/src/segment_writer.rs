@@ -58,7 +58,7 @@ pub(crate) fn create_filled_segment(
     })?;
     if !files.planted.has(WalBug::SegmentNameNotSynced) {
         // After a failed sync the name may never become durable, so the next process must not append to this file.
-        files.sync_names().inspect_err(|_| drop(files.remove(&path)))?;
+        files.sync_directory().inspect_err(|_| drop(files.remove(&path)))?;
     }
     let file = files.fs.open(&path).map_err(WalError::io_at("open", &path))?;
     Ok(Tail { segment, file, end, prepared: end + zeros, link })

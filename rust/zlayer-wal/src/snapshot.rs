@@ -172,7 +172,7 @@ impl Snapshots {
         if self.files.planted.has(WalBug::PurgeToUnsynced) {
             return Ok(Saved { bytes, purge_to: index, ..Saved::default() });
         }
-        self.files.sync_names()?;
+        self.files.sync_directory()?;
         Ok(Saved { bytes, ..self.remove_superseded(index, pace)? })
     }
 

@@ -42,7 +42,7 @@ impl Meters {
     }
 
     /// Returns how long the writer's current operation has been running; zero while it is idle.
-    pub(crate) fn working_for(&self) -> Duration {
+    pub(crate) fn current_operation_duration(&self) -> Duration {
         let since = *self.working_since.lock().unwrap_or_else(PoisonError::into_inner);
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }

@@ -116,8 +116,8 @@ impl Wal {
     }
 
     /// Returns how long the current write and sync have been running; zero if the log is idle.
-    pub fn writing_for(&self) -> Duration {
-        self.meters.working_for()
+    pub fn current_write_duration(&self) -> Duration {
+        self.meters.current_operation_duration()
     }
 
     /// Returns the counters of the log.

@@ -304,7 +304,7 @@ impl Writer {
             }
             self.sealed.pop_front();
             // Synced one by one: a power cut could keep a later removal and undo this one, and recovery rejects a gap.
-            self.files.sync_names()?;
+            self.files.sync_directory()?;
         }
         Ok(())
     }

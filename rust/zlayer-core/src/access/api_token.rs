@@ -63,7 +63,7 @@ pub struct ApiTokenRecord {
 
 impl ApiTokenRecord {
     /// Return the current or previous secret that has this hash.
-    pub fn secret_with(&self, hash: &str) -> Option<&ApiSecret> {
+    pub fn find_secret_by_hash(&self, hash: &str) -> Option<&ApiSecret> {
         self.previous.iter().chain([&self.secret]).find(|secret| secret.hash == hash)
     }
 }

@@ -96,7 +96,7 @@ impl TaskRange {
     /// Return the tasks of this range that `outcome` reports on. Both the sequence numbers and the
     /// task indexes must match: after a network partition in mode `static`, a worker may have had
     /// other tasks under the same sequence numbers.
-    fn covered_by(self, outcome: &TaskOutcome) -> Option<Self> {
+    fn tasks_reported_by(self, outcome: &TaskOutcome) -> Option<Self> {
         let end = outcome.seq.saturating_add(outcome.count.into());
         let part = self.part(self.seq.max(outcome.seq), self.end().min(end))?;
         (u64::from(outcome.first) + (part.seq - outcome.seq) == u64::from(part.first))
@@ -117,7 +117,7 @@ impl Lane {
 
     /// Whether an outcome is about tasks that the lane still has.
     pub fn awaits(&self, outcome: &TaskOutcome) -> bool {
-        self.tasks.iter().any(|range| range.covered_by(outcome).is_some())
+        self.tasks.iter().any(|range| range.tasks_reported_by(outcome).is_some())
     }
 
     /// Whether the lane has any of these tasks.
@@ -150,7 +150,7 @@ impl Lane {
     pub fn take(&mut self, outcome: &TaskOutcome) -> Vec<Tasks> {
         let mut taken = Vec::new();
         for range in std::mem::take(&mut self.tasks) {
-            let Some(part) = range.covered_by(outcome) else {
+            let Some(part) = range.tasks_reported_by(outcome) else {
                 self.tasks.push(range);
                 continue;
             };

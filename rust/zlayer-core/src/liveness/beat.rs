@@ -174,11 +174,11 @@ impl BeatPath {
 
     /// Return how long a worker whose session was handed over has to reconnect before it is
     /// Suspect, milliseconds.
-    pub fn return_ms(&self, handover: Handover) -> u64 {
+    pub fn reconnect_timeout_ms(&self, handover: Handover) -> u64 {
         let (ttl_ms, n_workers) = self.pace.load();
         // Compute the spread of reconnect delays as for a single server. A worker uses the spread
         // from its last response, and fewer servers may have been up at that time.
-        handover.return_ms(self.limits.reconnect_spread_ms(n_workers, ttl_ms))
+        handover.reconnect_timeout_ms(self.limits.reconnect_spread_ms(n_workers, ttl_ms))
     }
 
     /// Renew the lease for a beat that was received at `now`.

@@ -23,7 +23,7 @@ pub enum Handover {
 impl Handover {
     /// Return the time after which a worker that has not returned is Suspect, milliseconds. Its
     /// lease is not extended.
-    pub(super) fn return_ms(self, spread_ms: u64) -> u64 {
+    pub(super) fn reconnect_timeout_ms(self, spread_ms: u64) -> u64 {
         // Allow 1.5 times the spread, because the last workers to dial need time to connect.
         let dials_ms = spread_ms + spread_ms / 2;
         match self {

@@ -189,7 +189,7 @@ impl Rollout {
         }
         self.paused = false;
         if !self.goes_back {
-            self.go_back();
+            self.begin_rollback();
         }
         true
     }
@@ -262,7 +262,7 @@ impl Rollout {
         }
     }
 
-    pub(super) fn go_back(&mut self) {
+    pub(super) fn begin_rollback(&mut self) {
         self.goes_back = true;
         self.forbids_gap = false;
         self.enter(Phase::RollingBack);

@@ -289,7 +289,7 @@ impl Rollout {
                 let failed_version = self.target();
                 self.from = Some(self.to);
                 self.to = failed_version;
-                self.go_back();
+                self.begin_rollback();
             }
             Phase::RollingBack | Phase::RolledBack => {
                 self.enter(Phase::Held(HoldReason::RollbackFailed));
@@ -299,7 +299,7 @@ impl Rollout {
                 self.enter(Phase::Held(HoldReason::NoFormerVersion));
             }
             Phase::Rolling => match on_failure {
-                OnFailure::Rollback => self.go_back(),
+                OnFailure::Rollback => self.begin_rollback(),
                 OnFailure::Hold => self.enter(Phase::Held(HoldReason::Policy)),
             },
         }

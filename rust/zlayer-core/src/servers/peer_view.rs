@@ -113,9 +113,9 @@ impl PeerView {
     /// leaders never act at the same time.
     pub fn may_count_early(&self, id: NodeId, leader: NodeId) -> bool {
         if leader == self.rules.own {
-            id > leader || self.named_by(id) == Some(id)
+            id > leader || self.leader_reported_by(id) == Some(id)
         } else {
-            self.named_by(leader) == Some(id)
+            self.leader_reported_by(leader) == Some(id)
         }
     }
 
@@ -129,7 +129,7 @@ impl PeerView {
     }
 
     /// Return the leader that a node named in its last response, if that response was healthy.
-    pub fn named_by(&self, id: NodeId) -> Option<NodeId> {
+    pub fn leader_reported_by(&self, id: NodeId) -> Option<NodeId> {
         self.last.get(&id).and_then(|observation| observation.leader)
     }
 
@@ -154,7 +154,7 @@ impl PeerView {
     }
 
     /// Whether a node has sent a healthy response in the last `within_ms`.
-    pub fn is_heard(&self, id: NodeId, now: MonoMs, within_ms: u64) -> bool {
+    pub fn has_responded_within(&self, id: NodeId, now: MonoMs, within_ms: u64) -> bool {
         let good_at = self.last.get(&id).and_then(|observation| observation.good_at);
         good_at.is_some_and(|at| now.since(at) <= within_ms)
     }
@@ -172,7 +172,7 @@ impl PeerView {
     /// caught up, have no rival leader with a lower id or more followers, and be in contact with as
     /// many nodes as the rules require.
     pub fn may_act(&self, leader: NodeId, now: MonoMs) -> bool {
-        let heard = |id: &&NodeId| self.is_heard(**id, now, self.rules.threshold_ms);
+        let heard = |id: &&NodeId| self.has_responded_within(**id, now, self.rules.threshold_ms);
         leader == self.rules.own
             && self.is_ready(now)
             && !self.is_disputed()
@@ -239,7 +239,10 @@ mod tests {
         assert_eq!(view.silence(3, SOON), (Some(100), Some("closed".into())));
         assert_eq!(view.other_leaders(1), [0; 0], "it names none any more");
         assert_eq!(view.silence(4, SOON), (None, None));
-        assert!(view.is_heard(3, SOON, 100) && !view.is_heard(3, MonoMs(201), 100));
+        assert!(
+            view.has_responded_within(3, SOON, 100)
+                && !view.has_responded_within(3, MonoMs(201), 100)
+        );
     }
 
     #[test]

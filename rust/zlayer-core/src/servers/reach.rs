@@ -58,7 +58,7 @@ impl Calls {
     }
 
     /// Whether the calls had been succeeding for a while at that time.
-    fn worked_at(&self, at: MonoMs) -> bool {
+    fn was_succeeding_at(&self, at: MonoMs) -> bool {
         self.failures == 0 && at.since(self.first) >= STEADY_MS
     }
 
@@ -142,9 +142,12 @@ impl ServerReach {
     /// Return the other servers that can't reach `id`, although it is running. Reports from while
     /// it was down are ignored.
     pub fn unreached_by(&self, id: NodeId) -> Vec<NodeId> {
-        let ran_at = |at| id == self.own || self.calls.get(&id).is_some_and(|to| to.worked_at(at));
+        let ran_at =
+            |at| id == self.own || self.calls.get(&id).is_some_and(|to| to.was_succeeding_at(at));
         let misses = |calls: &Calls| {
-            calls.unreached().contains(&id) && calls.worked_at(calls.last) && ran_at(calls.last)
+            calls.unreached().contains(&id)
+                && calls.was_succeeding_at(calls.last)
+                && ran_at(calls.last)
         };
         self.calls.iter().filter(|(_, calls)| misses(calls)).map(|(caller, _)| *caller).collect()
     }

@@ -5,7 +5,7 @@
 //! overdue.
 //!
 //! Running time never passes faster than real time. So a promise to wait is kept in real time too,
-//! but a lease that the server holds must be measured in real time: see [`confirmed_for`].
+//! but a lease that the server holds must be measured in real time: see [`leader_lease_remaining`].
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl RunningClock {
 ///
 /// `promise` is how long this server itself would refuse to vote for other candidates after a
 /// heartbeat. The other servers may be configured for less, so at most `PROMISE_MIN` counts.
-pub fn confirmed_for(real_age: Duration, promise: Duration) -> Option<Duration> {
+pub fn leader_lease_remaining(real_age: Duration, promise: Duration) -> Option<Duration> {
     promise.min(PROMISE_MIN).checked_sub(real_age)
 }
 
@@ -95,8 +95,8 @@ mod tests {
 
     #[test]
     fn a_leader_relies_only_on_what_every_server_promises() {
-        assert_eq!(confirmed_for(ms(100), ms(5_000)), Some(ms(250)));
-        assert_eq!(confirmed_for(ms(100), ms(175)), Some(ms(75)));
-        assert_eq!(confirmed_for(ms(351), ms(5_000)), None);
+        assert_eq!(leader_lease_remaining(ms(100), ms(5_000)), Some(ms(250)));
+        assert_eq!(leader_lease_remaining(ms(100), ms(175)), Some(ms(75)));
+        assert_eq!(leader_lease_remaining(ms(351), ms(5_000)), None);
     }
 }

@@ -40,13 +40,13 @@ pub fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Option<Firin
 
 /// Return an advance of the schedule that counts all scheduled times up to `now` as missed; none if
 /// no scheduled time has passed.
-pub fn missed_until(service: &ServiceRecord, now: UnixMs) -> Option<Firing> {
+pub fn missed_firing_until(service: &ServiceRecord, now: UnixMs) -> Option<Firing> {
     let due = firing(service.job.as_ref()?, service.job_spec()?.schedule.as_ref()?, now)?;
-    Some(without_run(due)).filter(|firing| firing.missed > 0)
+    Some(count_as_missed(due)).filter(|firing| firing.missed > 0)
 }
 
 /// Change a firing so that it adds no run, and counts its scheduled time as missed instead.
-pub fn without_run(due: Firing) -> Firing {
+pub fn count_as_missed(due: Firing) -> Firing {
     Firing { instant: None, missed: due.missed + u32::from(due.instant.is_some()), ..due }
 }
 

@@ -46,7 +46,7 @@ pub struct ContentsError {
 type Checked = Result<(), ContentsError>;
 
 /// Return a function that attaches the record's name to a refusal.
-fn in_record(record: impl FnOnce() -> String) -> impl FnOnce(Refusal) -> ContentsError {
+fn with_record_name(record: impl FnOnce() -> String) -> impl FnOnce(Refusal) -> ContentsError {
     move |refusal| ContentsError { record: record(), why: printable(&refusal.to_string()) }
 }
 
@@ -72,30 +72,33 @@ impl State {
     /// # Errors
     /// [`ContentsError`], which names the first record that breaks a rule.
     pub fn check_contents(&self) -> Checked {
-        self.check_counts().map_err(in_record(|| "the state".to_owned()))?;
+        self.check_counts().map_err(with_record_name(|| "the state".to_owned()))?;
         for node in self.identities() {
-            check_node(node).map_err(in_record(|| format!("node {}", node.id)))?;
+            check_node(node).map_err(with_record_name(|| format!("node {}", node.id)))?;
         }
         for server in self.servers() {
-            check_server(server).map_err(in_record(|| format!("server {}", server.id)))?;
+            check_server(server).map_err(with_record_name(|| format!("server {}", server.id)))?;
         }
         for token in self.tokens() {
-            check_token(token).map_err(in_record(|| quoted("token", &token.jti)))?;
+            check_token(token).map_err(with_record_name(|| quoted("token", &token.jti)))?;
         }
         for (name, project) in &self.projects {
-            check_project(project).map_err(in_record(|| quoted("project", name)))?;
+            check_project(project).map_err(with_record_name(|| quoted("project", name)))?;
         }
         for token in self.api_tokens() {
-            check_api_token(token).map_err(in_record(|| quoted("API token", &token.name)))?;
+            check_api_token(token)
+                .map_err(with_record_name(|| quoted("API token", &token.name)))?;
         }
         for secret in self.secrets() {
-            check_secret(secret).map_err(in_record(|| quoted("secret", &secret.name)))?;
+            check_secret(secret).map_err(with_record_name(|| quoted("secret", &secret.name)))?;
         }
         for app in self.applications() {
-            check_application(app).map_err(in_record(|| quoted("application", &app.name)))?;
+            check_application(app)
+                .map_err(with_record_name(|| quoted("application", &app.name)))?;
         }
         if let Some(rotation) = self.ca_rotation() {
-            check_rotation(rotation).map_err(in_record(|| "the rotation of the CA".to_owned()))?;
+            check_rotation(rotation)
+                .map_err(with_record_name(|| "the rotation of the CA".to_owned()))?;
         }
         for service in self.services.values() {
             check_service(service).map_err(|reason| ContentsError {
@@ -119,10 +122,10 @@ impl State {
         }
         for value in self.values("", "") {
             check_value(&value.key, &value.value)
-                .map_err(in_record(|| quoted("value", &value.key)))?;
+                .map_err(with_record_name(|| quoted("value", &value.key)))?;
         }
         for lock in self.locks() {
-            locks::check_record(lock).map_err(in_record(|| quoted("lock", &lock.name)))?;
+            locks::check_record(lock).map_err(with_record_name(|| quoted("lock", &lock.name)))?;
         }
         if let Some(ended) = self.values.bindings().find(|binding| !self.is_binding_alive(binding))
         {
@@ -130,7 +133,7 @@ impl State {
             return Err(ContentsError { record: "the state".to_owned(), why: printable(&reason) });
         }
         for event in self.events.kept() {
-            check_event(event).map_err(in_record(|| format!("event {}", event.revision)))?;
+            check_event(event).map_err(with_record_name(|| format!("event {}", event.revision)))?;
         }
         Ok(())
     }

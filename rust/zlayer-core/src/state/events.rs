@@ -104,7 +104,7 @@ impl Ring {
         }
     }
 
-    fn position_above(&self, revision: u64) -> usize {
+    fn index_after_revision(&self, revision: u64) -> usize {
         self.events.partition_point(|event| event.revision <= revision)
     }
 }
@@ -269,10 +269,10 @@ impl EventLog {
             }
             let ring = &self.rings[class.index()];
             dropped = dropped.max(ring.dropped.revision);
-            let start = ring.position_above(after);
+            let start = ring.index_after_revision(after);
             match before {
                 Some(before) => {
-                    let end = ring.position_above(before.saturating_sub(1)).max(start);
+                    let end = ring.index_after_revision(before.saturating_sub(1)).max(start);
                     matches
                         .extend(ring.events.range(start..end).rev().filter(is_wanted).take(limit));
                 }

@@ -40,7 +40,7 @@ mod volume_warnings;
 pub use crate::names::labels::LABELS_MAX;
 pub use commands::api_tokens::{API_TOKENS_MAX, SecretHolder};
 pub use commands::applications::check_names as check_release_names;
-pub use commands::desired::{further_keys_of, key_of as desired_key_of};
+pub use commands::desired::{key_of as desired_key_of, other_changed_keys};
 pub use commands::locks::{LOCK_TTL_MS_MAX, LOCK_TTL_MS_MIN, LOCK_WAITERS_MAX, LOCKS_MAX};
 pub use commands::nodes::TRANSITIONS_MAX;
 pub use commands::services::{SERVICES_MAX, refusal as service_refusal};

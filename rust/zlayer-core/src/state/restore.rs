@@ -11,7 +11,7 @@ use crate::command::Refusal;
 use crate::level_range::LevelRange;
 use crate::record::{FIRST_WORKER_ID, LAST_SERVER_ID, Liveness, NodeId, Reason, ServerRecord};
 use crate::resources::ServiceId;
-use crate::service::calendar::missed_until;
+use crate::service::calendar::missed_firing_until;
 use crate::time::UnixMs;
 
 /// Gap added to indexes, event revisions and fences on a resume, so that no number used after the
@@ -108,7 +108,7 @@ impl State {
             }
             // Count the scheduled runs since the backup as missed. The lost cluster may have
             // started them, and each scheduled time gets at most one run.
-            if let Some(missed) = missed_until(service, now) {
+            if let Some(missed) = missed_firing_until(service, now) {
                 service.fire(missed, false, now);
             }
             if let Some(job) = service.job.as_mut().filter(|_| may_skip_runs) {

@@ -68,7 +68,7 @@ impl ValueCursor {
     pub fn new(state: &State, prefix: String, revision: u64, mark: u64) -> Self {
         let changes = VecDeque::new();
         let mut cursor = Self { prefix, revision, mark, reset: false, listing: None, changes };
-        match cursor.mark_in(state) {
+        match cursor.checksum_at_cursor(state) {
             Some(local_mark) if mark == 0 || mark == local_mark => cursor.mark = local_mark,
             _ => cursor.begin_listing(state),
         }
@@ -77,7 +77,7 @@ impl ValueCursor {
 
     /// Return the mark (checksum of the watched records) that `state` had at the cursor's revision;
     /// `None` if its history of changes does not cover that revision.
-    fn mark_in(&self, state: &State) -> Option<u64> {
+    fn checksum_at_cursor(&self, state: &State) -> Option<u64> {
         if self.revision == 0 || self.revision > state.applied_index() {
             return None;
         }

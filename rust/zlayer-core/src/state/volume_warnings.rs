@@ -57,7 +57,7 @@ struct Source<'a> {
 
 impl<'a> Mount<'a> {
     /// Return the mounts of the service's most recently declared version.
-    fn all_of(service: &'a ServiceRecord) -> impl Iterator<Item = Self> {
+    fn declared_by(service: &'a ServiceRecord) -> impl Iterator<Item = Self> {
         let spec = service.spec(service.declared()).ok();
         spec.into_iter().flat_map(move |spec| {
             let managed = spec.volumes.iter().filter(|(_, volume)| volume.host.is_none());
@@ -90,7 +90,7 @@ impl<'a> Mount<'a> {
     }
 
     /// Return the evidence that one mount is the other under a new name, the strongest first.
-    fn likeness(&self, other: &Self) -> [bool; 4] {
+    fn rename_evidence(&self, other: &Self) -> [bool; 4] {
         let image = |mount: &Self| mount.spec.image.as_ref().map(|image| image.reference.as_str());
         [
             self.is_of_same_service(other),
@@ -120,7 +120,7 @@ impl State {
     /// Warn of the volumes that a new declaration of one service or job leaves unused. This state does not have `after` yet.
     pub fn volume_warnings(&self, after: &ServiceRecord) -> Vec<VolumeWarning> {
         let before = self.declared_service(&after.name);
-        let has_mounts = |service| Mount::all_of(service).next().is_some();
+        let has_mounts = |service| Mount::declared_by(service).next().is_some();
         if !has_mounts(after) && !before.is_some_and(has_mounts) {
             return self.hostname_warning(after).into_iter().collect();
         }
@@ -160,10 +160,13 @@ impl State {
         left_over: &[&ServiceRecord],
     ) -> Vec<VolumeWarning> {
         let old_mounts = || {
-            changes.keys().filter_map(|name| self.declared_service(name)).flat_map(Mount::all_of)
+            changes
+                .keys()
+                .filter_map(|name| self.declared_service(name))
+                .flat_map(Mount::declared_by)
         };
         let new_mounts: Vec<_> =
-            changes.values().flatten().copied().flat_map(Mount::all_of).collect();
+            changes.values().flatten().copied().flat_map(Mount::declared_by).collect();
         let old_volumes: SortedSet<_> = old_mounts().map(|old| (old.key, old.name)).collect();
         let mut added: Vec<&Mount<'_>> = Vec::new();
         for new in
@@ -189,7 +192,7 @@ impl State {
                 sources.push(self.source(app, changes, old, is_declared));
             }
         }
-        let staying = left_over.iter().copied().flat_map(Mount::all_of);
+        let staying = left_over.iter().copied().flat_map(Mount::declared_by);
         let staying = staying.filter(|mount| !mount.volume.shared);
         sources.extend(staying.map(|mount| self.source(app, changes, mount, true)));
         sources.retain(|source| !source.slots.is_empty());
@@ -237,7 +240,7 @@ impl State {
         let other_users: Vec<_> = (project.into_iter())
             .flat_map(|project| self.services_in(project, ""))
             .filter(|other| other.intent != Intent::Remove && !changes.contains_key(&*other.name))
-            .filter(|other| Mount::all_of(other).any(|theirs| theirs.is_same_volume(&mount)))
+            .filter(|other| Mount::declared_by(other).any(|theirs| theirs.is_same_volume(&mount)))
             .collect();
         let name_of = |app: Option<&ApplicationRecord>| app.map(|app| app.name.clone());
         let is_foreign = app.is_some_and(|app| self.is_older_than(&mount, app))
@@ -263,7 +266,7 @@ impl State {
             let is_empty = self.slots_with_data(target).is_empty();
             for (source_index, source) in sources.iter().enumerate().take(COMPARED_MAX) {
                 let likeness @ [same_service, _, same_name, same_path] =
-                    source.mount.likeness(target);
+                    source.mount.rename_evidence(target);
                 let is_alike = same_service || same_name || same_path;
                 // An import into a shared volume that has data would replace the files of its other users.
                 let is_candidate = match (is_empty, source.is_unused) {

@@ -185,9 +185,14 @@ impl LeaseSlots {
             return None;
         }
         let generation = generation_of(word);
-        cell.compare_exchange(word, vacant_after(generation), Ordering::AcqRel, Ordering::Acquire)
-            .is_ok()
-            .then(|| LeaseHandle::new(slot, generation))
+        cell.compare_exchange(
+            word,
+            next_vacant_word(generation),
+            Ordering::AcqRel,
+            Ordering::Acquire,
+        )
+        .is_ok()
+        .then(|| LeaseHandle::new(slot, generation))
     }
 
     /// Ends a lease regardless of its deadline. Returns false if the handle is stale.
@@ -245,7 +250,7 @@ const fn word_of(generation: u32, key: u64) -> u64 {
     (generation as u64) << KEY_BITS | key
 }
 
-const fn vacant_after(generation: u32) -> u64 {
+const fn next_vacant_word(generation: u32) -> u64 {
     word_of(if generation == GENERATION_MAX { 1 } else { generation + 1 }, 0)
 }
 

@@ -39,7 +39,7 @@ impl FreeCells {
     }
 
     /// Returns the last free position in `low..=high`.
-    pub(super) fn last_in(&self, low: usize, high: usize) -> Option<usize> {
+    pub(super) fn last_free_in_range(&self, low: usize, high: usize) -> Option<usize> {
         let word = high / 64;
         let bits = self.words[word] & (u64::MAX >> (63 - high % 64));
         let nearest = if bits == 0 { self.last_word_before(word) } else { Some((word, bits)) };
@@ -49,7 +49,7 @@ impl FreeCells {
     }
 
     /// Returns the first free position in `low..=high`.
-    pub(super) fn first_in(&self, low: usize, high: usize) -> Option<usize> {
+    pub(super) fn first_free_in_range(&self, low: usize, high: usize) -> Option<usize> {
         let word = low / 64;
         let bits = self.words[word] & (u64::MAX << (low % 64));
         let nearest = if bits == 0 { self.first_word_after(word) } else { Some((word, bits)) };
@@ -110,8 +110,14 @@ mod tests {
             plain[b] = true;
             let from = low / 2;
             let to = usize::midpoint(high, LEN);
-            assert_eq!(map.last_in(from, to), (from..=to).rev().find(|&position| plain[position]));
-            assert_eq!(map.first_in(from, to), (from..=to).find(|&position| plain[position]));
+            assert_eq!(
+                map.last_free_in_range(from, to),
+                (from..=to).rev().find(|&position| plain[position])
+            );
+            assert_eq!(
+                map.first_free_in_range(from, to),
+                (from..=to).find(|&position| plain[position])
+            );
             assert_eq!(map.get(a), plain[a]);
         }
     }

@@ -105,13 +105,15 @@ impl Pacer {
             self.schedule.capacity_in(ttl_ms).is_none_or(|capacity| capacity < n_workers.into());
         let share = Share { beats: n_workers, per_ms: ttl_ms, above_cap };
         let below_quota = match target.kind {
-            TargetKind::Anywhere => self.schedule.below_quota_around(cell, &span, share),
-            TargetKind::Phase => self.schedule.below_quota_before(cell, &span, share, 1),
-            TargetKind::Latest => self.schedule.below_quota_before(cell, &span, share, 0),
+            TargetKind::Anywhere => self.schedule.find_cell_under_quota_around(cell, &span, share),
+            TargetKind::Phase => self.schedule.find_cell_under_quota_before(cell, &span, share, 1),
+            TargetKind::Latest => self.schedule.find_cell_under_quota_before(cell, &span, share, 0),
         };
         let cell = below_quota
-            .or_else(|| if above_cap { None } else { self.schedule.free_near(cell, &span) })
-            .unwrap_or_else(|| self.schedule.least_loaded_before(cell, &span));
+            .or_else(
+                || if above_cap { None } else { self.schedule.find_free_cell_near(cell, &span) },
+            )
+            .unwrap_or_else(|| self.schedule.least_loaded_cell_before(cell, &span));
         self.schedule.reserve(cell, now, limit)
     }
 
@@ -129,8 +131,8 @@ impl Pacer {
         let limit = now.plus(self.horizon_ms);
         let span = self.schedule.span(limit);
         let cell = self.schedule.cell_near(slot, &span);
-        let free = self.schedule.free_near(cell, &span);
-        let cell = free.unwrap_or_else(|| self.schedule.least_loaded_before(cell, &span));
+        let free = self.schedule.find_free_cell_near(cell, &span);
+        let cell = free.unwrap_or_else(|| self.schedule.least_loaded_cell_before(cell, &span));
         let reserved = self.schedule.reserve(cell, now, limit);
         if self.schedule.cell_of(slot) == cell { slot } else { reserved }
     }

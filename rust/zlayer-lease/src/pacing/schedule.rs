@@ -118,7 +118,7 @@ impl BeatSchedule {
 
     /// Finds the last cell with free capacity at or before `target`, or else the first one after
     /// it.
-    pub(super) fn free_near(&self, target: u64, span: &Span) -> Option<u64> {
+    pub(super) fn find_free_cell_near(&self, target: u64, span: &Span) -> Option<u64> {
         let len = self.counts.len() as u64;
         let low = *span.start();
         let high = *span.end();
@@ -149,7 +149,7 @@ impl BeatSchedule {
     ///
     /// A worker that is in phase passes `allowance = 1`. A TTL is not a whole number of groups, so
     /// a group's quota varies by one between TTLs, and that must not move the worker.
-    pub(super) fn below_quota_before(
+    pub(super) fn find_cell_under_quota_before(
         &self,
         target: u64,
         span: &Span,
@@ -159,23 +159,34 @@ impl BeatSchedule {
         let reach = ((span.end() - span.start()) / 4).min(GROUPS_MAX * CELLS_PER_GROUP);
         let low = target.saturating_sub(reach).max(*span.start());
         let mut groups = (low / CELLS_PER_GROUP..=target / CELLS_PER_GROUP).rev();
-        groups.find_map(|group| self.below_quota_in(group, low, target, share, allowance))
+        groups.find_map(|group| {
+            self.find_cell_under_quota_in_group(group, low, target, share, allowance)
+        })
     }
 
     /// Finds the cell nearest to `target` whose group is below its quota, preferring earlier cells.
-    pub(super) fn below_quota_around(&self, target: u64, span: &Span, share: Share) -> Option<u64> {
+    pub(super) fn find_cell_under_quota_around(
+        &self,
+        target: u64,
+        span: &Span,
+        share: Share,
+    ) -> Option<u64> {
         let low = *span.start();
         let high = *span.end();
         let group = target / CELLS_PER_GROUP;
         let mut earlier = (low / CELLS_PER_GROUP..=group).rev().take(GROUPS_MAX as usize);
         let mut later = (group..=high / CELLS_PER_GROUP).take(GROUPS_MAX as usize);
         earlier
-            .find_map(|group| self.below_quota_in(group, low, target, share, 0))
-            .or_else(|| later.find_map(|group| self.below_quota_in(group, target, high, share, 0)))
+            .find_map(|group| self.find_cell_under_quota_in_group(group, low, target, share, 0))
+            .or_else(|| {
+                later.find_map(|group| {
+                    self.find_cell_under_quota_in_group(group, target, high, share, 0)
+                })
+            })
     }
 
     /// Returns the least loaded cell shortly before `target`; the latest one in a tie.
-    pub(super) fn least_loaded_before(&self, target: u64, span: &Span) -> u64 {
+    pub(super) fn least_loaded_cell_before(&self, target: u64, span: &Span) -> u64 {
         let low = target.saturating_sub(GROUPS_MAX - 1).max(*span.start());
         (low..=target).rev().min_by_key(|&cell| self.counts[self.position(cell)]).unwrap_or(target)
     }
@@ -230,7 +241,7 @@ impl BeatSchedule {
 
     /// Returns the least loaded cell of `group` within `low..=high`, if the group is below its
     /// quota plus `allowance`. The latest cell wins a tie.
-    fn below_quota_in(
+    fn find_cell_under_quota_in_group(
         &self,
         group: u64,
         low: u64,
@@ -258,12 +269,12 @@ impl BeatSchedule {
     }
 
     fn last_free(&self, low: u64, high: u64) -> Option<u64> {
-        let position = self.free.last_in(self.position(low), self.position(high))?;
+        let position = self.free.last_free_in_range(self.position(low), self.position(high))?;
         Some(low + (position - self.position(low)) as u64)
     }
 
     fn first_free(&self, low: u64, high: u64) -> Option<u64> {
-        let position = self.free.first_in(self.position(low), self.position(high))?;
+        let position = self.free.first_free_in_range(self.position(low), self.position(high))?;
         Some(low + (position - self.position(low)) as u64)
     }
 
@@ -347,16 +358,24 @@ mod tests {
             let high = *span.end();
             let target = low + 250;
             fill(&mut schedule, low..=high);
-            assert_eq!(schedule.free_near(target, &span), None);
+            assert_eq!(schedule.find_free_cell_near(target, &span), None);
             let free_cell =
                 |schedule: &mut BeatSchedule, cell| schedule.release(schedule.time_of(cell));
             for later in [high, low + 300] {
                 free_cell(&mut schedule, later);
-                assert_eq!(schedule.free_near(target, &span), Some(later), "start {start}");
+                assert_eq!(
+                    schedule.find_free_cell_near(target, &span),
+                    Some(later),
+                    "start {start}"
+                );
             }
             for earlier in [low, low + 100, target] {
                 free_cell(&mut schedule, earlier);
-                assert_eq!(schedule.free_near(target, &span), Some(earlier), "start {start}");
+                assert_eq!(
+                    schedule.find_free_cell_near(target, &span),
+                    Some(earlier),
+                    "start {start}"
+                );
             }
             schedule.check_invariants();
         }
@@ -388,14 +407,14 @@ mod tests {
         // it.
         let share = Share { beats: 62, per_ms: 10_000, above_cap: false };
         fill(&mut schedule, (target - 125..=target).filter(|cell| cell % CELLS_PER_GROUP == 0));
-        assert_eq!(schedule.below_quota_before(target, &span, share, 0), None);
-        assert_eq!(schedule.below_quota_before(target, &span, share, 1), Some(target));
+        assert_eq!(schedule.find_cell_under_quota_before(target, &span, share, 0), None);
+        assert_eq!(schedule.find_cell_under_quota_before(target, &span, share, 1), Some(target));
         // A fresh session may go anywhere.
-        let earlier = schedule.below_quota_around(target, &span, share);
+        let earlier = schedule.find_cell_under_quota_around(target, &span, share);
         assert!(earlier.is_some_and(|cell| cell < target - 124), "{earlier:?}");
         schedule.release(schedule.time_of(target / CELLS_PER_GROUP * CELLS_PER_GROUP - 80));
         assert_eq!(
-            schedule.below_quota_before(target, &span, share, 0),
+            schedule.find_cell_under_quota_before(target, &span, share, 0),
             Some(target / CELLS_PER_GROUP * CELLS_PER_GROUP - 80 + CELLS_PER_GROUP - 1)
         );
     }
@@ -409,9 +428,9 @@ mod tests {
         let target = 160;
         fill(&mut schedule, 160..=160);
         let many = Share { beats: 10_000, per_ms: 10_000, above_cap: true };
-        assert_eq!(schedule.below_quota_before(target, &span, many, 0), Some(160));
+        assert_eq!(schedule.find_cell_under_quota_before(target, &span, many, 0), Some(160));
         let capped = Share { above_cap: false, ..many };
-        assert_eq!(schedule.below_quota_before(target, &span, capped, 0), Some(159));
+        assert_eq!(schedule.find_cell_under_quota_before(target, &span, capped, 0), Some(159));
     }
 
     #[test]
@@ -420,7 +439,7 @@ mod tests {
         let span = schedule.span(MonoMs(10_000));
         fill(&mut schedule, 1..=300);
         fill(&mut schedule, (1..=300).filter(|cell| cell % 10 != 0));
-        assert_eq!(schedule.least_loaded_before(299, &span), 290);
-        assert_eq!(schedule.least_loaded_before(1, &span), 1);
+        assert_eq!(schedule.least_loaded_cell_before(299, &span), 290);
+        assert_eq!(schedule.least_loaded_cell_before(1, &span), 1);
     }
 }

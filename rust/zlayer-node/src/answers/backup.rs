@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use zlayer_collections::SortedMap;
-use zlayer_core::service::calendar::missed_until;
+use zlayer_core::service::calendar::missed_firing_until;
 use zlayer_core::service::volume_name;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
@@ -37,7 +37,7 @@ impl BackupWork {
             }
             let Some(job) = &service.job else { continue };
             work.unfinished.extend(job.unfinished().next().map(|_| service.name.clone()));
-            let due = missed_until(service, now).and(job.next_run_ms);
+            let due = missed_firing_until(service, now).and(job.next_run_ms);
             work.due.extend(due.map(|at| (service.name.clone(), at)));
         }
         for app in state.applications() {

@@ -171,7 +171,7 @@ impl PeerListener {
         };
         let name = start.client_hello().server_name().map(str::to_owned);
         if name.is_some_and(|name| name.eq_ignore_ascii_case(&tls::server_name(&self.cluster_id))) {
-            handshake.greet();
+            handshake.mark_hello_received();
         }
         let config = Arc::clone(&self.credentials.load().server);
         let mut refused = None;

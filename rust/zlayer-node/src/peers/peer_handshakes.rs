@@ -65,12 +65,12 @@ mod tests {
         let handshakes = PeerHandshakes::new(addresses);
         let [mut server_handshake, mut stranger_handshake] = [server, stranger].map(|from| {
             let mut slow = handshakes.admit(from);
-            slow.greet();
+            slow.mark_hello_received();
             slow
         });
         let flood = (0..1_000_u32).map(|n| {
             let mut handshake = handshakes.admit(IpAddr::from((0x0b00_0000 + n).to_be_bytes()));
-            handshake.greet();
+            handshake.mark_hello_received();
             handshake
         });
         let _flood: Vec<_> = flood.collect();

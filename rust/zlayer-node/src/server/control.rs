@@ -95,7 +95,7 @@ async fn log_rejections(shared: &Shared) -> Infallible {
     loop {
         sleep(LOG_INTERVAL).await;
         for (port, metrics, turned_away) in &mut ports {
-            if let Some(counts) = turned_away.since_last(metrics) {
+            if let Some(counts) = turned_away.summarize_new_rejections(metrics) {
                 tracing::warn!(%counts, "the {port} port rejected connections");
             }
         }

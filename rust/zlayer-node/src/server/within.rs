@@ -123,7 +123,7 @@ async fn check_artifact(
     ArtifactRequest { sha256, verb, size }: &ArtifactRequest,
 ) -> Result<(), AdminError> {
     if matches!(verb, ArtifactVerb::Admit | ArtifactVerb::Reserve) {
-        forwarder.admin.artifacts.admit_to_share(project, *size).await?;
+        forwarder.admin.artifacts.check_project_disk_share(project, *size).await?;
     }
     // No token is limited to `default`, and its uploads are not recorded.
     if project == DEFAULT || !matches!(verb, ArtifactVerb::Find | ArtifactVerb::Fetch) {

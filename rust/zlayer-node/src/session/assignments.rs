@@ -164,7 +164,10 @@ impl Assignments {
     /// # Errors
     /// [`UpdateError`]: the response does not follow the known revision; watch again from that
     /// revision.
-    pub fn take(&mut self, response: WatchAssignmentsResponse) -> Result<Option<u64>, UpdateError> {
+    pub fn apply_response(
+        &mut self,
+        response: WatchAssignmentsResponse,
+    ) -> Result<Option<u64>, UpdateError> {
         let (is_snapshot, set, removed, versions) = match response.kind {
             Some(Kind::Snapshot(snapshot)) => {
                 (true, snapshot.assignments, Vec::new(), snapshot.versions)
@@ -245,7 +248,7 @@ impl Assignments {
 
     /// Store an address that arrived without assignments. Returns the assignments' revision if the
     /// plan changes.
-    pub(super) fn take_address(&mut self, address: &str) -> Option<u64> {
+    pub(super) fn set_source_address(&mut self, address: &str) -> Option<u64> {
         if address.is_empty() || address == self.source_address {
             return None;
         }

@@ -407,11 +407,11 @@ impl Observer for StateObserver {
     }
 
     fn assigned(&mut self, response: WatchAssignmentsResponse) -> Result<Option<u64>, UpdateError> {
-        self.shared.lock().assignments.take(response)
+        self.shared.lock().assignments.apply_response(response)
     }
 
     fn addressed(&mut self, address: &str) {
-        let changed = self.shared.lock().assignments.take_address(address);
+        let changed = self.shared.lock().assignments.set_source_address(address);
         if let Some(revision) = changed {
             self.event(SessionEvent::Assignments { revision });
         }

@@ -42,7 +42,7 @@ fn put(bytes: usize) -> TransactRequest {
 }
 
 fn wait_for_event_naming(cluster: &Cluster, id: NodeId, limit: &str) {
-    cluster.wait_story(id, &["joined", "suspect"]);
+    cluster.wait_event_kinds(id, &["joined", "suspect"]);
     let events = cluster.node.events_json(&EventsQuery::all());
     let events = String::from_utf8(events).unwrap();
     assert!(events.contains(limit), "{limit}: {events}");
@@ -61,7 +61,7 @@ async fn only_reports_of_assigned_replicas_are_exempt_from_the_byte_rate() {
     }
     assert_eq!(cluster.metric("connections_closed_total"), 0);
     let (_worker, mut session) = Worker::join(&cluster, &of_idle).await;
-    cluster.wait_story(idle, &["joined"]);
+    cluster.wait_event_kinds(idle, &["joined"]);
     session.ask(failing(600)).await.unwrap_err();
     wait_for_event_naming(&cluster, idle, "bytes_per_second_per_worker");
 }
@@ -75,7 +75,7 @@ async fn replica_updates_are_throttled_to_the_report_rate() {
         session.ask(failing(1)).await.unwrap();
     }
     assert!(began.elapsed() >= Duration::from_secs(2), "half of the burst, then five a second");
-    cluster.wait_story(id, &["joined"]);
+    cluster.wait_event_kinds(id, &["joined"]);
     while session.beat().await.is_ok() {}
     wait_for_event_naming(&cluster, id, "beats_per_second_per_worker");
 }
@@ -84,7 +84,7 @@ async fn a_report_that_is_too_large_is_named_in_the_event() {
     let cluster = limited(|_| {});
     let (id, leaf) = cluster.enrol();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
-    cluster.wait_story(id, &["joined"]);
+    cluster.wait_event_kinds(id, &["joined"]);
     session.ask(failing(2_000)).await.unwrap_err();
     wait_for_event_naming(&cluster, id, "message_bytes_max");
 }

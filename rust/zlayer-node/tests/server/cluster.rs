@@ -200,7 +200,7 @@ impl Cluster {
     }
 
     /// Kinds of a node's events after its enrolment.
-    pub(crate) fn story(&self, id: NodeId) -> Vec<String> {
+    pub(crate) fn event_kinds(&self, id: NodeId) -> Vec<String> {
         let page: Value =
             serde_json::from_slice(&self.node.events_json(&EventsQuery::all())).unwrap();
         let of_node = page["items"].as_array().unwrap().iter().filter(|e| e["node_id"] == id);
@@ -208,8 +208,8 @@ impl Cluster {
     }
 
     /// Wait until exactly these events of a node have happened, in this order.
-    pub(crate) fn wait_story(&self, id: NodeId, story: &[&str]) {
-        self.wait(&format!("{story:?}"), |cluster| cluster.story(id) == story);
+    pub(crate) fn wait_event_kinds(&self, id: NodeId, story: &[&str]) {
+        self.wait(&format!("{story:?}"), |cluster| cluster.event_kinds(id) == story);
     }
 
     /// Wait until the condition holds. It is polled, because there is no event for it.

@@ -11,7 +11,8 @@ use zlayer_node::session::Transport;
 
 use crate::cluster::Cluster;
 use crate::tls::{
-    answer, client, connect, connect_from, first_words, join_name, server_name, shake,
+    answer, client, connect, connect_from, finish_handshake, join_name, server_name,
+    with_client_hello,
 };
 use crate::worker::{Session, Worker};
 
@@ -44,13 +45,13 @@ impl Fleet {
     }
 
     /// Check that every beat was answered and no node became suspect.
-    async fn was_well(self, cluster: &Cluster) {
+    async fn assert_undisturbed(self, cluster: &Cluster) {
         self.stop.store(true, Ordering::SeqCst);
         let mut open = Vec::new();
         for (id, beating) in self.ids.into_iter().zip(self.beating) {
             let (beats, worker, session) = beating.await.unwrap();
             assert!(beats > 0);
-            cluster.wait_story(id, &["joined"]);
+            cluster.wait_event_kinds(id, &["joined"]);
             open.push((worker, session));
         }
         assert_eq!(cluster.metric("suspects_total"), 0);
@@ -69,14 +70,15 @@ fn busy_cluster() -> Cluster {
 }
 
 /// Whether a handshake from this address succeeds.
-fn gets_in(cluster: &Cluster, leaf: &crate::pki::Leaf, last: u8) -> bool {
+fn can_handshake(cluster: &Cluster, leaf: &crate::pki::Leaf, last: u8) -> bool {
     // Build the hello before connecting: a legitimate client sends it without a delay.
-    let (mut client, hello) = first_words(client(&cluster.ca.pem, Some(leaf), &server_name()));
+    let (mut client, hello) =
+        with_client_hello(client(&cluster.ca.pem, Some(leaf), &server_name()));
     let mut stream = connect_from([127, 0, 0, last], cluster.address());
     if stream.write_all(&hello).is_err() {
         return false;
     }
-    shake(&mut client, &mut stream).is_ok()
+    finish_handshake(&mut client, &mut stream).is_ok()
 }
 
 fn is_closed(mut stream: &TcpStream) -> bool {
@@ -96,9 +98,9 @@ async fn s19_unfinished_handshakes_of_one_source_are_shed_while_heartbeats_conti
     let fleet = Fleet::of(&cluster, 5).await;
     let hellos = [
         vec![],
-        first_words(client(&cluster.ca.pem, None, &server_name())).1,
-        first_words(client(&cluster.ca.pem, None, &server_name())).1[..50].to_vec(),
-        first_words(client(&cluster.ca.pem, None, &join_name())).1[..50].to_vec(),
+        with_client_hello(client(&cluster.ca.pem, None, &server_name())).1,
+        with_client_hello(client(&cluster.ca.pem, None, &server_name())).1[..50].to_vec(),
+        with_client_hello(client(&cluster.ca.pem, None, &join_name())).1[..50].to_vec(),
     ];
     for words in hellos {
         cluster.wait("nobody is half in", |cluster| cluster.metric("handshakes_in_flight") == 0);
@@ -113,16 +115,16 @@ async fn s19_unfinished_handshakes_of_one_source_are_shed_while_heartbeats_conti
             .collect();
         cluster.wait_metric("refused_connections_total_source_limit", shed + 92);
         assert!(cluster.metric("handshakes_in_flight") <= 8);
-        assert!(gets_in(&cluster, &leaf, 1), "the source of the flood");
-        assert!(gets_in(&cluster, &leaf, 2), "another source");
+        assert!(can_handshake(&cluster, &leaf, 1), "the source of the flood");
+        assert!(can_handshake(&cluster, &leaf, 2), "another source");
         cluster.wait("those beyond the limit are closed", |_| {
             flood.iter().filter(|stream| is_closed(stream)).count() >= 92
         });
         drop(flood);
         cluster.wait("the flood is over", |cluster| cluster.metric("handshakes_in_flight") == 0);
-        assert!(gets_in(&cluster, &leaf, 1), "after the flood");
+        assert!(can_handshake(&cluster, &leaf, 1), "after the flood");
     }
-    fleet.was_well(&cluster).await;
+    fleet.assert_undisturbed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -141,14 +143,14 @@ async fn s19_a_source_with_many_workers_gets_more_handshakes_without_evicting_ot
     cluster.wait_metric("refused_connections_total_source_limit", 100);
     assert!(cluster.metric("handshakes_in_flight") <= 32);
     assert!(!others.iter().any(is_closed));
-    fleet.was_well(&cluster).await;
+    fleet.assert_undisturbed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s19_garbage_and_half_hellos_by_the_thousand_do_not_stop_the_fleet() {
     let cluster = busy_cluster();
     let fleet = Fleet::of(&cluster, 5).await;
-    let hello = first_words(client(&cluster.ca.pem, None, &server_name())).1;
+    let hello = with_client_hello(client(&cluster.ca.pem, None, &server_name())).1;
     for n in 0..1_000_usize {
         let mut stream = connect(cluster.address());
         let words = match n % 3 {
@@ -160,7 +162,7 @@ async fn s19_garbage_and_half_hellos_by_the_thousand_do_not_stop_the_fleet() {
     }
     cluster.wait_metric("accepted_connections_total", 1_005);
     cluster.wait("all are gone", |cluster| cluster.metric("handshakes_in_flight") == 0);
-    fleet.was_well(&cluster).await;
+    fleet.assert_undisturbed(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -171,11 +173,11 @@ async fn s10_certificates_of_another_ca_by_the_hundred_do_not_stop_the_fleet() {
     for _ in 0..200 {
         let mut stream = connect(cluster.address());
         let mut client = client(&cluster.ca.pem, Some(&wrong), &server_name());
-        let _ = shake(&mut client, &mut stream);
+        let _ = finish_handshake(&mut client, &mut stream);
         answer(&mut stream);
     }
     cluster.wait_metric("handshakes_failed_total_tls", 200);
-    fleet.was_well(&cluster).await;
+    fleet.assert_undisturbed(&cluster).await;
 }
 
 /// Pause between two dials of a flood, which limits it to a few thousand per second.
@@ -229,19 +231,19 @@ async fn s19_valid_peers_connect_despite_hundreds_of_silent_sockets() {
     let cluster = Cluster::limited(|limits| limits.beats_per_second_per_worker = 0);
     let (_, leaf) = cluster.enrol();
     let fleet = Fleet::of(&cluster, 5).await;
-    let hello = first_words(client(&cluster.ca.pem, None, &server_name())).1;
+    let hello = with_client_hello(client(&cluster.ca.pem, None, &server_name())).1;
     for words in [&hello[..0], &hello[..50]] {
         let flood = Flood::of(&cluster, words, &[600, 64, 64, 64]);
         cluster.wait_metric("refused_connections_total_source_limit", 300);
         // Every handshake succeeds, both from the flood's addresses and from another address.
         for round in 0..15 {
             for last in [1, 2, 9] {
-                assert!(gets_in(&cluster, &leaf, last), "round {round}, 127.0.0.{last}");
+                assert!(can_handshake(&cluster, &leaf, last), "round {round}, 127.0.0.{last}");
             }
         }
         drop(flood);
     }
-    fleet.was_well(&cluster).await;
+    fleet.assert_undisturbed(&cluster).await;
 }
 
 #[test]
@@ -253,7 +255,7 @@ fn s19_a_full_port_closes_the_oldest_connection_of_the_busiest_source() {
         .into();
     cluster.wait("all are admitted", |cluster| cluster.metric("handshakes_in_flight") == 12);
     for last in 1..=6 {
-        assert!(gets_in(&cluster, &leaf, last), "127.0.0.{last}");
+        assert!(can_handshake(&cluster, &leaf, last), "127.0.0.{last}");
     }
     assert!(cluster.metric("refused_connections_total_port_limit") >= 1);
     assert_eq!(cluster.metric("refused_connections_total_source_limit"), 0);
@@ -265,7 +267,7 @@ fn s19_a_connection_without_a_first_byte_is_closed_early() {
         limits.first_byte_timeout_ms = 2_000;
         limits.handshake_timeout_ms = 60_000;
     });
-    let hello = first_words(client(&cluster.ca.pem, None, &server_name())).1;
+    let hello = with_client_hello(client(&cluster.ca.pem, None, &server_name())).1;
     let mut begun = connect(cluster.address());
     begun.write_all(&hello[..50]).unwrap();
     answer(&mut connect(cluster.address()));

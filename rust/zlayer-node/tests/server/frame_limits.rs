@@ -82,7 +82,7 @@ async fn s18_unreadable_messages_end_their_stream_with_a_named_reason() {
             assert_eq!(refusal(&status_in(&peer.expect(end).await)), why, "kind {kind}");
         }
     }
-    cluster.wait_story(id, &[""; 0]);
+    cluster.wait_event_kinds(id, &[""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -106,7 +106,7 @@ impl Hello {
 #[test]
 fn a_client_hello_round_trips_through_the_test_parser() {
     let client = crate::tls::client(&crate::pki::Ca::new().pem, None, "server.zl.zlayer.internal");
-    let record = crate::tls::first_words(client).1;
+    let record = crate::tls::with_client_hello(client).1;
     let again = Hello::parse(&record);
     // The version in the record's head is the only thing that may differ.
     assert_eq!(again.record()[5..], record[5..]);

@@ -14,7 +14,7 @@ use zlayer_node::refusal::SessionRefusal;
 
 use crate::cluster::Cluster;
 use crate::pki::{CLUSTER, Ca, Leaf, Profile, uri};
-use crate::tls::{self, answer, client, connect, server_name, shake};
+use crate::tls::{self, answer, client, connect, finish_handshake, server_name};
 use crate::transports::over_both;
 use crate::worker::{Worker, hello, refusal, soon};
 
@@ -34,7 +34,7 @@ fn refused(cluster: &Cluster, what: &str, leaf: Option<&Leaf>, why: &str) {
     let mut client = client(&cluster.ca.pem, leaf, &server_name());
     // In TLS 1.3, the client finishes its handshake before the server has checked the client's
     // certificate.
-    let _ = shake(&mut client, &mut stream);
+    let _ = finish_handshake(&mut client, &mut stream);
     let mut through = rustls::StreamOwned::new(client, stream);
     let mut heard = Vec::new();
     let ended = through.read_to_end(&mut heard);
@@ -139,7 +139,7 @@ fn http_1_is_refused() {
         let name = server_name().try_into().unwrap();
         let mut client = rustls::ClientConnection::new(config.into(), name).unwrap();
         let mut stream = connect(cluster.address());
-        let _ = shake(&mut client, &mut stream);
+        let _ = finish_handshake(&mut client, &mut stream);
         answer(&mut stream);
         cluster.wait_metric("handshakes_failed_total", before + 1);
     }
@@ -190,7 +190,7 @@ fn s13_tls_session_tickets_are_neither_issued_nor_accepted() {
         let mut client = rustls::ClientConnection::new(config.clone(), name).unwrap();
         assert!(client.early_data().is_none(), "0-RTT");
         let mut stream = connect(cluster.address());
-        shake(&mut client, &mut stream).unwrap();
+        finish_handshake(&mut client, &mut stream).unwrap();
         assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
         cluster.wait_metric("connections_opened_total", opened);
         // Read the server's first HTTP/2 frame, which would follow any session ticket.
@@ -236,7 +236,7 @@ fn a_refused_certificate_gets_an_alert_even_if_the_peer_keeps_sending() {
     for round in 0..20 {
         let mut stream = connect(cluster.address());
         let mut client = client(&cluster.ca.pem, Some(&wrong), &server_name());
-        let _ = shake(&mut client, &mut stream);
+        let _ = finish_handshake(&mut client, &mut stream);
         // Send bytes that the server does not read. A plain close would then cause a TCP reset,
         // which could discard the alert.
         for _ in 0..8 {

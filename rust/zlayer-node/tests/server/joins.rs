@@ -12,11 +12,11 @@ use zlayer_node::ServerLimits;
 use zlayer_node::clock::Clock;
 
 use crate::cluster::{Cluster, PATIENCE};
-use crate::tls::{answer, client, connect, connect_from, first_words, join_name};
+use crate::tls::{answer, client, connect, connect_from, join_name, with_client_hello};
 use crate::worker::Worker;
 
 fn hello(cluster: &Cluster) -> Vec<u8> {
-    first_words(client(&cluster.ca.pem, None, &join_name())).1
+    with_client_hello(client(&cluster.ca.pem, None, &join_name())).1
 }
 
 /// Whether a connection is spliced to the service. No service listens, so the server counts it as unavailable.

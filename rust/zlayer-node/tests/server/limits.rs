@@ -4,7 +4,7 @@ use std::io::Write;
 
 use crate::cluster::Cluster;
 use crate::pki::Leaf;
-use crate::tls::{self, answer, client, connect, connect_from, server_name, shake};
+use crate::tls::{self, answer, client, connect, connect_from, finish_handshake, server_name};
 use crate::wire::{
     ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, Frame, GOAWAY, HEADERS,
     PING, REFUSED_STREAM, RST_STREAM, SETTINGS, WINDOW_UPDATE, Wire, call, field, frame,
@@ -92,7 +92,7 @@ impl Neighbour {
         for _ in 0..3 {
             self.session.beat().await.unwrap();
         }
-        cluster.wait_story(self.id, &["joined"]);
+        cluster.wait_event_kinds(self.id, &["joined"]);
     }
 }
 
@@ -228,7 +228,7 @@ fn handshake(cluster: &Cluster, leaf: &Leaf, source: [u8; 4]) -> (std::net::TcpS
     let opened = cluster.metric("connections_opened_total");
     let refused = cluster.metric("refused_connections_total");
     let mut client = client(&cluster.ca.pem, Some(leaf), &server_name());
-    let _ = shake(&mut client, &mut stream);
+    let _ = finish_handshake(&mut client, &mut stream);
     let is_open = |cluster: &Cluster| cluster.metric("connections_opened_total") > opened;
     cluster.wait("a decision", |cluster| {
         is_open(cluster) || cluster.metric("refused_connections_total") > refused

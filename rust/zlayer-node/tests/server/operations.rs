@@ -8,7 +8,7 @@ use zlayer_node::{AdminError, ProposeError, ServerNode, ServerOptions};
 
 use crate::cluster::{Cluster, PATIENCE};
 use crate::pki::{Ca, Leaf};
-use crate::tls::{client, connect, server_name, shake};
+use crate::tls::{client, connect, finish_handshake, server_name};
 use crate::transports::over_both;
 use crate::worker::{Worker, refusal};
 
@@ -30,7 +30,7 @@ async fn a_shutdown_notifies_the_workers_and_marks_none_as_lost() {
     let cluster = cluster.restart();
     for (id, _worker, mut session) in sessions {
         assert_eq!(refusal(&session.next().await.unwrap_err()), SessionRefusal::Stopping);
-        cluster.wait_story(id, &["joined"]);
+        cluster.wait_event_kinds(id, &["joined"]);
         assert_eq!(cluster.show(id)["state"], "Ready");
     }
 }
@@ -63,10 +63,10 @@ async fn a_restarted_server_gives_every_worker_the_failover_ttl() {
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
     session.beat().await.unwrap();
     assert_eq!(cluster.show(back)["connected"], true);
-    cluster.wait_story(back, &["joined"]);
+    cluster.wait_event_kinds(back, &["joined"]);
     let removed = Worker::dial(&cluster, &of_gone).await.unwrap();
     assert_eq!(removed.refused().await, SessionRefusal::Removed);
-    cluster.wait_story(away, &["joined"]);
+    cluster.wait_event_kinds(away, &["joined"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -126,7 +126,7 @@ fn server_of(cluster: &Cluster, leaf: &Leaf) -> Vec<u8> {
     let mut stream = connect(cluster.address());
     // Trust the cluster's first CA, which signs all server certificates in these tests.
     let mut client = client(&cluster.ca.pem, Some(leaf), &server_name());
-    shake(&mut client, &mut stream).unwrap();
+    finish_handshake(&mut client, &mut stream).unwrap();
     client.peer_certificates().unwrap()[0].to_vec()
 }
 

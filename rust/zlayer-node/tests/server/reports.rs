@@ -45,7 +45,7 @@ async fn each_report_is_answered_with_the_lease_and_the_next_beat() {
     assert!(shown["next_beat_in_ms"].as_u64().unwrap() <= 600_000);
     assert!(shown["address"].as_str().unwrap().starts_with("127.0.0.1:"));
     assert_eq!((cluster.metric("beats_total"), cluster.metric("acks_total")), (5, 5));
-    cluster.wait_story(id, &["joined"]);
+    cluster.wait_event_kinds(id, &["joined"]);
 }
 
 async fn reported_resource_usage_is_shown() {
@@ -131,7 +131,7 @@ async fn s11_another_workers_id_in_a_report_ends_the_session_and_touches_no_leas
         assert_eq!(refusal(&session.ask(lie).await.unwrap_err()), SessionRefusal::WrongNode);
     }
     other.beat().await.unwrap();
-    cluster.wait_story(theirs, &["joined"]);
+    cluster.wait_event_kinds(theirs, &["joined"]);
     assert_eq!(cluster.metric("sessions_refused_total_wrong_node_id"), 8);
 }
 
@@ -146,7 +146,7 @@ async fn a_hello_belongs_in_the_first_report_and_only_there() {
         let mut session = worker.open().await.unwrap();
         assert_eq!(refusal(&session.ask(first).await.unwrap_err()), SessionRefusal::Protocol);
     }
-    cluster.wait_story(id, &[""; 0]);
+    cluster.wait_event_kinds(id, &[""; 0]);
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
     let refused = session.ask(hello(7)).await.unwrap_err();
     assert_eq!(refusal(&refused), SessionRefusal::Protocol);
@@ -164,7 +164,7 @@ async fn a_report_out_of_sequence_is_refused_and_renews_nothing() {
         assert_eq!(refusal(&refused), SessionRefusal::Protocol, "{first}");
         assert!(refused.message().contains(&format!("seq {first}:")), "{refused:?}");
     }
-    cluster.wait_story(id, &[""; 0]);
+    cluster.wait_event_kinds(id, &[""; 0]);
     for next in [0, 1, 3] {
         let worker = Worker::dial(&cluster, &leaf).await.unwrap();
         let second = ReportStatusRequest { seq: next, ..ReportStatusRequest::default() };
@@ -185,7 +185,7 @@ async fn a_process_without_an_incarnation_is_refused() {
     let refused = session.ask(hello(0)).await.unwrap_err();
     assert_eq!(refusal(&refused), SessionRefusal::Protocol);
     assert!(refused.message().contains("incarnation"), "{refused:?}");
-    cluster.wait_story(id, &[""; 0]);
+    cluster.wait_event_kinds(id, &[""; 0]);
 }
 
 async fn s18_an_unknown_required_feature_is_refused_by_name() {
@@ -204,7 +204,7 @@ async fn s18_an_unknown_required_feature_is_refused_by_name() {
     assert_eq!(refusal(&refused), SessionRefusal::Feature);
     assert!(refused.message().contains("assignments.v9"), "{refused:?}");
     assert_eq!(cluster.show(id)["connected"], false);
-    cluster.wait_story(id, &[""; 0]);
+    cluster.wait_event_kinds(id, &[""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -223,7 +223,7 @@ async fn one_connection_carries_one_session_at_a_time() {
     let mut session = worker.open().await.unwrap();
     session.ask(hello(7)).await.unwrap();
     cluster.wait_state(id, "Ready");
-    cluster.wait_story(id, &["joined", "suspect", "recovered"]);
+    cluster.wait_event_kinds(id, &["joined", "suspect", "recovered"]);
 }
 
 async fn reports_above_the_rate_end_the_session_and_reconnecting_does_not_reset_the_burst() {
@@ -268,7 +268,7 @@ async fn a_stream_that_ends_without_a_departure_makes_the_node_suspect() {
         worker.report(stream::iter([ReportStatusRequest { seq: 1, ..hello(7) }])).await.unwrap();
     assert_eq!(acks.message().await.unwrap().unwrap().seq, 1);
     assert_eq!(acks.message().await.unwrap(), None);
-    cluster.wait("suspect", |cluster| cluster.story(id) == ["joined", "suspect"]);
+    cluster.wait("suspect", |cluster| cluster.event_kinds(id) == ["joined", "suspect"]);
     assert_eq!(cluster.show(id)["reason"], "connection_lost");
 }
 
@@ -296,7 +296,7 @@ async fn s18_unreadable_messages_end_their_stream_with_a_named_reason() {
         assert_eq!(refusal(&ended), why, "{what}: {ended:?}");
         assert!(!ended.message().contains("panic"), "{what}: {ended:?}");
     }
-    cluster.wait_story(id, &[""; 0]);
+    cluster.wait_event_kinds(id, &[""; 0]);
     // Unknown fields from a later version are ignored.
     let mut later = hello_message.to_vec();
     later.extend([0xf8, 7, 1, 0x82, 8, 3, 1, 2, 3]);
@@ -350,7 +350,7 @@ async fn non_grpc_requests_are_refused() {
         let response = frames.with_header(REPORT_STATUS, "content-type", kind, &body).await;
         assert_eq!(response.status(), StatusCode::UNSUPPORTED_MEDIA_TYPE, "{kind}");
     }
-    cluster.wait_story(id, &[""; 0]);
+    cluster.wait_event_kinds(id, &[""; 0]);
     let response =
         frames.with_header(REPORT_STATUS, "content-type", "application/grpc+proto", &body);
     assert_eq!(response.await.status(), StatusCode::OK);
@@ -373,7 +373,7 @@ async fn a_call_ends_at_the_deadline_that_its_caller_gave_it() {
         let refused = tonic::Status::from_header_map(refused.headers()).unwrap();
         assert_eq!(refusal(&refused), SessionRefusal::Malformed, "{path}");
     }
-    cluster.wait_story(id, &["joined", "suspect"]);
+    cluster.wait_event_kinds(id, &["joined", "suspect"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -10,7 +10,7 @@ use rustls::client::ClientConnection;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::hello::{Hello, PADDING, SERVER_NAME};
 use crate::pki::{CLUSTER, Leaf};
-use crate::tls::{self, answer, connect, first_words, join_name, say, server_name};
+use crate::tls::{self, answer, connect, join_name, say, server_name, with_client_hello};
 
 /// TLS alert: fatal, `unrecognized_name`.
 const UNRECOGNIZED: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
@@ -24,7 +24,7 @@ fn with_enrollment() -> (Cluster, UnixListener) {
     cluster.token();
     // Nobody listens yet, so a connection that is let through ends at once.
     cluster.wait("a token opens the join name", |cluster| {
-        let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &join_name()));
+        let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &join_name()));
         say(&mut connect(cluster.address()), &hello);
         cluster.metric("joins_ended_total_unavailable") > 0
     });
@@ -40,7 +40,7 @@ fn accept(service: &UnixListener) -> UnixStream {
 
 /// A hello for the server name, and the TLS client that continues the handshake.
 fn worker_hello(cluster: &Cluster, leaf: &Leaf, name: &str) -> (ClientConnection, Hello) {
-    let (client, hello) = first_words(tls::client(&cluster.ca.pem, Some(leaf), name));
+    let (client, hello) = with_client_hello(tls::client(&cluster.ca.pem, Some(leaf), name));
     (client, Hello::parse(&hello))
 }
 
@@ -72,7 +72,7 @@ fn s29_a_hello_in_any_number_of_packets_and_records_reaches_the_server() {
         let (mut client, hello) = worker_hello(&cluster, &leaf, &server_name());
         let mut stream = connect(cluster.address());
         dribble(&mut stream, &hello.in_records(of_record), of_packet);
-        tls::shake(&mut client, &mut stream).unwrap();
+        tls::finish_handshake(&mut client, &mut stream).unwrap();
         cluster.wait_metric("connections_opened_total", opened);
     }
     assert_eq!(cluster.metric("handshakes_failed_total"), 0);
@@ -98,7 +98,7 @@ fn s29_the_server_name_ignores_case_and_a_trailing_dot() {
 #[test]
 fn s29_bytes_for_the_join_name_arrive_unchanged() {
     let (cluster, service) = with_enrollment();
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &join_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &join_name()));
     let hello = Hello::parse(&hello);
     for (of_record, of_packet) in [(16_384, 16_384), (33, 7), (1, 1)] {
         let mut stream = connect(cluster.address());
@@ -128,7 +128,7 @@ fn s29_bytes_for_the_join_name_arrive_unchanged() {
 fn s29_any_other_name_is_refused_by_an_alert() {
     let cluster = Cluster::start();
     cluster.enrol();
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &server_name()));
     let hello = Hello::parse(&hello);
     let server = server_name();
     for name in [
@@ -150,7 +150,7 @@ fn s29_any_other_name_is_refused_by_an_alert() {
     let mut silent = hello.clone();
     silent.extensions.retain(|(kind, _)| *kind != SERVER_NAME);
     assert_eq!(refused(&cluster, "server_name", &silent.record()), UNRECOGNIZED);
-    let (_, by_address) = first_words(tls::client(&cluster.ca.pem, None, "127.0.0.1"));
+    let (_, by_address) = with_client_hello(tls::client(&cluster.ca.pem, None, "127.0.0.1"));
     assert_eq!(refused(&cluster, "server_name", &by_address), UNRECOGNIZED);
 }
 
@@ -158,7 +158,7 @@ fn s29_any_other_name_is_refused_by_an_alert() {
 fn s29_a_malformed_server_name_is_refused() {
     let cluster = Cluster::start();
     cluster.enrol();
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &server_name()));
     let hello = Hello::parse(&hello);
     let server = server_name();
     let long = format!("server.{}.zlayer.internal", "a".repeat(300));
@@ -197,7 +197,7 @@ fn s29_a_malformed_server_name_is_refused() {
 fn s29_input_that_is_not_a_client_hello_is_refused() {
     let cluster = Cluster::start();
     cluster.enrol();
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &server_name()));
     let mut other_message = hello.clone();
     other_message[5] = 2;
     let mut other_record = hello.clone();
@@ -224,7 +224,7 @@ fn s29_input_that_is_not_a_client_hello_is_refused() {
 #[test]
 fn s29_a_truncated_hello_is_not_a_server_error() {
     let cluster = Cluster::start();
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &server_name()));
     for length in [0, 1, 5, 9, hello.len() - 1] {
         let before = cluster.metric("handshakes_failed_total_closed");
         connect(cluster.address()).write_all(&hello[..length]).unwrap();
@@ -236,7 +236,7 @@ fn s29_a_truncated_hello_is_not_a_server_error() {
 fn s29_an_oversized_hello_is_refused() {
     let cluster = Cluster::start();
     cluster.enrol();
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &server_name()));
     let hello = Hello::parse(&hello);
     // Valid but oversized hellos: first in ordinary records, then with one record per byte.
     let mut padded = hello.clone();
@@ -262,7 +262,7 @@ fn s29_an_oversized_hello_is_refused() {
 #[test]
 fn s29_a_hello_without_tls_1_3_reaches_neither_name() {
     let (cluster, service) = with_enrollment();
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &join_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &join_name()));
     let mut hello = Hello::parse(&hello);
     hello.suites.retain(|suite| suite[0] != 0x13);
     hello.suites.push([0xc0, 0x2b]);
@@ -273,7 +273,7 @@ fn s29_a_hello_without_tls_1_3_reaches_neither_name() {
     let old = tls::config_of(&cluster.ca.pem, None, &[&rustls::version::TLS12]);
     let name = server_name().try_into().unwrap();
     let client = ClientConnection::new(old.into(), name).unwrap();
-    let answer = say(&mut connect(cluster.address()), &first_words(client).1);
+    let answer = say(&mut connect(cluster.address()), &with_client_hello(client).1);
     cluster.wait_metric("handshakes_failed_total_tls", 1);
     assert_eq!(answer, PROTOCOL_VERSION);
     assert_eq!(cluster.metric("join_connections_total"), joins);
@@ -286,7 +286,7 @@ fn s19_a_slow_hello_times_out() {
     // The timeout lets the first bytes arrive even on a busy machine. Without them, the failure
     // would be counted under another reason.
     let cluster = Cluster::limited(|limits| limits.handshake_timeout_ms = 1_500);
-    let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
+    let (_, hello) = with_client_hello(tls::client(&cluster.ca.pem, None, &server_name()));
     // Send nothing, then a part of the hello, then the hello without the rest of the handshake.
     for (length, why) in [(0, "no_request"), (40, "timeout"), (hello.len(), "timeout")] {
         let counter = format!("handshakes_failed_total_{why}");

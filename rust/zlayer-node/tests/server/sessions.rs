@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 const TIMEOUT_MS: u64 = 2_000;
 
 /// Send beats until the server ends the session; return its status.
-async fn beat_on(session: &mut Session) -> SessionRefusal {
+async fn beat_until_refused(session: &mut Session) -> SessionRefusal {
     loop {
         match session.beat().await {
             Ok(_) => tokio::time::sleep(PAUSE).await,
@@ -93,12 +93,12 @@ async fn a_departure_is_acknowledged_once_it_is_committed() {
     let (worker, mut session) = Worker::join(&cluster, &leaf).await;
     session.leave().await.unwrap();
     assert_eq!(cluster.show(id)["state"], "Left", "the answer came first");
-    cluster.wait_story(id, &["joined", "left"]);
+    cluster.wait_event_kinds(id, &["joined", "left"]);
     let ended = session.next().await.unwrap_err();
     assert_eq!(ended.code(), tonic::Code::Ok, "{ended:?}");
     drop(worker);
     cluster.wait_metric("connections_closed_total", 1);
-    cluster.wait_story(id, &["joined", "left"]);
+    cluster.wait_event_kinds(id, &["joined", "left"]);
     assert_eq!(cluster.metric("leases"), 0);
 }
 
@@ -138,7 +138,7 @@ async fn a_lost_connection_makes_the_node_suspect_while_its_lease_lasts() {
     // The same worker process reconnects.
     let _joined = Worker::join(&cluster, &leaf).await;
     cluster.wait_state(id, "Ready");
-    cluster.wait_story(id, &["joined", "suspect", "recovered"]);
+    cluster.wait_event_kinds(id, &["joined", "suspect", "recovered"]);
 }
 
 async fn a_silent_worker_is_unreachable_once_its_lease_has_ended_and_recovers_on_the_same_stream() {
@@ -159,7 +159,7 @@ async fn a_silent_worker_is_unreachable_once_its_lease_has_ended_and_recovers_on
     assert_eq!(cluster.show(id)["connected"], false);
     session.beat().await.unwrap();
     cluster.wait_state(id, "Ready");
-    cluster.wait_story(id, &["joined", "unreachable", "recovered"]);
+    cluster.wait_event_kinds(id, &["joined", "unreachable", "recovered"]);
 }
 
 async fn another_process_with_the_same_identity_is_reported_and_the_older_session_closed() {
@@ -178,7 +178,7 @@ async fn another_process_with_the_same_identity_is_reported_and_the_older_sessio
     new.beat().await.unwrap();
     cluster.wait_metric("duplicate_sessions_total", 1);
     cluster.wait("the new process is recorded", |c| c.show(id)["incarnation"] == "8");
-    cluster.wait_story(id, &["joined", "joined"]);
+    cluster.wait_event_kinds(id, &["joined", "joined"]);
     assert_eq!(cluster.show(id)["state"], "Ready");
 }
 
@@ -191,7 +191,7 @@ async fn a_reconnecting_process_replaces_its_session_silently() {
     // The old session can no longer renew the lease, and its next heartbeat is refused.
     assert_eq!(refusal(&old.beat().await.unwrap_err()), SessionRefusal::Replaced);
     new.beat().await.unwrap();
-    cluster.wait_story(id, &["joined"]);
+    cluster.wait_event_kinds(id, &["joined"]);
     assert_eq!(cluster.metric("sessions_replaced_total"), 1);
     assert_eq!(cluster.metric("duplicate_sessions_total"), 0);
     assert_eq!(cluster.metric("connected_workers"), 1);
@@ -205,7 +205,7 @@ async fn a_late_report_on_an_older_stream_is_refused() {
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
     assert_eq!(refusal(&slow.ask(hello(7)).await.unwrap_err()), SessionRefusal::Replaced);
     session.beat().await.unwrap();
-    cluster.wait_story(id, &["joined"]);
+    cluster.wait_event_kinds(id, &["joined"]);
 }
 
 async fn a_connection_beyond_the_nodes_limit_closes_its_oldest() {
@@ -238,7 +238,7 @@ async fn a_connection_at_its_maximum_age_is_replaced_without_making_the_node_sus
     for opened in 2..=4 {
         let mut watch = worker.watch(0).await.unwrap();
         watch.message().await.unwrap();
-        assert_eq!(beat_on(&mut session).await, SessionRefusal::Aged);
+        assert_eq!(beat_until_refused(&mut session).await, SessionRefusal::Aged);
         let ended = soon("the watch", watch.message()).await.unwrap_err();
         assert_eq!(refusal(&ended), SessionRefusal::Aged);
         assert_eq!(cluster.show(id)["state"], "Ready", "before it is back");
@@ -247,7 +247,7 @@ async fn a_connection_at_its_maximum_age_is_replaced_without_making_the_node_sus
         cluster.wait_metric("connections_closed_total", opened - 1);
     }
     session.beat().await.unwrap();
-    cluster.wait_story(id, &["joined"]);
+    cluster.wait_event_kinds(id, &["joined"]);
     assert_eq!(cluster.metric("suspects_total"), 0);
 }
 
@@ -257,7 +257,7 @@ async fn a_worker_that_does_not_come_back_after_a_hand_over_is_suspect() {
     let dialled = Instant::now();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
     assert_eq!(refusal(&session.next().await.unwrap_err()), SessionRefusal::Aged);
-    cluster.wait_story(id, &["joined", "suspect"]);
+    cluster.wait_event_kinds(id, &["joined", "suspect"]);
     assert_eq!(cluster.show(id)["state"], "Suspect");
     // With jitter, a connection lives up to 10 % longer than its maximum age.
     let least = Duration::from_millis(TIMEOUT_MS * 11 / 10) + Duration::from_secs(1);
@@ -278,7 +278,7 @@ async fn s12_a_removed_node_loses_its_streams_within_5_s_and_cannot_reconnect() 
     let idle = Worker::dial(&cluster, &leaf).await.unwrap();
     // A client is done with the handshake before the server is.
     cluster.wait_metric("connections_opened_total", 4);
-    cluster.wait_story(id, &["joined"]); // The answer to a hello does not wait for the log.
+    cluster.wait_event_kinds(id, &["joined"]); // The answer to a hello does not wait for the log.
     cluster.remove(id);
     assert_eq!(refusal(&session.next().await.unwrap_err()), SessionRefusal::Removed);
     for mut watch in watches {
@@ -295,7 +295,7 @@ async fn s12_a_removed_node_loses_its_streams_within_5_s_and_cannot_reconnect() 
     assert_eq!(again.refused().await, SessionRefusal::Removed);
     other.beat().await.unwrap();
     assert!(cluster.node.node_json(id).is_none());
-    cluster.wait_story(id, &["joined", "removed"]);
+    cluster.wait_event_kinds(id, &["joined", "removed"]);
     assert_eq!((cluster.metric("nodes"), cluster.metric("leases")), (1, 1));
 }
 

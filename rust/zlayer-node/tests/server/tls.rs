@@ -56,7 +56,7 @@ pub(crate) fn client(ca: &str, leaf: Option<&Leaf>, name: &str) -> ClientConnect
 }
 
 /// A TLS client and its `ClientHello`.
-pub(crate) fn first_words(mut client: ClientConnection) -> (ClientConnection, Vec<u8>) {
+pub(crate) fn with_client_hello(mut client: ClientConnection) -> (ClientConnection, Vec<u8>) {
     let mut hello = Vec::new();
     client.write_tls(&mut hello).unwrap();
     (client, hello)
@@ -99,7 +99,10 @@ pub(crate) fn answer(stream: &mut impl Read) -> Vec<u8> {
 }
 
 /// Finish the client's part of the handshake after its hello was sent.
-pub(crate) fn shake(client: &mut ClientConnection, stream: &mut TcpStream) -> io::Result<()> {
+pub(crate) fn finish_handshake(
+    client: &mut ClientConnection,
+    stream: &mut TcpStream,
+) -> io::Result<()> {
     while client.is_handshaking() || client.wants_write() {
         client.complete_io(stream)?;
     }
@@ -113,6 +116,6 @@ pub(crate) fn open(
 ) -> rustls::StreamOwned<ClientConnection, TcpStream> {
     let mut stream = connect(cluster.address());
     let mut client = client(&cluster.ca.pem, Some(leaf), &server_name());
-    shake(&mut client, &mut stream).unwrap();
+    finish_handshake(&mut client, &mut stream).unwrap();
     rustls::StreamOwned::new(client, stream)
 }

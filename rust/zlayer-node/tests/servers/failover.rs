@@ -79,7 +79,7 @@ fn the_leaders_death_makes_no_worker_of_another_server_suspect() {
     crew.wait_connected(&fleet);
     let leader = fleet.leader();
     for (node, at, worker) in &crew.workers {
-        let story = fleet.story(leader, *node);
+        let story = fleet.event_kinds(leader, *node);
         assert!(!story.contains(&"unreachable".to_owned()), "{node}: {story:?}");
         if *at != dead {
             assert!(!story.contains(&"suspect".to_owned()), "{node} of {at}: {story:?}");
@@ -125,7 +125,7 @@ fn a_graceful_stop_of_the_leader_avoids_the_election_timeout() {
     let leader = fleet.leader();
     for (node, at, worker) in &crew.workers {
         fleet.pass_until("Ready", || fleet.state(leader, *node) == "Ready");
-        let story = fleet.story(leader, *node);
+        let story = fleet.event_kinds(leader, *node);
         assert!(!story.contains(&"unreachable".to_owned()), "{node}: {story:?}");
         assert!(!story.contains(&"suspect".to_owned()), "{node} of {at}: {story:?}");
         assert_eq!(session(worker)["lapses"], 0, "{node}");
@@ -144,7 +144,7 @@ fn the_workers_of_a_dead_follower_move_to_other_servers() {
         crew.workers.iter().all(|(node, ..)| fleet.state(leader, *node) == "Ready")
     });
     for (node, at, _) in &crew.workers {
-        let story = fleet.story(leader, *node);
+        let story = fleet.event_kinds(leader, *node);
         assert!(!story.contains(&"unreachable".to_owned()), "{node}: {story:?}");
         assert!(*at == dead || !story.contains(&"suspect".to_owned()), "{node}: {story:?}");
     }
@@ -187,7 +187,7 @@ fn alone(fleet: &mut Fleet, alone: usize) {
     fleet.pass_until("served again", || session(&worker)["state"] == "connected");
     let leader = fleet.leader();
     fleet.pass_until("Ready", || fleet.state(leader, node) == "Ready");
-    assert!(!fleet.story(leader, node).contains(&"unreachable".to_owned()));
+    assert!(!fleet.event_kinds(leader, node).contains(&"unreachable".to_owned()));
     worker.stop();
 }
 

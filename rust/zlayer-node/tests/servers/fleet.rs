@@ -468,7 +468,7 @@ impl Fleet {
     }
 
     /// Kinds of a node's events after its enrolment, as this server knows them.
-    pub(crate) fn story(&self, at: usize, id: NodeId) -> Vec<String> {
+    pub(crate) fn event_kinds(&self, at: usize, id: NodeId) -> Vec<String> {
         let page = json(&self.server(at).events_json(&EventsQuery::all()));
         let of_node = page["items"].as_array().unwrap().iter().filter(|e| e["node_id"] == id);
         of_node.skip(1).map(|event| event["kind"].as_str().unwrap().to_owned()).collect()

@@ -55,7 +55,7 @@ fn workers_of_a_server_that_the_leader_cannot_reach_go_to_another() {
     let leader = fleet.leader();
     assert_ne!(leader, cut_off);
     fleet.pass_until("Ready", || fleet.state(leader, node) == "Ready");
-    assert!(!fleet.story(leader, node).contains(&"unreachable".to_owned()));
+    assert!(!fleet.event_kinds(leader, node).contains(&"unreachable".to_owned()));
     assert_eq!(session(&worker)["lapses"], 0);
     assert_eq!(fleet.metric(cut_off, "transitions_total"), 0);
     proxies[cut_off].cut(false);
@@ -69,7 +69,7 @@ fn a_full_partition_stops_all_decisions_until_it_heals() {
     let old = fleet.leader();
     let (node, worker) = worker(&mut fleet, old);
     fleet.pass_until("Ready everywhere", || fleet.up().all(|at| fleet.state(at, node) == "Ready"));
-    let before = fleet.story(old, node);
+    let before = fleet.event_kinds(old, node);
     for proxy in &proxies {
         proxy.cut(true);
     }
@@ -78,7 +78,7 @@ fn a_full_partition_stops_all_decisions_until_it_heals() {
         session(&worker)["lease_remaining_ms"].as_u64() == Some(0)
     });
     for at in fleet.up() {
-        assert_eq!(fleet.story(at, node), before, "nothing was decided at {at}");
+        assert_eq!(fleet.event_kinds(at, node), before, "nothing was decided at {at}");
     }
     for proxy in &proxies {
         proxy.cut(false);
@@ -86,7 +86,7 @@ fn a_full_partition_stops_all_decisions_until_it_heals() {
     fleet.pass_until("served again", || session(&worker)["state"] == "connected");
     let leader = fleet.leader();
     fleet.pass_until("Ready", || fleet.state(leader, node) == "Ready");
-    assert!(!fleet.story(leader, node).contains(&"unreachable".to_owned()));
+    assert!(!fleet.event_kinds(leader, node).contains(&"unreachable".to_owned()));
     fleet.token();
 }
 

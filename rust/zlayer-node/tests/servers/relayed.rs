@@ -35,7 +35,7 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
         assert!(shown()["address"].as_str().unwrap().starts_with("127.0.0.1:"));
         assert!(worker.leave(Duration::from_secs(10)), "the goodbye is answered, at {at}");
         until("Left everywhere", || (0..3).all(|at| fleet.state(at, node) == "Left"));
-        assert!(!fleet.story(leader, node).contains(&"suspect".to_owned()));
+        assert!(!fleet.event_kinds(leader, node).contains(&"suspect".to_owned()));
     }
 }
 

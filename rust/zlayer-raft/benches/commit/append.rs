@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use zlayer_wal::{LogDir, LogOwner, RealFs, Wal, WalLimits};
 
-use crate::rate::{Rate, Seen};
+use crate::rate::{Rate, Samples};
 
 /// Length of a record, bytes.
 pub(crate) const RECORD: usize = 200;
@@ -54,7 +54,7 @@ struct Ratio {
 }
 
 impl Ratio {
-    fn of(ours: &Turns, raw: &Turns) -> Self {
+    fn of(ours: &Series, raw: &Series) -> Self {
         let pairs = ours.per_second.iter().zip(&raw.per_second);
         let mut all: Vec<f64> = pairs.map(|(a, b)| (a / b * 100.0).round() / 100.0).collect();
         all.sort_unstable_by(f64::total_cmp);
@@ -63,52 +63,52 @@ impl Ratio {
 }
 
 /// One variant of writing, and its measurements from all rounds.
-struct Turns {
+struct Series {
     in_flight: usize,
-    subject: Subject,
+    variant: Variant,
     per_second: Vec<f64>,
-    seen: Seen,
+    samples: Samples,
 }
 
-enum Subject {
+enum Variant {
     Raw { file: File, offset: u64, is_prepared: bool },
     Wal(Arc<Wal>),
     Awaited(Arc<Wal>),
 }
 
-impl Turns {
-    fn new(in_flight: usize, subject: Subject) -> Self {
-        Self { in_flight, subject, per_second: Vec::new(), seen: Seen::default() }
+impl Series {
+    fn new(in_flight: usize, variant: Variant) -> Self {
+        Self { in_flight, variant, per_second: Vec::new(), samples: Samples::default() }
     }
 
     fn take(&mut self, time: Duration) {
-        let seen = match &mut self.subject {
-            Subject::Raw { file, offset, is_prepared } => {
+        let samples = match &mut self.variant {
+            Variant::Raw { file, offset, is_prepared } => {
                 if *is_prepared {
                     *offset = 0;
                 }
-                Seen::of(|| raw(file, offset, time))
+                Samples::of(|| time_raw_writes(file, offset, time))
             }
-            Subject::Wal(wal) => Seen::of(|| appends(wal, self.in_flight, time)),
-            Subject::Awaited(wal) => Seen::of(|| awaited(wal, time)),
+            Variant::Wal(wal) => Samples::of(|| time_pipelined_appends(wal, self.in_flight, time)),
+            Variant::Awaited(wal) => Samples::of(|| time_blocking_appends(wal, time)),
         };
-        if let Subject::Wal(wal) | Subject::Awaited(wal) = &self.subject {
+        if let Variant::Wal(wal) | Variant::Awaited(wal) = &self.variant {
             // Purge the log and wait for that, so that its I/O does not affect the next
             // measurement.
             let last = append_and_wait(wal);
             wal.purge(last - 1);
             append_and_wait(wal);
         }
-        self.per_second.push(seen.per_second());
-        self.seen.add(seen);
+        self.per_second.push(samples.per_second());
+        self.samples.add(samples);
     }
 
     fn rate(self) -> Rate {
-        self.seen.rate(self.in_flight)
+        self.samples.rate(self.in_flight)
     }
 }
 
-fn raw_file(dir: &Path, is_prepared: bool) -> Subject {
+fn raw_file(dir: &Path, is_prepared: bool) -> Variant {
     let path = dir.join(if is_prepared { "raw-prepared" } else { "raw-growing" });
     let file = OpenOptions::new().write(true).create_new(true).open(path).unwrap();
     if is_prepared {
@@ -118,17 +118,17 @@ fn raw_file(dir: &Path, is_prepared: bool) -> Subject {
         }
     }
     file.sync_all().unwrap();
-    Subject::Raw { file, offset: 0, is_prepared }
+    Variant::Raw { file, offset: 0, is_prepared }
 }
 
-fn raw(file: &File, offset: &mut u64, time: Duration) -> Vec<u64> {
+fn time_raw_writes(file: &File, offset: &mut u64, time: Duration) -> Vec<u64> {
     let began = Instant::now();
     let mut us = Vec::new();
     while began.elapsed() < time {
-        let one = Instant::now();
+        let started = Instant::now();
         file.write_all_at(&[7; RECORD], *offset).unwrap();
         file.sync_data().unwrap();
-        us.push(one.elapsed().as_micros() as u64);
+        us.push(started.elapsed().as_micros() as u64);
         *offset += RECORD as u64;
     }
     us
@@ -155,7 +155,7 @@ fn append(wal: &Arc<Wal>, stop: &Arc<AtomicBool>, us: &Arc<Mutex<Vec<u64>>>) {
     wal.append(vec![7; RECORD], done).unwrap();
 }
 
-fn appends(wal: &Arc<Wal>, in_flight: usize, time: Duration) -> Vec<u64> {
+fn time_pipelined_appends(wal: &Arc<Wal>, in_flight: usize, time: Duration) -> Vec<u64> {
     let (stop, us) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<u64>>>::default());
     for _ in 0..in_flight {
         append(wal, &stop, &us);
@@ -167,13 +167,13 @@ fn appends(wal: &Arc<Wal>, in_flight: usize, time: Duration) -> Vec<u64> {
     std::mem::take(&mut *us.lock().unwrap())
 }
 
-fn awaited(wal: &Wal, time: Duration) -> Vec<u64> {
+fn time_blocking_appends(wal: &Wal, time: Duration) -> Vec<u64> {
     let began = Instant::now();
     let mut us = Vec::new();
     while began.elapsed() < time {
-        let one = Instant::now();
+        let started = Instant::now();
         append_and_wait(wal);
-        us.push(one.elapsed().as_micros() as u64);
+        us.push(started.elapsed().as_micros() as u64);
     }
     us
 }
@@ -188,12 +188,12 @@ fn append_and_wait(wal: &Wal) -> u64 {
 /// Measures each variant for a total of `time`.
 pub(crate) fn measure(dir: &Path, time: Duration) -> Appends {
     let mut all = vec![
-        Turns::new(1, raw_file(dir, false)),
-        Turns::new(1, raw_file(dir, true)),
-        Turns::new(1, Subject::Awaited(open(dir, "wal-awaited"))),
+        Series::new(1, raw_file(dir, false)),
+        Series::new(1, raw_file(dir, true)),
+        Series::new(1, Variant::Awaited(open(dir, "wal-awaited"))),
     ];
     all.extend(
-        DEPTHS.map(|depth| Turns::new(depth, Subject::Wal(open(dir, &format!("wal-{depth}"))))),
+        DEPTHS.map(|depth| Series::new(depth, Variant::Wal(open(dir, &format!("wal-{depth}"))))),
     );
     let count = all.len();
     for round in 0..ROUNDS {
@@ -205,7 +205,7 @@ pub(crate) fn measure(dir: &Path, time: Duration) -> Appends {
     let (of_growing, of_prepared) = (Ratio::of(&wal[0], growing), Ratio::of(&wal[0], prepared));
     let awaited_of = [Ratio::of(awaited, growing), Ratio::of(awaited, prepared)];
     let depths = wal.iter().map(|turns| Ratio::of(turns, prepared)).collect();
-    let mut rates = all.into_iter().map(Turns::rate);
+    let mut rates = all.into_iter().map(Series::rate);
     let mut next = || rates.next().unwrap();
     let [raw_growing, raw_prepared, wal_awaited] = [next(), next(), next()];
     let [wal_awaited_of_raw_growing, wal_awaited_of_raw_prepared] = awaited_of;

@@ -31,7 +31,7 @@ use zlayer_raft::{
 };
 
 use crate::append::{Appends, RECORD};
-use crate::rate::{Rate, Seen};
+use crate::rate::{Rate, Samples};
 
 /// Length of a command's text in bytes, which makes a record of about 200 bytes.
 const TEXT: usize = 128;
@@ -118,9 +118,9 @@ fn commits(runtime: &Runtime, log: &Arc<dyn ControlLog>, time: Duration, clients
             runtime.spawn(async move {
                 let mut us = Vec::new();
                 while began.elapsed() < time {
-                    let one = Instant::now();
+                    let started = Instant::now();
                     log.propose(command()).await.unwrap();
-                    us.push(one.elapsed().as_micros() as u64);
+                    us.push(started.elapsed().as_micros() as u64);
                 }
                 us
             })
@@ -134,7 +134,7 @@ fn commits(runtime: &Runtime, log: &Arc<dyn ControlLog>, time: Duration, clients
             all
         })
     };
-    Seen::of(work).rate(clients)
+    Samples::of(work).rate(clients)
 }
 
 struct Cluster {

@@ -16,14 +16,14 @@ pub(crate) struct Rate {
 
 /// The latencies, elapsed time and CPU time of one or more measurements.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct Samples {
     /// Time of each operation, microseconds.
     us: Vec<u64>,
     took: Duration,
     cpu_us: f64,
 }
 
-impl Seen {
+impl Samples {
     /// Measures `work`, which returns the time of each operation in microseconds.
     pub(crate) fn of(work: impl FnOnce() -> Vec<u64>) -> Self {
         let (began, cpu) = (Instant::now(), cpu_us());

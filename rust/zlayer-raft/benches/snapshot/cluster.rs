@@ -13,7 +13,7 @@ use zlayer_raft::{
 
 use crate::phases::{Phase, Phases};
 
-pub(crate) const LOOK: Duration = Duration::from_millis(2);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(crate) struct Cluster {
     network: Arc<MemoryNetwork>,
@@ -23,14 +23,14 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts server 1 as a single-server cluster.
-    pub(crate) fn of_one(runtime: &Runtime, dir: &Path) -> Self {
+    pub(crate) fn single_server(runtime: &Runtime, dir: &Path) -> Self {
         let (network, dir) = (Arc::default(), dir.to_owned());
         let mut cluster = Self { network, dir, servers: BTreeMap::new() };
         let first = cluster.start(1);
         let all = [(1, ("server-1".to_owned(), String::new()))].into();
         runtime.block_on(first.form(all)).unwrap();
         while first.leadership().borrow().own.is_none() {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         cluster
     }
@@ -65,18 +65,23 @@ impl Cluster {
             let mut servers = self.servers.values();
             match servers.find(|server| server.leadership().borrow().own.is_some()) {
                 Some(leader) => return Arc::clone(leader),
-                None => std::thread::sleep(LOOK),
+                None => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
 
     /// Adds a new server and waits until it has caught up.
     pub(crate) fn add(&mut self, runtime: &Runtime, id: u64) {
-        self.add_watched(runtime, id, &mut Phases::begin());
+        self.add_and_record_phases(runtime, id, &mut Phases::begin());
     }
 
     /// Adds a new server, and records in `phases` when its snapshot is being sent and installed.
-    pub(crate) fn add_watched(&mut self, runtime: &Runtime, id: u64, phases: &mut Phases) {
+    pub(crate) fn add_and_record_phases(
+        &mut self,
+        runtime: &Runtime,
+        id: u64,
+        phases: &mut Phases,
+    ) {
         let server = self.start(id);
         let pieces =
             self.newest_snapshot_bytes(1).div_ceil(ReplicatedLimits::default().piece_bytes as u64);
@@ -98,7 +103,7 @@ impl Cluster {
     /// Waits until no server saves a snapshot.
     pub(crate) fn wait_until_idle(&self) {
         while self.servers.values().any(|server| server.health().is_saving) {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

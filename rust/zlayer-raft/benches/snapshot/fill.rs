@@ -23,7 +23,7 @@ const VALUE_BYTES: u64 = 4 << 10;
 const NODE_BYTES: u64 = 600;
 
 /// Time between two attempts of one command.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Commands in flight.
 const IN_FLIGHT: usize = 256;
@@ -56,7 +56,7 @@ fn propose_all(runtime: &Runtime, log: &Arc<Replicated>, commands: impl Iterator
                 loop {
                     match log.propose(command.clone()).await {
                         // The log is growing faster than snapshots can be saved.
-                        Err(ProposeError::LogFull { .. }) => sleep(AGAIN).await,
+                        Err(ProposeError::LogFull { .. }) => sleep(RETRY_INTERVAL).await,
                         answer => return answer,
                     }
                 }

@@ -38,14 +38,14 @@ pub(crate) struct Load {
 }
 
 /// The benchmark fails if a commit is not acknowledged within this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time between two attempts of one commit.
-const AGAIN: Duration = Duration::from_millis(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Writes a value through the current leader, and retries until the write is acknowledged.
 async fn put_one(servers: &[Arc<Replicated>], due: Instant, key: String, bytes: usize) -> Commit {
-    while due.elapsed() < PATIENCE {
+    while due.elapsed() < COMMIT_TIMEOUT {
         let leader = servers.iter().find(|server| server.leadership().borrow().own.is_some());
         if let Some(leader) = leader {
             let value = Value(vec![b'v'; bytes]);
@@ -54,9 +54,9 @@ async fn put_one(servers: &[Arc<Replicated>], due: Instant, key: String, bytes: 
                 return Commit { due, answered: Instant::now() };
             }
         }
-        sleep(AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
     }
-    panic!("a commit took longer than {PATIENCE:?}");
+    panic!("a commit took longer than {COMMIT_TIMEOUT:?}");
 }
 
 /// Puts values at a fixed rate.

@@ -41,7 +41,7 @@ const BEFORE: Duration = Duration::from_secs(10);
 const SETTLE: Duration = Duration::from_secs(5);
 
 /// Target for the highest ratio of a phase's p99 latency to the baseline's.
-const BAR: f64 = 3.0;
+const P99_RATIO_MAX: f64 = 3.0;
 
 #[derive(Debug, Serialize)]
 struct Report {
@@ -113,7 +113,7 @@ fn main() {
     let Settings { dir, mib, saves, adds } = settings();
     let home = tempfile::tempdir_in(dir).unwrap();
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_time().build().unwrap();
-    let mut cluster = Cluster::of_one(&runtime, home.path());
+    let mut cluster = Cluster::single_server(&runtime, home.path());
     let filled = fill::fill(&runtime, &cluster.server(1), mib << 20);
     for id in [2, 3] {
         cluster.add(&runtime, id);
@@ -136,7 +136,7 @@ fn main() {
         phases.note(if cluster.is_saving(&voters) { Phase::Saving } else { Phase::Before });
     }
     for id in 4..4 + adds {
-        cluster.add_watched(&runtime, id, &mut phases);
+        cluster.add_and_record_phases(&runtime, id, &mut phases);
     }
     let commits = load.end(&runtime);
     let (saves, elections) =
@@ -160,7 +160,7 @@ fn main() {
         elections,
         saves,
         adds,
-        holds: elections == 0 && measured.iter().all(|phase| phase.p99_to_before <= BAR),
+        holds: elections == 0 && measured.iter().all(|phase| phase.p99_to_before <= P99_RATIO_MAX),
         phases: measured.into(),
     };
     println!("{}", serde_json::to_string(&report).unwrap());

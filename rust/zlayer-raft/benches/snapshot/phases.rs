@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-use crate::cluster::LOOK;
+use crate::cluster::POLL_INTERVAL;
 use crate::load::Commit;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -53,7 +53,7 @@ impl Phases {
 
     /// Waits for a moment, and notes that the time since the last call belongs to a phase.
     pub(crate) fn note(&mut self, phase: Phase) {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
         let (began, ended) = (self.at, Instant::now());
         self.at = ended;
         match self.spans.last_mut().filter(|last| last.phase == phase && last.ended == began) {

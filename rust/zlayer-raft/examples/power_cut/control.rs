@@ -11,7 +11,7 @@ use zlayer_raft::{
     SingleVoter, Timers,
 };
 
-use super::{Task, command, number_of, say};
+use super::{Settings, command, parse_and_verify, print_line};
 
 const CLUSTER: &str = "zl-power";
 
@@ -24,21 +24,21 @@ const KEYS: u64 = 64;
 /// An open log, and the future to await before it can lead.
 type Opened = io::Result<(Arc<dyn ControlLog>, Option<ChangeFuture>)>;
 
-pub(crate) fn single_voter(task: &Task) -> Opened {
+pub(crate) fn single_voter(settings: &Settings) -> Opened {
     let options = LogOptions {
-        dir: task.dir.clone(),
+        dir: settings.dir.clone(),
         cluster_id: CLUSTER.into(),
         node_id: 1,
         snapshot_bytes: SNAPSHOT_BYTES,
     };
-    let log = SingleVoter::open_on(options, task.environment()).map_err(io::Error::other)?;
+    let log = SingleVoter::open_on(options, settings.environment()).map_err(io::Error::other)?;
     Ok((Arc::new(log), None))
 }
 
 /// Opens a cluster with one server.
-pub(crate) fn replicated(task: &Task) -> Opened {
+pub(crate) fn replicated(settings: &Settings) -> Opened {
     let options = ReplicatedOptions {
-        dir: task.dir.clone(),
+        dir: settings.dir.clone(),
         cluster_id: CLUSTER.into(),
         node_id: 1,
         raft_addr: "server-1".into(),
@@ -48,48 +48,48 @@ pub(crate) fn replicated(task: &Task) -> Opened {
         limits: ReplicatedLimits::default(),
     };
     let network = Arc::<MemoryNetwork>::default();
-    let server = Replicated::open_on(options, network.transport(1), task.environment());
+    let server = Replicated::open_on(options, network.transport(1), settings.environment());
     let server = server.map_err(io::Error::other)?;
     let all = BTreeMap::from([(1, ("server-1".into(), String::new()))]);
     let formed = server.members().voters.is_empty().then(|| server.form(all));
     Ok((Arc::new(server), formed))
 }
 
-pub(crate) async fn run(task: &Task, open: fn(&Task) -> Opened) -> io::Result<()> {
-    let (log, formed) = open(task)?;
+pub(crate) async fn run(settings: &Settings, open: fn(&Settings) -> Opened) -> io::Result<()> {
+    let (log, formed) = open(settings)?;
     if let Some(formed) = formed {
         formed.await.map_err(io::Error::other)?;
     }
-    let term = lead(&*log).await?;
+    let term = wait_for_leadership(&*log).await?;
     // Wait until every committed entry has been applied.
     log.read_barrier().await.map_err(io::Error::other)?;
-    say(&format!("found {term}"));
+    print_line(&format!("found {term}"));
     log.state().with_state(|state| {
         state.check_invariants();
         for record in state.values("", "") {
-            let (number, life) = number_of(&record.key, &record.value);
+            let (number, life) = parse_and_verify(&record.key, &record.value);
             assert_eq!(record.key, key(number), "it is under another key");
-            say(&format!("found {number} {life}"));
+            print_line(&format!("found {number} {life}"));
         }
     });
-    if !task.opened() {
+    if !settings.finish_recovery() {
         log.shutdown();
         return Ok(());
     }
     let mut in_flight = VecDeque::new();
-    for number in task.from.. {
+    for number in settings.from.. {
         // A log that has stopped gets no more commands.
         if let Some(why) = log.health().stopped {
             return Err(io::Error::other(why));
         }
-        say(&format!("+ {number}"));
-        in_flight.push_back((number, log.propose(command(&key(number), number, task.life))));
-        if in_flight.len() < task.in_flight {
+        print_line(&format!("+ {number}"));
+        in_flight.push_back((number, log.propose(command(&key(number), number, settings.life))));
+        if in_flight.len() < settings.in_flight {
             continue;
         }
         let Some((number, proposal)) = in_flight.pop_front() else { continue };
         match proposal.await.map_err(io::Error::other)? {
-            Outcome::Written { .. } => say(&format!("= {number}")),
+            Outcome::Written { .. } => print_line(&format!("= {number}")),
             other => panic!("{other:?}"),
         }
     }
@@ -97,7 +97,7 @@ pub(crate) async fn run(task: &Task, open: fn(&Task) -> Opened) -> io::Result<()
 }
 
 /// Waits until the server leads. Returns the term.
-async fn lead(log: &dyn ControlLog) -> io::Result<u64> {
+async fn wait_for_leadership(log: &dyn ControlLog) -> io::Result<u64> {
     let mut leadership = log.leadership();
     loop {
         let own = leadership.borrow_and_update().own;

@@ -42,7 +42,7 @@ const LIMITS: WalLimits = WalLimits {
 };
 
 /// The command-line arguments.
-pub(crate) struct Task {
+pub(crate) struct Settings {
     pub(crate) dir: PathBuf,
     /// Whether to append to the recovered data until the disk fails.
     writes: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Task {
     pub(crate) unsynced: bool,
 }
 
-impl Task {
+impl Settings {
     pub(crate) fn environment(&self) -> Environment {
         let environment = Environment { limits: LIMITS, ..Environment::default() };
         if self.unsynced {
@@ -69,14 +69,14 @@ impl Task {
 
     /// Prints `open`, which ends the list of recovered data. Returns whether the program should go
     /// on to write.
-    pub(crate) fn opened(&self) -> bool {
-        say("open");
+    pub(crate) fn finish_recovery(&self) -> bool {
+        print_line("open");
         self.writes
     }
 }
 
 /// Prints a line immediately, in a single write.
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_line(line: &str) {
     io::stdout().lock().write_all(format!("{line}\n").as_bytes()).unwrap();
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn command(key: &str, number: u64, life: u64) -> Command {
 }
 
 /// Returns the number and the run of a command that was read back, and checks that it is whole.
-pub(crate) fn number_of(key: &str, value: &Value) -> (u64, u64) {
+pub(crate) fn parse_and_verify(key: &str, value: &Value) -> (u64, u64) {
     let mut words = value.0.split(|byte| *byte == b' ');
     let mut next = || str::from_utf8(words.next().unwrap()).unwrap().parse().unwrap();
     let (number, life) = (next(), next());
@@ -105,26 +105,26 @@ fn main() -> ExitCode {
     let (subject, mode, dir) = (word(), word(), PathBuf::from(word()));
     assert!(["read", "write"].contains(&mode.as_str()), "{mode}: it reads or it writes");
     let writes = mode == "write";
-    let mut task = Task { dir, writes, life: 0, from: 1, in_flight: 1, unsynced: false };
+    let mut settings = Settings { dir, writes, life: 0, from: 1, in_flight: 1, unsynced: false };
     while let Some(arg) = args.next() {
         if arg == "--unsynced" {
-            task.unsynced = true;
+            settings.unsynced = true;
             continue;
         }
         let number: u64 = args.next().and_then(|n| n.parse().ok()).expect("a number");
         match arg.as_str() {
-            "--life" => task.life = number,
-            "--from" => task.from = number,
-            "--in-flight" => task.in_flight = number as usize,
+            "--life" => settings.life = number,
+            "--from" => settings.from = number,
+            "--in-flight" => settings.in_flight = number as usize,
             other => panic!("{other} is not known"),
         }
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let done = match subject.as_str() {
-        "raft-log" => runtime.block_on(raft_log::run(&task)),
-        "single-voter" => runtime.block_on(control::run(&task, control::single_voter)),
-        "replicated" => runtime.block_on(control::run(&task, control::replicated)),
-        "plain" => plain::run(&task),
+        "raft-log" => runtime.block_on(raft_log::run(&settings)),
+        "single-voter" => runtime.block_on(control::run(&settings, control::single_voter)),
+        "replicated" => runtime.block_on(control::run(&settings, control::replicated)),
+        "plain" => plain::run(&settings),
         other => panic!("{other} is not known"),
     };
     match done {

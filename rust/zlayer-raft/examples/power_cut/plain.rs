@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions, read};
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use super::{Task, say};
+use super::{Settings, print_line};
 
 /// Length of a record in bytes. A record consists of its number, repeated eight times.
 const RECORD: usize = 64;
@@ -17,29 +17,29 @@ fn record(number: u64) -> [u8; RECORD] {
     record
 }
 
-pub(crate) fn run(task: &Task) -> io::Result<()> {
-    std::fs::create_dir_all(&task.dir)?;
-    let path = task.dir.join("plain");
+pub(crate) fn run(settings: &Settings) -> io::Result<()> {
+    std::fs::create_dir_all(&settings.dir)?;
+    let path = settings.dir.join("plain");
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).truncate(false).open(&path)?;
-    let sync = || if task.unsynced { Ok(()) } else { file.sync_data() };
-    if !task.unsynced {
+    let sync = || if settings.unsynced { Ok(()) } else { file.sync_data() };
+    if !settings.unsynced {
         file.sync_all()?;
-        File::open(&task.dir)?.sync_all()?;
-        File::open(task.dir.parent().unwrap())?.sync_all()?;
+        File::open(&settings.dir)?.sync_all()?;
+        File::open(settings.dir.parent().unwrap())?.sync_all()?;
     }
     let bytes = read(&path)?;
     let whole = (1..).zip(bytes.chunks(RECORD)).take_while(|(n, part)| record(*n) == **part);
     let found = whole.count() as u64;
-    say(&format!("found {found}"));
-    if !task.opened() {
+    print_line(&format!("found {found}"));
+    if !settings.finish_recovery() {
         return Ok(());
     }
     for number in found + 1.. {
-        say(&format!("+ {number}"));
+        print_line(&format!("+ {number}"));
         file.write_all_at(&record(number), (number - 1) * RECORD as u64)?;
         sync()?;
-        say(&format!("= {number}"));
+        print_line(&format!("= {number}"));
     }
     Ok(())
 }

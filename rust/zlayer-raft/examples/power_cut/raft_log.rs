@@ -7,16 +7,16 @@ use zlayer_core::command::Command;
 use zlayer_raft::LogOptions;
 use zlayer_raft::bare_log::{BareEntry, BareLog, Flushed};
 
-use super::{Task, command, number_of, say};
+use super::{Settings, command, parse_and_verify, print_line};
 
 const KEY: &str = "entry";
 
 /// State of the writer.
-struct Life<'a> {
-    task: &'a Task,
+struct Writer<'a> {
+    settings: &'a Settings,
     log: BareLog,
     /// State of the random numbers that choose the next step.
-    coin: u64,
+    rng_state: u64,
     term: u64,
     purged: u64,
     last: u64,
@@ -31,61 +31,61 @@ struct Life<'a> {
     waiting: VecDeque<(u64, u64, Flushed)>,
 }
 
-pub(crate) async fn run(task: &Task) -> io::Result<()> {
+pub(crate) async fn run(settings: &Settings) -> io::Result<()> {
     let options = LogOptions {
-        dir: task.dir.clone(),
+        dir: settings.dir.clone(),
         cluster_id: "zl-power".into(),
         node_id: 1,
         snapshot_bytes: u64::MAX,
     };
-    let mut log = BareLog::open(options, &task.environment()).map_err(io::Error::other)?;
+    let mut log = BareLog::open(options, &settings.environment()).map_err(io::Error::other)?;
     let (term, purged) = (log.vote().await?, log.purged().await?);
-    say(&format!("found {term} {purged}"));
+    print_line(&format!("found {term} {purged}"));
     let mut last = purged;
     for BareEntry { index, term, command } in log.entries().await? {
         let Command::Put { value, .. } = command else { panic!("{command:?} was never written") };
-        let (number, life) = number_of(KEY, &value);
-        say(&format!("found {index} {term} {number} {life}"));
+        let (number, life) = parse_and_verify(KEY, &value);
+        print_line(&format!("found {index} {term} {number} {life}"));
         last = index;
     }
-    if !task.opened() {
+    if !settings.finish_recovery() {
         log.stop();
         return Ok(());
     }
-    let mut life = Life {
-        task,
+    let mut writer = Writer {
+        settings,
         log,
-        coin: task.life + 1,
+        rng_state: settings.life + 1,
         term,
         purged,
         last,
         // The newest snapshot is not read, so assume that it covers all recovered entries.
         committed: last,
         durable: last,
-        number: task.from,
+        number: settings.from,
         step: 0,
         waiting: VecDeque::new(),
     };
     loop {
-        life.go_on().await?;
+        writer.run_random_step().await?;
     }
 }
 
-impl Life<'_> {
-    fn toss(&mut self, below: u64) -> u64 {
+impl Writer<'_> {
+    fn random_below(&mut self, below: u64) -> u64 {
         // Knuth's multiplier; the upper bits are the most random ones.
-        self.coin = self.coin.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.coin >> 33) % below
+        self.rng_state = self.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.rng_state >> 33) % below
     }
 
     fn begin(&mut self, what: &str) -> u64 {
         self.step += 1;
-        say(&format!("+ {} {what}", self.step));
+        print_line(&format!("+ {} {what}", self.step));
         self.step
     }
 
-    async fn go_on(&mut self) -> io::Result<()> {
-        match self.toss(200) {
+    async fn run_random_step(&mut self) -> io::Result<()> {
+        match self.random_below(200) {
             0..4 => self.vote().await,
             4..8 => self.truncate().await,
             8 => self.snapshot().await,
@@ -97,7 +97,7 @@ impl Life<'_> {
         self.term += 1;
         let step = self.begin(&format!("vote {}", self.term));
         self.log.save_vote(self.term).await?;
-        say(&format!("= {step}"));
+        print_line(&format!("= {step}"));
         Ok(())
     }
 
@@ -106,10 +106,10 @@ impl Life<'_> {
         if room == 0 || self.committed == 0 {
             return Ok(());
         }
-        self.last -= self.toss(room.min(20)) + 1;
+        self.last -= self.random_below(room.min(20)) + 1;
         let step = self.begin(&format!("truncate {}", self.last));
         self.log.truncate_after(self.last).await?;
-        say(&format!("= {step}"));
+        print_line(&format!("= {step}"));
         Ok(())
     }
 
@@ -131,11 +131,11 @@ impl Life<'_> {
     }
 
     async fn append(&mut self) -> io::Result<()> {
-        let (count, term) = (self.toss(3) + 1, self.term);
+        let (count, term) = (self.random_below(3) + 1, self.term);
         let (first, number) = (self.last + 1, self.number);
         let step = self.begin(&format!("append {first} {term} {number} {count}"));
         let entry = |at| {
-            let command = command(KEY, number + at, self.task.life);
+            let command = command(KEY, number + at, self.settings.life);
             BareEntry { index: first + at, term, command }
         };
         let entries = (0..count).map(entry).collect();
@@ -143,12 +143,12 @@ impl Life<'_> {
         self.number += count;
         let flushed = self.log.append(entries).await?;
         self.waiting.push_back((step, self.last, flushed));
-        if self.waiting.len() < self.task.in_flight {
+        if self.waiting.len() < self.settings.in_flight {
             return Ok(());
         }
         if let Some((step, last, flushed)) = self.waiting.pop_front() {
             flushed.await?;
-            say(&format!("= {step}"));
+            print_line(&format!("= {step}"));
             self.durable = last;
         }
         Ok(())

@@ -42,7 +42,7 @@ impl DiskWatch {
         if own_leadership != self.leads.map(|(id, _)| id) {
             self.leads = own_leadership.map(|id| (id, Instant::now()));
         }
-        let writing_for = engine.wal.writing_for();
+        let writing_for = engine.wal.current_write_duration();
         let Some((id, since)) = self.leads.filter(|_| writing_for >= STALL / 2) else {
             self.stall = None;
             return;

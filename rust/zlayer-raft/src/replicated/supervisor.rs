@@ -13,7 +13,7 @@ use openraft::{ChangeMembers, Instant, Precondition, RaftMetrics, ServerState};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use zlayer_core::servers::running_time::confirmed_for;
+use zlayer_core::servers::running_time::leader_lease_remaining;
 
 use crate::leadership::{LeaderId, Leadership};
 use crate::replicated::engine::Engine;
@@ -239,7 +239,9 @@ impl Supervisor {
         self.transitions.log_changes(&self.engine.raft.metrics().borrow_watched(), &now);
         let election_max = self.engine.timers.election_max;
         let age = || quorum_age(&self.engine.raft.metrics().borrow_watched());
-        self.engine.confirmed.update(|| age()?.left(|age| confirmed_for(age, election_max)));
+        self.engine
+            .confirmed
+            .update(|| age()?.left(|age| leader_lease_remaining(age, election_max)));
         self.engine.in_touch.update(|| age()?.left(|age| election_max.checked_sub(age)));
         let leader = now.leader.map(|node| LeaderId { term: now.term, node });
         if leader.is_some() && leader != self.seen {

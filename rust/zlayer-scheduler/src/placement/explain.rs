@@ -98,7 +98,11 @@ impl Fleet {
 
     /// For each node with replicas of a service, return how many of those replicas are in the
     /// node's zone, and how many are on the node itself.
-    pub fn crowding(&self, service: ServiceId, demand: &Demand) -> SortedMap<NodeId, (u32, u32)> {
+    pub fn zone_and_node_replica_counts(
+        &self,
+        service: ServiceId,
+        demand: &Demand,
+    ) -> SortedMap<NodeId, (u32, u32)> {
         let avoid = SortedMap::new();
         let ExplainContext { counts, in_zone, .. } = self.context(service, demand, None, &avoid);
         let of_node = |(index, count): (u32, u32)| {

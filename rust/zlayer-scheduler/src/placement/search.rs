@@ -161,7 +161,7 @@ impl Search<'_> {
     fn begin(&mut self, class: u32, zone: u32) {
         let members = self.classes[class as usize].members.len();
         if members > self.scratch.occupied[class as usize] as usize {
-            self.queue_below(class, zone, LoadTree::ROOT);
+            self.queue_subtree(class, zone, LoadTree::ROOT);
         }
     }
 
@@ -240,12 +240,12 @@ impl Search<'_> {
     /// Queue the subtrees that the last descent skipped.
     fn queue_siblings(&mut self, zone: u32) {
         while let Some((class, place)) = self.scratch.siblings.pop() {
-            self.queue_below(class, zone, place as usize);
+            self.queue_subtree(class, zone, place as usize);
         }
     }
 
     /// Queue members of a class, unless none of them can have room.
-    fn queue_below(&mut self, class: u32, zone: u32, place: usize) {
+    fn queue_subtree(&mut self, class: u32, zone: u32, place: usize) {
         let bound = self.classes[class as usize].tree.bound(place);
         if bound.may_fit(self.demand) {
             let rank = self.rank(class, false, 0, bound);

@@ -79,11 +79,11 @@ impl Fleet {
         let mut succession = Succession::default();
         if outgoing.iter().any(|replica| self.is_in_the_way(service, demand, replica)) {
             self.undo_search(service, demand, &placements);
-            let best = self.try_after(&trial, wanted, Departure::OnDemand);
-            let now = count_as_good(&placements, &best);
+            let best = self.simulate_after_departures(&trial, wanted, Departure::OnDemand);
+            let now = count_equally_good_placements(&placements, &best);
             if now < best.len() {
-                let soon = self.try_after(&trial, wanted, Departure::Soon);
-                succession.soon = count_as_good(&soon, &best).saturating_sub(now);
+                let soon = self.simulate_after_departures(&trial, wanted, Departure::Soon);
+                succession.soon = count_equally_good_placements(&soon, &best).saturating_sub(now);
                 succession.on_demand = best.len() - now - succession.soon;
                 succession.best = best.iter().map(|placement| placement.grant.node).collect();
             }
@@ -116,7 +116,7 @@ impl Fleet {
         gone: &[Outgoing<'_>],
     ) -> usize {
         let trial = Trial { service, demand, avoid, outgoing: gone, homes: &[] };
-        self.try_after(&trial, limit, Departure::Soon).len()
+        self.simulate_after_departures(&trial, limit, Departure::Soon).len()
     }
 
     /// Whether a node lacks the room for one more replica, or has as many as it may.
@@ -134,7 +134,12 @@ impl Fleet {
 
     /// Find where the new replicas would go once all outgoing replicas with a [`Departure`] up to
     /// `latest` have exited. Nothing is granted.
-    fn try_after(&mut self, trial: &Trial<'_>, wanted: u32, latest: Departure) -> Vec<Placement> {
+    fn simulate_after_departures(
+        &mut self,
+        trial: &Trial<'_>,
+        wanted: u32,
+        latest: Departure,
+    ) -> Vec<Placement> {
         let Trial { service, demand, avoid, outgoing, homes } = *trial;
         let (gone, going): (Vec<Outgoing<'_>>, Vec<Outgoing<'_>>) =
             outgoing.iter().partition(|replica| replica.departure <= latest);
@@ -186,7 +191,7 @@ impl Fleet {
 
 /// Count the leading places of `placements` that are no worse than `best`: either each is as good
 /// as the place at the same position in `best`, or all of them are on nodes that `best` uses.
-fn count_as_good(placements: &[Placement], best: &[Placement]) -> usize {
+fn count_equally_good_placements(placements: &[Placement], best: &[Placement]) -> usize {
     let pairs = placements.iter().zip(best);
     let equal = pairs.take_while(|(placement, best)| placement.spread <= best.spread).count();
     let mut on_node: SortedMap<u32, u32> = SortedMap::new();

@@ -30,7 +30,7 @@ pub fn rebalance(
     let mut candidates: Vec<&ReplicaRecord> = replicas.filter(may_move).collect();
     let mut moves: Vec<(&ReplicaRecord, Allocation)> = Vec::new();
     while moves.len() < max_moves {
-        let crowding = fleet.crowding(service.id, demand);
+        let crowding = fleet.zone_and_node_replica_counts(service.id, demand);
         let crowding_at = |replica: &ReplicaRecord| crowding.get(&replica.grant.node).copied();
         let most_crowded =
             candidates.iter().enumerate().max_by_key(|(_, replica)| crowding_at(replica));
@@ -45,7 +45,8 @@ pub fn rebalance(
             fleet.hold(service.id, demand, &replica.grant);
             break;
         };
-        let after = fleet.crowding(service.id, demand).get(&grant.node).copied();
+        let after =
+            fleet.zone_and_node_replica_counts(service.id, demand).get(&grant.node).copied();
         let is_better = after < before;
         moves.push((replica, grant));
         if !is_better {

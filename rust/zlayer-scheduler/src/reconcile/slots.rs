@@ -105,7 +105,7 @@ impl Plan<'_> {
             start_allowance_ms: self.start_allowances.get(&replica.version).copied().unwrap_or(0),
             stage: self.view.stage_of(replica, self.now),
             leaves,
-            eviction: if leaves { self.eviction_from(node) } else { Eviction::Waits },
+            eviction: if leaves { self.eviction_urgency(node) } else { Eviction::Waits },
             cause: cause.unwrap_or(Cause::Version),
             successor: self.successor_preparation(replica, fleet),
             exits: self.recent_exits(replica),
@@ -191,7 +191,7 @@ impl Plan<'_> {
     }
 
     /// Return how urgently replicas have to leave this node.
-    fn eviction_from(&self, node: NodeId) -> Eviction {
+    fn eviction_urgency(&self, node: NodeId) -> Eviction {
         if self.view.shutting_down.contains(&node) {
             Eviction::Shutdown
         } else if self.view.draining.contains(&node) && !self.view.keep_serving.contains(&node) {

@@ -107,7 +107,7 @@ struct Displaced<'a> {
 
 impl Displaced<'_> {
     /// Whether a plain drain stops its replicas even if they have no other place.
-    fn stops_regardless(&self) -> bool {
+    fn stops_without_replacement(&self) -> bool {
         let is_single = self.service.wanted == 1 && self.spec.update.order == Order::StopFirst;
         self.spec.singleton || self.spec.is_pinned() || is_single && !self.is_surplus
     }
@@ -140,7 +140,7 @@ impl Planner {
         }
         let mut displaced = self.displaced(state, &closed);
         // Assume the worst order: the replicas that stop even without a place ask for room last.
-        displaced.sort_by_key(Displaced::stops_regardless);
+        displaced.sort_by_key(Displaced::stops_without_replacement);
         let mut stranded = Vec::new();
         for group in &mut displaced {
             group.slots.sort_by_key(|(_, node, _)| requested.contains(node));
@@ -261,6 +261,6 @@ impl Planner {
         let stage = view.replicas.get(&replica.fence).map(|observed| observed.stage);
         let is_failing = matches!(stage, Some(Stage::Failed | Stage::Unhealthy { .. }));
         StrandedReason::for_spec(group.spec) != StrandedReason::Volume
-            && (is_failing || group.stops_regardless() && !query.keep_serving)
+            && (is_failing || group.stops_without_replacement() && !query.keep_serving)
     }
 }

@@ -65,11 +65,13 @@ impl FleetState {
             }
         }
         let select = state.project(project_of(key)).map(|project| &project.select);
-        (shared_name(key).is_some() || !seen.is_empty())
-            .then(|| Move { slots, target: self.target_for((state, select), &users, source, to) })
+        (shared_name(key).is_some() || !seen.is_empty()).then(|| Move {
+            slots,
+            target: self.find_move_target((state, select), &users, source, to),
+        })
     }
 
-    fn target_for(
+    fn find_move_target(
         &self,
         (state, select): (&State, Option<&Selector>),
         users: &[User<'_>],

@@ -89,7 +89,7 @@ impl FleetState {
     /// Set [`crate::reconcile::View::held`] and `withheld` for a decision about this service.
     pub(super) fn prepare_volume_view(&mut self, service: &ServiceRecord, now: MonoMs) {
         self.view.held = self.held_slots(&service.name, now);
-        self.view.withheld = self.withheld(service, now);
+        self.view.withheld = self.slots_that_may_have_data(service, now);
     }
 
     /// Return the slots of a service or shared volume that must stay stopped while their volumes
@@ -116,7 +116,7 @@ impl FleetState {
     }
 
     /// Whether the cluster was restored, and a node has yet to report its disk.
-    pub(super) fn is_early(&self, now: MonoMs) -> bool {
+    pub(super) fn awaits_disk_reports(&self, now: MonoMs) -> bool {
         self.unreported().next().is_some()
             || self.view.unconfirmed.iter().any(|(node, unconfirmed)| {
                 !self.has_reported(*node)
@@ -126,7 +126,7 @@ impl FleetState {
     }
 
     /// Return the slots that would create a new volume although its data may already exist.
-    fn withheld(&self, service: &ServiceRecord, now: MonoMs) -> SortedSet<u32> {
+    fn slots_that_may_have_data(&self, service: &ServiceRecord, now: MonoMs) -> SortedSet<u32> {
         let spec = service.spec(service.rollout.target()).ok();
         let Some(spec) = spec.filter(|spec| spec.has_named_volumes() && self.identifies) else {
             return SortedSet::new();
@@ -140,7 +140,7 @@ impl FleetState {
             // The data of a `per_node` slot can be only on that slot's own node.
             self.unreported().filter_map(|node| u32::try_from(node).ok()).collect()
         } else {
-            (0..if self.is_early(now) { service.wanted } else { 0 }).collect()
+            (0..if self.awaits_disk_reports(now) { service.wanted } else { 0 }).collect()
         };
         let copy_slots = copies.iter().flat_map(|(node, copy)| {
             [Some(copy.slot), u32::try_from(*node).ok().filter(|_| is_per_node)]

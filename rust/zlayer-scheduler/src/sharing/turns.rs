@@ -42,7 +42,7 @@ impl Score {
     /// Return the score minus a bonus. The bonus never brings it to zero, so an owner without any
     /// usage always comes first.
     fn minus_bonus(&self, bonus: f64) -> f64 {
-        let score = dominant(self.used.iter().copied()) + self.passed_over;
+        let score = dominant_share(self.used.iter().copied()) + self.passed_over;
         score - bonus.min(score / 2.0)
     }
 }
@@ -119,7 +119,7 @@ impl<'a> Turns<'a> {
     pub(crate) fn charge(&mut self, owner: usize, demand: &Demand, count: u32) {
         let project = self.owners[owner].project;
         for score in [&mut self.owners[owner].score, &mut self.projects[project].score] {
-            score.add(parts_of(&self.capacity, demand), self.advance_ms * f64::from(count));
+            score.add(capacity_shares(&self.capacity, demand), self.advance_ms * f64::from(count));
         }
         self.rank(project);
     }
@@ -127,7 +127,7 @@ impl<'a> Turns<'a> {
     /// Charge an owner for a run that did not fit at its turn. Otherwise its smaller runs could
     /// keep its usage just high enough for that run never to come first.
     pub(crate) fn pass_over(&mut self, owner: usize, demand: &Demand, count: u32) {
-        let part = dominant(parts_of(&self.capacity, demand)) * f64::from(count);
+        let part = dominant_share(capacity_shares(&self.capacity, demand)) * f64::from(count);
         let advance = part.min(1.0) * self.advance_ms;
         let owner = &mut self.owners[owner];
         if advance > owner.score.passed_over {
@@ -142,7 +142,8 @@ impl<'a> Turns<'a> {
     /// Queue an owner for a turn. An owner that wants to keep a running replica, whose demand is
     /// `keeps`, gets a bonus, because handing capacity over to another owner takes time.
     pub(crate) fn enter(&mut self, id: usize, age: Age, keeps: Option<&Demand>) {
-        let part = keeps.map_or(0.0, |demand| dominant(parts_of(&self.capacity, demand)));
+        let part =
+            keeps.map_or(0.0, |demand| dominant_share(capacity_shares(&self.capacity, demand)));
         let owner = &mut self.owners[id];
         owner.bonus = part * self.advance_ms / 2.0;
         let project = owner.project;
@@ -178,7 +179,7 @@ impl<'a> Turns<'a> {
     }
 }
 
-fn dominant(parts: impl Iterator<Item = f64>) -> f64 {
+fn dominant_share(parts: impl Iterator<Item = f64>) -> f64 {
     parts.fold(0.0, f64::max)
 }
 
@@ -197,7 +198,7 @@ fn parts(
         .map(|(amount, total)| amount / total as f64)
 }
 
-fn parts_of(capacity: &Amounts, demand: &Demand) -> impl Iterator<Item = f64> {
+fn capacity_shares(capacity: &Amounts, demand: &Demand) -> impl Iterator<Item = f64> {
     let cpu = demand.cpu_millicores.into();
     let memory = demand.memory_bytes as f64;
     parts(capacity, cpu, memory, |kind| demand.device(kind).into())

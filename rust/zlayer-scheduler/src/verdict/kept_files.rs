@@ -12,7 +12,12 @@ use super::cluster::ClusterHealth;
 impl ClusterHealth {
     /// For each node in `full`, add to its finding which job keeps the most files on that node, and
     /// how to delete them.
-    pub fn name_kept_files(&mut self, state: &State, scope: &Scope, full: &SortedSet<NodeId>) {
+    pub fn add_kept_files_advice(
+        &mut self,
+        state: &State,
+        scope: &Scope,
+        full: &SortedSet<NodeId>,
+    ) {
         if full.is_empty() {
             return;
         }

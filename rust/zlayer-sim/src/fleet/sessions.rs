@@ -148,8 +148,10 @@ impl FleetWorld {
         self.summary.servers_killed += 1;
         self.servers[position].is_up = false;
         self.servers[position].unsent.clear();
-        let return_ms =
-            self.leader.as_ref().map_or(0, |leader| leader.beats.return_ms(Handover::ServerEnded));
+        let return_ms = self
+            .leader
+            .as_ref()
+            .map_or(0, |leader| leader.beats.reconnect_timeout_ms(Handover::ServerEnded));
         for node in std::mem::take(&mut self.servers[position].sessions) {
             self.end_session(node, ConnectionEnd::ServerLost, return_ms);
             let worker = &mut self.workers[index(node)];

@@ -3,7 +3,7 @@
 use zlayer_collections::SortedMap;
 use zlayer_core::command::Command;
 use zlayer_core::record::{Inventory, NodeId};
-use zlayer_core::service::calendar::missed_until;
+use zlayer_core::service::calendar::missed_firing_until;
 use zlayer_core::state::State;
 
 use super::host::{self, Host};
@@ -53,7 +53,8 @@ impl Restores {
         }
         let backup = self.backup.take_if(|_| self.rng.once_in(2_000))?;
         let stamp = journal.state().stamp();
-        let firings = backup.services_after("").filter_map(|service| missed_until(service, stamp));
+        let firings =
+            backup.services_after("").filter_map(|service| missed_firing_until(service, stamp));
         self.missed += firings.map(|firing| u64::from(firing.missed)).sum::<u64>();
         if !self.rng.once_in(4) {
             journal.begin_with(backup.resumed(1, stamp).ok()?);

@@ -72,7 +72,7 @@ impl Worker {
 
     /// Handle an answer on the candidate link. Returns false if it does not answer the candidate's
     /// hello.
-    pub(super) fn acked_candidate(
+    pub(super) fn handle_candidate_ack(
         &mut self,
         now: Ms,
         answered: LinkId,

@@ -103,7 +103,7 @@ impl Worker {
     }
 
     fn acked(&mut self, now: Ms, link: LinkId, answer: &Answer, out: &mut Vec<Action>) {
-        if self.acked_candidate(now, link, answer, out) {
+        if self.handle_candidate_ack(now, link, answer, out) {
             return;
         }
         let Some(primary) = &mut self.primary else { return };

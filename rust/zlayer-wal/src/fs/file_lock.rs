@@ -79,10 +79,10 @@ fn install_fork_handlers() {
     extern "C" fn before_fork() {
         let _ = LOCKED_FOR_FORK.try_with(|locked| locked.set(Some(registry())));
     }
-    extern "C" fn in_parent() {
+    extern "C" fn after_fork_in_parent() {
         drop(LOCKED_FOR_FORK.try_with(Cell::take));
     }
-    extern "C" fn in_child() {
+    extern "C" fn after_fork_in_child() {
         if let Ok(Some(mut registry)) = LOCKED_FOR_FORK.try_with(Cell::take) {
             registry.clear();
         }
@@ -90,7 +90,11 @@ fn install_fork_handlers() {
     static INSTALLED: Once = Once::new();
     // SAFETY: the handlers never unwind. The child's handler only closes descriptors and releases a futex.
     INSTALLED.call_once(|| unsafe {
-        libc::pthread_atfork(Some(before_fork), Some(in_parent), Some(in_child));
+        libc::pthread_atfork(
+            Some(before_fork),
+            Some(after_fork_in_parent),
+            Some(after_fork_in_child),
+        );
     });
 }
 

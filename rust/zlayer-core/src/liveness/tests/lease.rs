@@ -242,5 +242,5 @@ fn more_servers_shorten_the_reconnect_spread_but_not_the_time_to_return() {
     assert_eq!(server.beat(&leases[0]).reconnect_spread_ms, 6_000);
     server.beats.set_servers(3);
     assert_eq!(server.beat(&leases[1]).reconnect_spread_ms, 2_000);
-    assert_eq!(server.beats.return_ms(crate::liveness::Handover::ServerEnded), 12_000);
+    assert_eq!(server.beats.reconnect_timeout_ms(crate::liveness::Handover::ServerEnded), 12_000);
 }

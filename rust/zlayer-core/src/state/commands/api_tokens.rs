@@ -76,7 +76,7 @@ impl State {
     /// Return the holder of the secret with this hash, even if the secret has expired.
     pub fn secret_holder(&self, hash: &str) -> Option<SecretHolder<'_>> {
         let token_holder = self.api_tokens().find_map(|token| {
-            let secret = token.secret_with(hash)?;
+            let secret = token.find_secret_by_hash(hash)?;
             Some(SecretHolder::Token(token, secret.expires_ms))
         });
         token_holder.or_else(|| {

@@ -74,7 +74,7 @@ impl State {
     }
 
     /// Remove an application from a copy of the state, in which the leader dry-runs a release.
-    pub fn set_aside_application(&mut self, name: &str) {
+    pub fn remove_application_for_dry_run(&mut self, name: &str) {
         self.applications.remove(name);
     }
 
@@ -140,7 +140,7 @@ impl State {
         check_names(&app.name, parts.iter().map(|part| &*part.name))?;
         let mut released = Vec::new();
         for part in parts {
-            let service = self.with_part(&app.name, part, actor)?;
+            let service = self.service_with_declaration(&app.name, part, actor)?;
             let spec =
                 service.spec(service.declared()).map_err(|error| refusal(&service.name, error))?;
             let spec = Arc::new(spec.clone());

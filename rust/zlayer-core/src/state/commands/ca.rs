@@ -99,12 +99,12 @@ impl State {
     pub fn renewal_due(&self, id: NodeId, not_after: UnixMs) -> Option<u64> {
         let rotation = self.ca_rotation()?;
         let has_followed = rotation.confirmed.contains(&id) || self.is_unconfirmed(id, not_after);
-        (self.is_stage_taken() && !has_followed).then_some(rotation.spread_ms)
+        (self.all_servers_reached_ca_stage() && !has_followed).then_some(rotation.spread_ms)
     }
 
     /// Return whether every server has applied the rotation's current stage, so that all new
     /// certificates belong to that stage.
-    pub fn is_stage_taken(&self) -> bool {
+    pub fn all_servers_reached_ca_stage(&self) -> bool {
         self.ca_rotation()
             .is_some_and(|rotation| self.servers_before_stage(rotation).next().is_none())
     }
@@ -206,7 +206,7 @@ impl State {
             Arc::make_mut(rotation).servers.insert(id);
             self.digest.fold(&("server_ca", id));
         }
-        if self.is_stage_taken()
+        if self.all_servers_reached_ca_stage()
             && let Some(rotation) = &mut self.ca_rotation
             && rotation.taken_ms.is_none()
         {
@@ -217,7 +217,7 @@ impl State {
 
     /// Record that a node or client is issued a new certificate.
     pub(in crate::state) fn record_renewal(&mut self, id: NodeId) {
-        if self.is_stage_taken()
+        if self.all_servers_reached_ca_stage()
             && let Some(rotation) = &mut self.ca_rotation
             && !rotation.renewed.contains(&id)
         {

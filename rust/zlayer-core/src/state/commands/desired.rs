@@ -47,7 +47,7 @@ impl State {
             self.last_fence = before;
         }
         let outcome = outcome?;
-        for key in further_keys_of(command) {
+        for key in other_changed_keys(command) {
             self.lineages.entry(key).or_default().advance(leader, is_backed);
         }
         if let Outcome::SecretWritten { restarted, .. }
@@ -402,7 +402,7 @@ pub fn key_of(command: &Command) -> Option<ItemKey> {
 }
 
 /// Return the items that a command changes in addition to the one from [`key_of`].
-pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
+pub fn other_changed_keys(command: &Command) -> Vec<ItemKey> {
     match command {
         Command::ChangeService { name, step, .. } => {
             let shared = step.volumes.iter().filter(|note| note.shared);
@@ -414,7 +414,9 @@ pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
         Command::SwitchVolumes { slots, .. } => {
             slots.iter().skip(1).map(|slot| ItemKey::Service(slot.service.clone())).collect()
         }
-        Command::By { command, .. } | Command::ByLeader { command, .. } => further_keys_of(command),
+        Command::By { command, .. } | Command::ByLeader { command, .. } => {
+            other_changed_keys(command)
+        }
         _ => Vec::new(),
     }
 }

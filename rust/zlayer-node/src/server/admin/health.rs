@@ -97,7 +97,9 @@ pub(super) async fn compute(
         let listed = health.findings.iter().filter_map(|finding| finding.id);
         let full =
             listed.filter(|id| observe(&shared, *id).disk.is_some_and(Disk::is_full)).collect();
-        common.state.with_state(|state| health.name_kept_files(state, &Scope::new(filter), &full));
+        common
+            .state
+            .with_state(|state| health.add_kept_files_advice(state, &Scope::new(filter), &full));
         Reply::<ClusterHealth>::new(&health).untyped()
     });
     let response = surveyed.await.map_err(|error| ProposeError::stopped(&error))?;

@@ -10,7 +10,7 @@ use crate::artifacts::error::{ArtifactError, Reason};
 
 impl Artifacts {
     /// Check that a project may upload a file of this size.
-    pub(crate) async fn admit_to_share(
+    pub(crate) async fn check_project_disk_share(
         self: &Arc<Self>,
         project: &str,
         size: u64,

@@ -26,7 +26,7 @@ thread_local! {
 ///
 /// Must be called on a single-threaded runtime. A mirror ends when its last receiver is dropped,
 /// and no other thread may subscribe to it at that moment.
-pub(super) fn on_this_thread(source: Receiver<u64>) -> Receiver<u64> {
+pub(super) fn mirror_on_this_thread(source: Receiver<u64>) -> Receiver<u64> {
     MIRRORS.with_borrow_mut(|mirrors| {
         mirrors.retain(|mirror| mirror.strong_count() > 0);
         let mut known = mirrors.iter().filter_map(Weak::upgrade);
@@ -65,12 +65,12 @@ mod tests {
     async fn the_source_wakes_one_task_however_many_watch() {
         let source = Sender::new(0);
         let other = Sender::new(0);
-        let unrelated = on_this_thread(other.subscribe());
-        let mut watches = vec![on_this_thread(source.subscribe())];
+        let unrelated = mirror_on_this_thread(other.subscribe());
+        let mut watches = vec![mirror_on_this_thread(source.subscribe())];
         source.send_replace(1);
         watches[0].changed().await.unwrap();
         let receivers = source.receiver_count();
-        watches.extend((0..100).map(|_| on_this_thread(source.subscribe())));
+        watches.extend((0..100).map(|_| mirror_on_this_thread(source.subscribe())));
         assert_eq!(source.receiver_count(), receivers);
         source.send_replace(2);
         for watch in &mut watches {
@@ -83,9 +83,9 @@ mod tests {
     #[tokio::test]
     async fn a_mirror_ends_with_its_last_watch_and_restarts_with_the_next() {
         let source = Sender::new(0);
-        drop(on_this_thread(source.subscribe()));
+        drop(mirror_on_this_thread(source.subscribe()));
         source.closed().await;
-        let mut watch = on_this_thread(source.subscribe());
+        let mut watch = mirror_on_this_thread(source.subscribe());
         source.send_replace(1);
         watch.changed().await.unwrap();
     }
@@ -93,7 +93,7 @@ mod tests {
     #[tokio::test]
     async fn watches_get_the_last_change_and_then_the_end_of_the_source() {
         let source = Sender::new(0);
-        let mut watch = on_this_thread(source.subscribe());
+        let mut watch = mirror_on_this_thread(source.subscribe());
         source.send_replace(1);
         drop(source);
         watch.changed().await.unwrap();

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use super::caller::Caller;
-use super::thread_wakeups::on_this_thread;
+use super::thread_wakeups::mirror_on_this_thread;
 
 /// Maximum responses per second that one server sends to all watches together, which takes about a
 /// tenth of a core. Faster changes are merged into one response.
@@ -46,8 +46,12 @@ pub(super) fn watch<C: Cursor>(
     cursor: C,
     changes: watch::Receiver<u64>,
 ) -> Responses<C::Response> {
-    let start =
-        Some((Watcher::new(caller), cursor, on_this_thread(changes), PollLimiter::default()));
+    let start = Some((
+        Watcher::new(caller),
+        cursor,
+        mirror_on_this_thread(changes),
+        PollLimiter::default(),
+    ));
     Box::pin(stream::unfold(start, |state| async {
         let (watcher, mut cursor, mut changes, mut limiter) = state?;
         let mut is_idle = cursor.is_caught_up();

@@ -156,7 +156,7 @@ fn look_up(
         }
         [name @ .., "service"] => match find(name) {
             Some(service) => service.known()?.addresses.as_slice(),
-            None => return Some(zone.has_below(project, &name.join("."))),
+            None => return Some(zone.has_subdomain(project, &name.join("."))),
         },
         [label, "addr"] => &[match parse_address_label(label) {
             Some(address) => address,

@@ -109,7 +109,7 @@ impl Zone {
     }
 
     /// Whether any service of the project is a subdomain of `name`, as `api.shop` is of `shop`.
-    pub(super) fn has_below(&self, project: &str, name: &str) -> bool {
+    pub(super) fn has_subdomain(&self, project: &str, name: &str) -> bool {
         let all = self.services.keys().map(|known| QualifiedName::parse(known));
         let in_project = all.filter(|known| known.project == project);
         let mut prefixes = in_project.filter_map(|known| known.name.strip_suffix(name));

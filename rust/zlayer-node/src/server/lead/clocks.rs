@@ -30,7 +30,7 @@ pub(super) fn evaluate(common: &Common, mode: &dyn Mode) {
 
 /// If the log's newest timestamp is too far ahead of the cluster time, return the difference in
 /// milliseconds and the cluster time. Returns `None` while the cluster time is not known.
-pub(super) fn stamp_ahead(common: &Common) -> Option<(u64, UnixMs)> {
+pub(super) fn log_timestamp_skew(common: &Common) -> Option<(u64, UnixMs)> {
     let stamp = common.state.with_state(State::stamp);
     let now = common.cluster_clock.now();
     let ahead = stamp.0.saturating_sub(now.0);

@@ -228,7 +228,9 @@ impl Ticker {
     /// Set the log's timestamp back if a clock that was ahead has stamped entries.
     fn correct_stamp(&self) {
         let Some(leader) = self.state.leader_id() else { return };
-        let Some((ahead_ms, to_ms)) = clocks::stamp_ahead(&self.sessions.common) else { return };
+        let Some((ahead_ms, to_ms)) = clocks::log_timestamp_skew(&self.sessions.common) else {
+            return;
+        };
         let correction = Command::CorrectClock { to_ms };
         if self.sessions.common.state.with_state(|state| state.check_level(&correction).is_err()) {
             // A server of the previous version does not know the command, so the correction waits
@@ -322,7 +324,7 @@ impl Ticker {
         for info in sessions {
             adopt_session(&self.sessions, info);
         }
-        let closed = self.sessions.local.closed_lately(self.sessions.common.clock.now());
+        let closed = self.sessions.local.recently_closed_sessions(self.sessions.common.clock.now());
         self.sessions.leases.record_closed(&closed);
     }
 

@@ -141,7 +141,7 @@ impl Leases {
         let ended = Event::Disconnected { node, session, end };
         let Some(handover) = handover else { return self.engine.handle(ended) };
         self.engine.handle(Event::HandedOver { node, session });
-        let due = self.clock.now().plus(self.engine.beats().return_ms(handover));
+        let due = self.clock.now().plus(self.engine.beats().reconnect_timeout_ms(handover));
         self.handovers().entry(due).or_default().push(ended);
     }
 

@@ -68,7 +68,7 @@ pub(crate) type Answer = Map<BoxFuture<ServiceResult>, fn(ServiceResult) -> Serv
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Replace the status of a request that tonic could not read.
-fn with_contract_status(result: ServiceResult) -> ServiceResult {
+fn map_decode_error_status(result: ServiceResult) -> ServiceResult {
     result.map(|response| {
         let refused =
             Status::from_header_map(response.headers()).as_ref().and_then(call::unreadable);
@@ -116,6 +116,6 @@ impl ConnectionService {
             }
             Err(error) => Box::pin(ready(Ok(error.response()))),
         };
-        answer.map(with_contract_status)
+        answer.map(map_decode_error_status)
     }
 }

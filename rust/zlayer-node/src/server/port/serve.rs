@@ -82,7 +82,7 @@ async fn route_and_handshake(
         Ok(Route::Join(first)) => return Some(Routed::Join(socket, first)),
         Ok(Route::Server(first)) => first,
         Ok(Route::Transfer(first)) => {
-            handshake.greet();
+            handshake.mark_hello_received();
             let accepting = Box::pin(transfer::accept(port, socket, first));
             handshake.step(accepting).await.unwrap_or_else(refused);
             return None;
@@ -95,7 +95,7 @@ async fn route_and_handshake(
             return None;
         }
     };
-    handshake.greet();
+    handshake.mark_hello_received();
     // Metered below TLS, so that everything the peer sends is counted.
     let rate = port.common.limits.bytes_per_second_per_worker;
     let socket = Metered::new(socket, port.common.clock, rate).attached();

@@ -59,7 +59,7 @@ impl FeedFiller {
             }
             if let Some(leader) = leader(&self.services) {
                 copied = CopyProgress::default();
-                self.lead(leader).await;
+                self.refresh_as_leader(leader).await;
                 continue;
             }
             tokio::select! {
@@ -82,7 +82,7 @@ impl FeedFiller {
     }
 
     /// Refresh the leader's own feed, and wait until it may be out of date again.
-    async fn lead(&self, leader: LeaderId) {
+    async fn refresh_as_leader(&self, leader: LeaderId) {
         let services = &self.services;
         let mut decisions = services.decisions.subscribe();
         let mut events = services.common.log.watch();
@@ -95,7 +95,7 @@ impl FeedFiller {
             let (selected, unchecked) = feed.start_refresh(leader, state);
             let (changed, is_all) =
                 planner.changed(state, leader, clock.now(), &selected, &unchecked);
-            feed.lead(leader, start, changed, is_all);
+            feed.apply_leader_refresh(leader, start, changed, is_all);
         });
         // A panic has been logged, and the next round retries.
         let _ = updated.await;

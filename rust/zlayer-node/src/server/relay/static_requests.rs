@@ -66,7 +66,9 @@ pub(crate) async fn submit(
         Route::Observer => {
             // Only the leader knows of stalls. A leader of an earlier release rejects the request.
             let leader = cluster.leader(&admin.common.state);
-            if leader != cluster.node_id && cluster.heard_level(leader) >= Some(INCIDENTS_LEVEL) {
+            if leader != cluster.node_id
+                && cluster.probed_feature_level(leader) >= Some(INCIDENTS_LEVEL)
+            {
                 return cluster.ask(leader, &request, OBSERVED_LIMIT).await;
             }
         }
@@ -127,10 +129,10 @@ async fn submit_to(
     request: &ControlRequest,
 ) -> Answer {
     if leader == cluster.node_id {
-        return lead(cluster, admin, request.clone()).await;
+        return handle_as_leader(cluster, admin, request.clone()).await;
     }
     if let ControlRequest::Admin(request) = request
-        && let Some(level) = cluster.heard_level(leader)
+        && let Some(level) = cluster.probed_feature_level(leader)
         && level < request.policy().since
     {
         return Ok(Outcome::Refused { refusal: request.too_new_for(level) }.into());
@@ -139,7 +141,9 @@ async fn submit_to(
     if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
         // Wait until the leader's level is known: a wrong guess would remove optional keys from the
         // version permanently.
-        change.downgrade_for_leader(cluster.heard_level(leader).ok_or(ProposeError::NoLeader)?);
+        change.downgrade_for_leader(
+            cluster.probed_feature_level(leader).ok_or(ProposeError::NoLeader)?,
+        );
         let _permit = admin.services.forwarded.enter().await;
         return cluster.ask(leader, &request, request.limit()).await;
     }
@@ -183,7 +187,7 @@ pub(super) async fn answer(
                 }
                 Route::Leader if leader == cluster.node_id => {
                     let request = static_reports::incoming(&admin.common, request);
-                    let answer = lead(cluster, admin, request).await;
+                    let answer = handle_as_leader(cluster, admin, request).await;
                     if policy.effect != Effect::Background && is_not_leader(&answer) {
                         cluster.hurry();
                     }
@@ -227,7 +231,7 @@ fn refuse_first_token_or_secret(
     if admin.common.state.with_state(|state| state.lineages().keys().any(is_new_kind)) {
         return None;
     }
-    let id = cluster.node_below(TOKENS_AND_SECRETS_FROM)?;
+    let id = cluster.node_below_feature_level(TOKENS_AND_SECRETS_FROM)?;
     let reason = format!(
         "node {id} has not answered yet, or is too old for API tokens and secrets: start or upgrade it first"
     );
@@ -272,7 +276,11 @@ fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refus
 }
 
 /// Handle a request as the leader.
-async fn lead(cluster: &Arc<StaticCluster>, admin: &Arc<Admin>, request: ControlRequest) -> Answer {
+async fn handle_as_leader(
+    cluster: &Arc<StaticCluster>,
+    admin: &Arc<Admin>,
+    request: ControlRequest,
+) -> Answer {
     let ControlRequest::Command(command) = request else {
         return handle_request(Arc::clone(admin), None, request).await;
     };

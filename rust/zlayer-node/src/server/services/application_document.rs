@@ -8,7 +8,7 @@ use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::state::{State, VolumeWarning};
 
-use super::remarks::declared_scale;
+use super::remarks::scale_override_note;
 use crate::answers::applications::{
     ApplicationChanged, PartAction, PartChanged, PartKind, ReleasePart, ReleaseStatus, ReleaseView,
 };
@@ -131,7 +131,7 @@ fn scale_warning(before: &State, member: &ServiceRecord) -> Option<String> {
     let declared =
         before.application_of(existing).and_then(|app| app.in_force()?.part(name)?.replicas);
     (existing.wanted != member.wanted && declared != Some(existing.wanted))
-        .then(|| format!("warning: {name}: {}", declared_scale(existing, member)))
+        .then(|| format!("warning: {name}: {}", scale_override_note(existing, member)))
 }
 
 /// Warn if a route will be down while it moves from one service to another.

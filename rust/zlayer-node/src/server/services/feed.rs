@@ -251,7 +251,7 @@ impl ServiceFeed {
             inner.has_grown = true;
         }
         if std::mem::take(&mut inner.has_grown) {
-            let selected = declared.among(&inner.selected);
+            let selected = declared.existing_services(&inner.selected);
             unchecked.extend(selected.into_iter().filter(|name| !inner.table.has(name)));
         }
         (Arc::clone(&inner.selected), unchecked)
@@ -259,7 +259,7 @@ impl ServiceFeed {
 
     /// Apply the result of the leader's refresh that started at `start`. `is_all` means that
     /// `services` lists every changed service.
-    pub(crate) fn lead(
+    pub(crate) fn apply_leader_refresh(
         &self,
         leader: LeaderId,
         start: Instant,

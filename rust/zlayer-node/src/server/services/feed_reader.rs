@@ -16,11 +16,11 @@ use crate::requests::{ServiceSelection, TablePosition};
 /// Knows which services exist. Jobs do not count as services here.
 pub(crate) trait Declared {
     /// Return the names of the existing services in a selection.
-    fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>>;
+    fn existing_services(&self, selection: &ServiceSelection) -> Vec<Arc<str>>;
 }
 
 impl Declared for Arc<StateView> {
-    fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>> {
+    fn existing_services(&self, selection: &ServiceSelection) -> Vec<Arc<str>> {
         self.with_state(|state| {
             selected(state, selection).map(|service| service.name.as_str().into()).collect()
         })
@@ -85,7 +85,7 @@ impl FeedReader {
     ) -> Option<TablePage> {
         let selection = &self.selection;
         if table.is_reset(self.position) {
-            let awaited = self.awaited.get_or_insert_with(|| declared.among(selection));
+            let awaited = self.awaited.get_or_insert_with(|| declared.existing_services(selection));
             if is_any_missing(table, declared, awaited.iter()) {
                 return None;
             }
@@ -116,5 +116,5 @@ fn is_any_missing<'a>(
     names: impl Iterator<Item = &'a Arc<str>>,
 ) -> bool {
     let missing = ServiceSelection::named(names.filter(|name| !table.has(name)).cloned());
-    !missing.names.is_empty() && !declared.among(&missing).is_empty()
+    !missing.names.is_empty() && !declared.existing_services(&missing).is_empty()
 }

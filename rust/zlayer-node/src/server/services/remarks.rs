@@ -15,7 +15,7 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
     let Some(before) = state.service(&after.name) else { return warnings };
     let remarks = match verb {
         _ if after.intent == Intent::Remove => [dependents(state, after), kept_volumes(after)],
-        ServiceVerb::Apply { .. } => [moved_tag(before, after), replacements(decision)],
+        ServiceVerb::Apply { .. } => [moved_tag_note(before, after), replacements(decision)],
         ServiceVerb::RollBack { to } => {
             [Some(rollback_remarks::describe(before, *to)), replacements(decision)]
         }
@@ -27,7 +27,7 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
     if verb.application().is_none() {
         remarks.extend(state.exposed_paths(&[(&*after.name, after.declared_route())].into()));
         let is_lowered = matches!(verb, ServiceVerb::Apply { .. }) && after.wanted < before.wanted;
-        remarks.extend(is_lowered.then(|| declared_scale(before, after)));
+        remarks.extend(is_lowered.then(|| scale_override_note(before, after)));
     }
     remarks
 }
@@ -44,7 +44,7 @@ fn volume_warnings(state: &State, after: &ServiceRecord, verb: &ServiceVerb) -> 
 }
 
 /// Return a note that the declaration overrides the current replica count.
-pub(super) fn declared_scale(before: &ServiceRecord, after: &ServiceRecord) -> String {
+pub(super) fn scale_override_note(before: &ServiceRecord, after: &ServiceRecord) -> String {
     format!(
         "`replicas` scales it from {} to {}; without that key, a service keeps its number",
         before.wanted, after.wanted
@@ -72,7 +72,7 @@ fn kept_volumes(service: &ServiceRecord) -> Option<String> {
 }
 
 /// Explain a new version that comes from a moved image tag, and not from a change of the file.
-fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
+fn moved_tag_note(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
     let old = before.spec(before.declared()).ok()?.image.as_ref()?;
     let new = after.spec(after.declared()).ok()?.image.as_ref()?;
     let (arch, digest) =

@@ -48,7 +48,7 @@ impl Addresses {
 
     /// Record the address of a node or server, to detect that the cluster has another machine.
     pub(crate) fn record_member(&self, ip: IpAddr) {
-        if !self.has_other_machine() && outward(ip).is_some() {
+        if !self.has_other_machine() && source_address_towards(ip).is_some() {
             self.other_machine.get_or_init(|| ip);
         }
     }
@@ -115,8 +115,11 @@ impl Addresses {
         origin: Origin,
         inventory: &mut Inventory,
     ) -> bool {
-        let outward =
-            self.other_machine.get().filter(|_| origin.is_local()).and_then(|ip| outward(*ip));
+        let outward = self
+            .other_machine
+            .get()
+            .filter(|_| origin.is_local())
+            .and_then(|ip| source_address_towards(*ip));
         let chosen = origin.choose(outward, address_in_use(state, connection.node_id));
         let mut unusual = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
         if chosen.ip == connection.address.ip().to_canonical() {
@@ -140,7 +143,7 @@ fn address_in_use(state: &State, node: NodeId) -> Option<IpAddr> {
 
 /// Return this machine's source address on the route to `to`; `None` if there is no route, or if
 /// `to` is this machine.
-fn outward(to: IpAddr) -> Option<IpAddr> {
+fn source_address_towards(to: IpAddr) -> Option<IpAddr> {
     if to.is_loopback() {
         return None;
     }

@@ -91,7 +91,7 @@ impl Host {
             tcp.keep_alive_after(keepalive_secs)?;
             self.keepalive_secs = keepalive_secs;
         }
-        match self.probe.check(tcp.heard()?, keepalive_secs, patience_ms) {
+        match self.probe.check(tcp.read_peer_activity()?, keepalive_secs, patience_ms) {
             HostVerdict::Answers(wait_ms) => Ok(Some(wait_ms)),
             HostVerdict::Probe => {
                 // Probe with data too: Linux answers only two keepalive probes a second, but

@@ -93,7 +93,7 @@ impl Inner {
         }
     }
 
-    fn closed_lately(&mut self, now: MonoMs) -> Vec<ClosedSession> {
+    fn recently_closed_sessions(&mut self, now: MonoMs) -> Vec<ClosedSession> {
         self.forget_closed(now);
         self.closed.iter().map(|(_, closed)| *closed).collect()
     }
@@ -229,8 +229,8 @@ impl LocalSessions {
     }
 
     /// The sessions that their workers closed in the last seconds, for this server's own engine.
-    pub(crate) fn closed_lately(&self, now: MonoMs) -> Vec<ClosedSession> {
-        self.inner().closed_lately(now)
+    pub(crate) fn recently_closed_sessions(&self, now: MonoMs) -> Vec<ClosedSession> {
+        self.inner().recently_closed_sessions(now)
     }
 
     /// Pass the leader's ack to the session's stream. The ack is dropped if no report waits for it.
@@ -314,7 +314,7 @@ impl LocalSessions {
             }
             batches.push(updates);
         }
-        for part in inner.closed_lately(now).chunks(BATCH_MAX) {
+        for part in inner.recently_closed_sessions(now).chunks(BATCH_MAX) {
             batches.push(RelaySessionsRequest { closed: part.to_vec(), ..Default::default() });
         }
         batches

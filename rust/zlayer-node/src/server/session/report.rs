@@ -238,7 +238,7 @@ impl<I> ReportStream<I> {
         let ack = match self.granted {
             Some(ack) => ack,
             None => match self.sessions.local.take_ack(self.session) {
-                None if is_leaving && self.caller.connection.has_left() => self.last_known(),
+                None if is_leaving && self.caller.connection.has_left() => self.fallback_ack(),
                 ack => ack?,
             },
         };
@@ -251,7 +251,7 @@ impl<I> ReportStream<I> {
 
     /// The ack for a departing worker whose leader was replaced before answering: the previous ack,
     /// or else the shortest lease.
-    fn last_known(&self) -> Ack {
+    fn fallback_ack(&self) -> Ack {
         self.last.unwrap_or_else(|| self.sessions.leases.engine.shortest_lease())
     }
 

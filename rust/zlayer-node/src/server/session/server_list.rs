@@ -64,7 +64,7 @@ impl ServerList {
         if is_new {
             self.addresses.store(Arc::new(known));
         }
-        let rotation = state.ca_rotation().filter(|_| state.is_stage_taken());
+        let rotation = state.ca_rotation().filter(|_| state.all_servers_reached_ca_stage());
         let renewals = rotation.map_or(0, |rotation| {
             2 * rotation.started_ms.0 + u64::from(rotation.stage == CaStage::Sign)
         });

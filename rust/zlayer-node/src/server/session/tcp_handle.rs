@@ -32,7 +32,7 @@ impl TcpHandle {
     }
 
     /// Read from the kernel's `TCP_INFO` how long the peer has been silent.
-    pub(crate) fn heard(&self) -> io::Result<Heard> {
+    pub(crate) fn read_peer_activity(&self) -> io::Result<Heard> {
         self.with(|socket| {
             // SAFETY: the struct has only integers.
             let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };

@@ -122,7 +122,7 @@ impl AssignmentStream {
         }
         if self.has_requests {
             match self.connection.next_request() {
-                Some(request) => return Some(self.side_message(request)),
+                Some(request) => return Some(self.response_without_assignments(request)),
                 None => self.has_requests = false,
             }
         }
@@ -131,8 +131,9 @@ impl AssignmentStream {
         if self.connection.take_probe() || list.differs_from(&self.servers_sent) {
             let servers = list.load();
             self.servers_sent = Arc::clone(&servers);
-            let listed =
-                self.side_message(Kind::Servers(ServerList { addresses: servers.to_vec() }));
+            let listed = self.response_without_assignments(Kind::Servers(ServerList {
+                addresses: servers.to_vec(),
+            }));
             // Include the address here: a worker that reconnects from another address may get no
             // assignment update.
             let source_address = self.sessions.addresses.get(&self.connection).to_string();
@@ -146,11 +147,11 @@ impl AssignmentStream {
         let not_after = self.connection.not_after;
         let within_ms =
             self.sessions.common.state.with_state(|state| state.renewal_due(node, not_after))?;
-        Some(self.side_message(Kind::Renewal(RenewalRequest { within_ms })))
+        Some(self.response_without_assignments(Kind::Renewal(RenewalRequest { within_ms })))
     }
 
     /// Build a response that carries no change of assignments.
-    fn side_message(&self, kind: Kind) -> WatchAssignmentsResponse {
+    fn response_without_assignments(&self, kind: Kind) -> WatchAssignmentsResponse {
         let revision = self.sent().unwrap_or(0);
         WatchAssignmentsResponse {
             revision,

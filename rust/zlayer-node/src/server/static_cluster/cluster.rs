@@ -87,12 +87,12 @@ impl StaticCluster {
     }
 
     /// Feature level of another node; `None` until it has answered a probe.
-    pub(crate) fn heard_level(&self, id: NodeId) -> Option<FeatureLevel> {
-        self.observations.heard_level(id)
+    pub(crate) fn probed_feature_level(&self, id: NodeId) -> Option<FeatureLevel> {
+        self.observations.probed_feature_level(id)
     }
 
     /// Return another node that is not known to support this feature level, if there is one.
-    pub(crate) fn node_below(&self, level: FeatureLevel) -> Option<NodeId> {
+    pub(crate) fn node_below_feature_level(&self, level: FeatureLevel) -> Option<NodeId> {
         let mut others = self.options.peers.iter().map(|peer| peer.id);
         others.find(|id| *id != self.node_id && self.observations.level(*id) < level)
     }
@@ -109,14 +109,14 @@ impl StaticCluster {
 
     /// Whether the last probe of another node found it healthy.
     pub(crate) fn is_healthy(&self, id: NodeId) -> bool {
-        self.observations.view().named_by(id).is_some()
+        self.observations.view().leader_reported_by(id).is_some()
     }
 
     /// Ids of the other nodes that the last probe did not find healthy.
     pub(super) fn misses(&self) -> SortedSet<NodeId> {
         let view = self.observations.view();
         let ids = self.options.peers.iter().map(|peer| peer.id);
-        ids.filter(|id| *id != self.node_id && view.named_by(*id).is_none()).collect()
+        ids.filter(|id| *id != self.node_id && view.leader_reported_by(*id).is_none()).collect()
     }
 
     /// Another node's view of the cluster; `None` if it does not respond, or does not report one.
@@ -126,7 +126,7 @@ impl StaticCluster {
             let misses = self.misses().into_iter().collect();
             return Some(MemberSight { leader: own_leader, misses });
         }
-        let leader = self.observations.view().named_by(id)?;
+        let leader = self.observations.view().leader_reported_by(id)?;
         let runs = self.observations.misses(id)?;
         let is_missed = |id: &NodeId| runs.iter().any(|(first, last)| (first..=last).contains(&id));
         let misses = self.options.peers.iter().map(|peer| peer.id).filter(is_missed).collect();
@@ -136,7 +136,9 @@ impl StaticCluster {
     /// The lowest healthy node, other than this one, that considers itself the leader.
     pub(crate) fn rival(&self) -> Option<NodeId> {
         let view = self.observations.view();
-        view.other_leaders(self.node_id).into_iter().find(|id| view.named_by(*id) == Some(*id))
+        view.other_leaders(self.node_id)
+            .into_iter()
+            .find(|id| view.leader_reported_by(*id) == Some(*id))
     }
 
     /// Watch who leads. [`Leadership::own`] is set while this node acts as the leader.

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::desired::ItemKey;
 use zlayer_core::record::NodeId;
-use zlayer_core::state::{desired_key_of, further_keys_of};
+use zlayer_core::state::{desired_key_of, other_changed_keys};
 use zlayer_raft::{ProposeError, Target, TransportError};
 
 use super::cluster::StaticCluster;
@@ -48,7 +48,7 @@ impl StaticCluster {
     /// nodes that did not get the main item. The main item is copied last, because a replica needs
     /// the record of its shared volume.
     pub(crate) async fn copy_changes(&self, common: &Common, command: &Command) -> Vec<NodeId> {
-        for key in further_keys_of(command) {
+        for key in other_changed_keys(command) {
             self.copy_to_others(common, &key).await;
         }
         let Some(key) = desired_key_of(command) else { return Vec::new() };
@@ -66,7 +66,7 @@ impl StaticCluster {
         let copies = others.map(async |peer| {
             let now = common.clock.now();
             let within = self.options.threshold_ms;
-            let is_heard = self.observations.view().is_heard(peer.id, now, within);
+            let is_heard = self.observations.view().has_responded_within(peer.id, now, within);
             let is_there = is_heard && is_done(&self.ask(peer.id, &request, COPY_LIMIT).await);
             (!is_there).then_some(peer.id)
         });

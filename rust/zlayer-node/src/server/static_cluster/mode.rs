@@ -41,7 +41,8 @@ impl Mode for StaticCluster {
         let within = self.options.threshold_ms.min(FRESH_MS);
         let view = self.observations.view();
         let ids = self.options.peers.iter().map(|peer| peer.id);
-        ids.filter(|id| *id == self.node_id || view.is_heard(*id, now, within)).collect()
+        ids.filter(|id| *id == self.node_id || view.has_responded_within(*id, now, within))
+            .collect()
     }
 
     fn to_log_command(&self, common: &Common, command: Command) -> Command {

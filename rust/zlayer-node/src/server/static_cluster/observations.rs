@@ -40,11 +40,11 @@ impl Observations {
 
     /// Return the highest feature level that another node is known to support.
     pub(super) fn level(&self, id: NodeId) -> FeatureLevel {
-        self.heard_level(id).unwrap_or(UNANNOUNCED_WORKER)
+        self.probed_feature_level(id).unwrap_or(UNANNOUNCED_WORKER)
     }
 
     /// Return the feature level of a node that has answered a probe of this process.
-    pub(super) fn heard_level(&self, id: NodeId) -> Option<FeatureLevel> {
+    pub(super) fn probed_feature_level(&self, id: NodeId) -> Option<FeatureLevel> {
         self.levels.lock().unwrap_or_else(PoisonError::into_inner).get(&id).copied()
     }
 
@@ -85,7 +85,7 @@ impl Observations {
     /// See [`PeerView::record_success`].
     pub(super) fn record_success(&self, id: NodeId, at: MonoMs, leader: NodeId) {
         let mut view = self.view();
-        if view.named_by(id) != Some(leader) {
+        if view.leader_reported_by(id) != Some(leader) {
             self.notify.notify_one();
         }
         view.record_success(id, at, leader);
@@ -94,7 +94,7 @@ impl Observations {
     /// See [`PeerView::record_failure`].
     pub(super) fn record_failure(&self, id: NodeId, reason: &str) -> bool {
         let mut view = self.view();
-        let had_leader = view.named_by(id).is_some();
+        let had_leader = view.leader_reported_by(id).is_some();
         let is_new = view.record_failure(id, reason);
         if had_leader || is_new {
             self.notify.notify_one();

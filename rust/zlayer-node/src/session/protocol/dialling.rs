@@ -149,7 +149,7 @@ impl Protocol {
 
     /// Handle the answer to a hello: the candidate becomes the primary. Returns false if the ack is
     /// not for the candidate's hello.
-    pub(super) fn acked_candidate(
+    pub(super) fn handle_candidate_ack(
         &mut self,
         now: MonoMs,
         link: LinkId,
@@ -184,7 +184,7 @@ impl Protocol {
             out.push(Effect::Close(old.link));
         }
         if hello_sent.leaving {
-            self.leave_acked(now, ack, hello_sent.sent, out);
+            self.handle_leave_ack(now, ack, hello_sent.sent, out);
             return true;
         }
         self.record_ack(ack, hello_sent.sent);

@@ -120,7 +120,7 @@ impl Protocol {
     }
 
     /// Handle the answer to the report that the worker leaves.
-    pub(super) fn leave_acked(
+    pub(super) fn handle_leave_ack(
         &mut self,
         now: MonoMs,
         ack: &ReportStatusResponse,

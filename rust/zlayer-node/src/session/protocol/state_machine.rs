@@ -207,7 +207,7 @@ impl Protocol {
         ack: &ReportStatusResponse,
         out: &mut Vec<Effect>,
     ) {
-        if self.acked_candidate(now, link, ack, out) {
+        if self.handle_candidate_ack(now, link, ack, out) {
             return;
         }
         let Some(primary) = &mut self.primary else { return };
@@ -218,7 +218,7 @@ impl Protocol {
         primary.beat = Beat::planned(now, at, ack, self.config.timing.ack_timeout_ms);
         primary.may_report_at_once = ack.may_report_at_once;
         if primary.leaving {
-            return self.leave_acked(now, ack, at, out);
+            return self.handle_leave_ack(now, ack, at, out);
         }
         self.record_ack(ack, at);
         if overdue {

@@ -4,7 +4,7 @@ use zlayer_core::job::JobStep;
 use zlayer_core::names::qualified::{DEFAULT, project_of};
 use zlayer_core::schedule::Overlap;
 use zlayer_core::service::ServiceRecord;
-use zlayer_core::service::calendar::without_run;
+use zlayer_core::service::calendar::count_as_missed;
 
 /// Outside the project `default`, keep a scheduled run from replacing the runs of other owners. If
 /// the feature level cannot express that yet, the scheduled run is skipped.
@@ -21,7 +21,7 @@ pub(super) fn spare_runs_of_other_owners(
     {
         step.spares_others = has_owners_level;
         if !has_owners_level {
-            *firing = without_run(*firing);
+            *firing = count_as_missed(*firing);
         }
     }
 }

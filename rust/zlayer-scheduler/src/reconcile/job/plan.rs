@@ -3,7 +3,7 @@
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::{JobRecord, JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
 use zlayer_core::record::NodeId;
-use zlayer_core::service::calendar::{firing, without_run};
+use zlayer_core::service::calendar::{count_as_missed, firing};
 use zlayer_core::service::{Intent, ReplicaRecord, ServiceRecord, StopCause};
 
 use crate::placement::Fleet;
@@ -49,7 +49,7 @@ pub fn reconcile_job(
     let has_calendar = after.intent == Intent::Run && !around.is_time_unknown;
     if let (Some(job), Some(schedule), true) = (&after.job, &job_spec.schedule, has_calendar) {
         let firing = firing(job, schedule, time);
-        step.firing = if around.is_suspended { firing.map(without_run) } else { firing };
+        step.firing = if around.is_suspended { firing.map(count_as_missed) } else { firing };
     }
     calendar::spare_runs_of_other_owners(&after, view.has_owners_level, &mut step);
     if let Some(firing) = step.firing {

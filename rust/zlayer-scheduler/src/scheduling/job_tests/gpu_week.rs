@@ -160,7 +160,7 @@ fn one_week_strands_fewer_gpu_hours_than_with_spread() {
 
 #[test]
 #[ignore = "a benchmark of several minutes"]
-fn weeks_at_several_loads() {
+fn packing_strands_fewer_gpu_hours_than_spread_at_several_loads() {
     let ratios = [50, 60, 80].map(|load| compare(5, load));
     assert!(ratios.iter().all(|ratio| *ratio < 1.0), "{ratios:?}");
 }

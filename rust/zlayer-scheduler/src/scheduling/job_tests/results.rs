@@ -196,7 +196,7 @@ fn a_full_disk_names_the_job_whose_files_it_keeps_but_not_to_other_projects() {
         let mut survey = Survey::new(&[]);
         survey.node(node, &NodeFacts { connected: Some(true), disk, ..NodeFacts::default() });
         let mut health = survey.finish(&ClusterFacts::default());
-        health.name_kept_files(&rig.state, &Scope::new(project), &[node.id].into());
+        health.add_kept_files_advice(&rig.state, &Scope::new(project), &[node.id].into());
         assert_eq!(
             health.findings[0].verdict.reason,
             format!("its disk is full: 0 MiB free; {expected}")

@@ -47,7 +47,7 @@ impl Planner {
         }
         let name = &request.name;
         let mut trial = state.clone();
-        trial.set_aside_application(name);
+        trial.remove_application_for_dry_run(name);
         let change = match &request.verb {
             ApplicationVerb::Release { declarations, note, prune } => {
                 check_release_names(
@@ -58,7 +58,10 @@ impl Planner {
                 for declaration in declarations {
                     let part = self.admit_part(&trial, request, (declaration, note), now);
                     let part = part.map_err(|error| with_member_name(&declaration.name, error))?;
-                    trial.put_member(trial.with_part(name, &part, &request.actor)?, "");
+                    trial.put_member(
+                        trial.service_with_declaration(name, &part, &request.actor)?,
+                        "",
+                    );
                     parts.push(part);
                 }
                 let members =

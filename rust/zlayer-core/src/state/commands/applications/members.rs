@@ -93,7 +93,7 @@ impl State {
     ///
     /// # Errors
     /// The refusal, if the part's declaration is invalid for the existing service or job.
-    pub fn with_part(
+    pub fn service_with_declaration(
         &self,
         app: &str,
         part: &NewPart,

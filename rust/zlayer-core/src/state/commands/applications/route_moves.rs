@@ -55,7 +55,7 @@ impl State {
                 (local_name(&owner.name).to_owned(), bound)
             });
             let new_owners = new_owners.collect();
-            hold_back(&mut released[index], existing, new_owners);
+            defer_until_route_moves(&mut released[index], existing, new_owners);
         }
         Ok(())
     }
@@ -103,7 +103,7 @@ impl State {
 }
 
 /// Keep a service at its version in `existing` until the new owners of its route have rolled out.
-fn hold_back(
+fn defer_until_route_moves(
     service: &mut ServiceRecord,
     existing: &ServiceRecord,
     new_owners: Vec<(String, Bound)>,

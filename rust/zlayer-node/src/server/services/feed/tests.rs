@@ -14,7 +14,7 @@ const ALL: &[&str] = &["db", "red..web", "web"];
 const LEADER: LeaderId = LeaderId { term: 1, node: 1 };
 
 impl Declared for &[&str] {
-    fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>> {
+    fn existing_services(&self, selection: &ServiceSelection) -> Vec<Arc<str>> {
         self.iter().copied().filter(|name| selection.contains(name)).map(Arc::from).collect()
     }
 }
@@ -31,7 +31,7 @@ fn refresh(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
             selected.contains(&name).then(|| fences.map(|fence| (fence, item.clone())).collect());
         (name, items)
     });
-    feed.lead(LEADER, Instant::now(), services.collect(), true);
+    feed.apply_leader_refresh(LEADER, Instant::now(), services.collect(), true);
 }
 
 fn reader(names: &[&str], shown: Shown) -> FeedReader {
@@ -114,7 +114,7 @@ fn a_new_watch_waits_for_the_next_refresh_and_all_of_its_changes() {
     let mut refreshed = pin!(leader.refreshed(LEADER));
     assert_eq!(refreshed.as_mut().now_or_never(), None);
     assert!(growth.has_changed().unwrap(), "the leader is woken");
-    leader.lead(LEADER, earlier, Vec::new(), true);
+    leader.apply_leader_refresh(LEADER, earlier, Vec::new(), true);
     assert_eq!(refreshed.as_mut().now_or_never(), None);
     refresh(&leader, &[], &["web"]);
     let end = refreshed.now_or_never().flatten().unwrap();
@@ -131,7 +131,7 @@ fn a_new_watch_does_not_wait_for_the_reports_that_a_new_leader_lacks() {
     let leader = ServiceFeed::default();
     let mut refreshed = pin!(leader.refreshed(LEADER));
     assert_eq!(refreshed.as_mut().now_or_never(), None);
-    leader.lead(LEADER, Instant::now(), Vec::new(), false);
+    leader.apply_leader_refresh(LEADER, Instant::now(), Vec::new(), false);
     assert_eq!(refreshed.now_or_never(), Some(None));
 }
 
