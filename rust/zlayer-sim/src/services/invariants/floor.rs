@@ -103,8 +103,8 @@ impl Floor {
         let may_all_stop = before.min(replica_count(service)) <= spec.update.parallel;
         let had_room = |replica: &ReplicaRecord| {
             let node = replica.grant.node;
-            let started = started_on(step, node);
-            let full_threshold = (CPU_MILLICORES + 1).saturating_sub((started + 1) * LARGE);
+            let claimed = started_on(step, node) + displaced_slots(context, service.id);
+            let full_threshold = (CPU_MILLICORES + 1).saturating_sub((claimed + 1) * LARGE);
             let mut full = self.allocated_at.range((node, full_threshold)..=(node, u32::MAX));
             full.all(|(_, at)| context.now > at + LAG_MS)
         };
@@ -142,6 +142,23 @@ impl Floor {
         }
         Ok(())
     }
+}
+
+/// Return the number of slots of other services that may reserve capacity on any node: an
+/// unfinished update has reached them, and their own node is lost.
+fn displaced_slots(context: &Context<'_>, except: ServiceId) -> u32 {
+    let mut count = 0;
+    for service in context.state.services_after("").filter(|service| service.id != except) {
+        let is_finished = matches!(service.rollout.phase, Phase::Done | Phase::RolledBack);
+        let Some(former) = service.rollout.from.filter(|_| !is_finished) else { continue };
+        let is_displaced = |replica: &ReplicaRecord| {
+            let node = context.state.node(replica.grant.node);
+            replica.version != former && node.is_none_or(|node| node.liveness != Liveness::Ready)
+        };
+        let movable = service.slots.iter().filter(|(slot, _)| **slot < service.wanted);
+        count += movable.filter(|(_, slot)| slot.replicas.iter().all(is_displaced)).count();
+    }
+    count as u32
 }
 
 /// Return the number of replicas that a service is meant to have. A `per_node` service declares
