@@ -29,7 +29,7 @@ pub struct Histogram {
 
 impl Histogram {
     /// Returns each bound in microseconds, with the number of durations at or below it.
-    pub fn up_to(&self) -> impl Iterator<Item = (u64, u64)> {
+    pub fn cumulative_buckets(&self) -> impl Iterator<Item = (u64, u64)> {
         BOUNDS_US.into_iter().zip(self.up_to)
     }
 }
@@ -137,7 +137,7 @@ mod tests {
             latency.add(Duration::from_micros(us));
         }
         let histogram = latency.histogram();
-        let up_to: BTreeMap<_, _> = histogram.up_to().collect();
+        let up_to: BTreeMap<_, _> = histogram.cumulative_buckets().collect();
         assert_eq!((up_to[&100], up_to[&1_000], up_to[&2_500], up_to[&2_500_000]), (1, 1, 3, 3));
         assert_eq!((histogram.count, histogram.sum_us), (4, 9_004_090));
     }

@@ -344,7 +344,7 @@ impl DesiredState {
         let specs = versions.map(|version| &version.spec).chain(superseded);
         let runs = record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
         let levels = runs.filter_map(|run| match run.results {
-            _ if run.has_task_marks() => Some(TASKS_LEVEL),
+            _ if run.has_cancelled_or_requeued_tasks() => Some(TASKS_LEVEL),
             _ if run.revives => Some(REVIVAL_LEVEL),
             Some(_) => Some(RESULTS_LEVEL),
             None => run.history.as_ref().map(|_| HISTORY_LEVEL),

@@ -85,7 +85,7 @@ impl Network {
     }
 
     /// Return the name of a network that both declarations join. They must be in the same project.
-    pub fn common_with(&self, other: &Self) -> Option<&String> {
+    pub fn common_network_with(&self, other: &Self) -> Option<&String> {
         self.names.iter().find(|name| other.names.contains(name))
     }
 

@@ -88,7 +88,7 @@ impl State {
         // Earlier releases can't read `lost_up_to`. Do not set it if an operator holds the feature
         // level to allow a downgrade.
         let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
-        let holds_causes = self.all_hold(crate::service::STOP_CAUSES_LEVEL);
+        let holds_causes = self.all_nodes_support(crate::service::STOP_CAUSES_LEVEL);
         self.next_service_id += RESUME_MARGIN;
         self.last_fence += RESUME_MARGIN;
         Arc::make_mut(&mut self.address_book).skip();

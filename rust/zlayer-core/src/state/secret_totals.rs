@@ -33,7 +33,7 @@ impl SecretTotals {
 
     /// Return `(count, bytes)` of the secrets that belong to jobs if `for_job` is set, and of all
     /// other secrets if not.
-    pub(super) fn used(&self, for_job: bool) -> (usize, usize) {
+    pub(super) fn count_and_bytes(&self, for_job: bool) -> (usize, usize) {
         self.used[usize::from(for_job)]
     }
 

@@ -97,7 +97,7 @@ impl<'a> Neighbourhood<'a> {
     pub fn services(&self) -> impl Iterator<Item = &'a ServiceRecord> {
         self.state.network_users().map(AsRef::as_ref).filter(|service| {
             service.job.is_none()
-                && service.live_specs().any(|spec| !self.shared(service, spec).is_empty())
+                && service.live_specs().any(|spec| !self.shared_networks(service, spec).is_empty())
         })
     }
 
@@ -129,7 +129,7 @@ impl<'a> Neighbourhood<'a> {
             let node = other.replica.grant.node;
             let fence = other.replica.fence;
             let address = other.replica.host_number.map(|number| local.address(number));
-            for name in self.shared(other.service, other.spec) {
+            for name in self.shared_networks(other.service, other.spec) {
                 map.networks.entry(name).or_default().members.extend(address);
             }
             let route = address.zip(private_route(other.spec));
@@ -171,7 +171,7 @@ impl<'a> Neighbourhood<'a> {
     }
 
     /// Return those of a declaration's networks that the node is in.
-    fn shared(&self, service: &ServiceRecord, spec: &Spec) -> Vec<String> {
+    fn shared_networks(&self, service: &ServiceRecord, spec: &Spec) -> Vec<String> {
         let mut names = networks_of(service, spec);
         names.retain(|name| self.networks.contains_key(name));
         names
@@ -179,7 +179,7 @@ impl<'a> Neighbourhood<'a> {
 
     /// Return the fences of the node's replicas that exchange packets with `other`.
     fn local_peers_of(&self, other: Placed<'_>) -> Vec<u64> {
-        let shared = self.shared(other.service, other.spec);
+        let shared = self.shared_networks(other.service, other.spec);
         let neighbours = shared.iter().flat_map(|name| &self.networks[name]);
         let proxies = self.ingresses.iter().filter(|_| private_route(other.spec).is_some());
         let backends = self.routed.iter().filter(|_| other.spec.is_ingress());
@@ -252,7 +252,7 @@ impl<'a> Neighbourhood<'a> {
     ) {
         let Some(address) = service.host_number.map(|number| local.address(number)) else { return };
         for spec in service.live_specs() {
-            for network in self.shared(service, spec) {
+            for network in self.shared_networks(service, spec) {
                 let names = &mut map.networks.entry(network).or_default().names;
                 for name in spec.network.iter().flat_map(|declared| service.names_in(declared)) {
                     // A service that is being removed gives way to a newer service with the same
@@ -264,7 +264,7 @@ impl<'a> Neighbourhood<'a> {
         let address_of = |other: &Placed<'_>| Some(local.address(other.replica.host_number?));
         let is_reachable = |other: &Placed<'_>| {
             let node = other.replica.grant.node;
-            !self.shared(service, other.spec).is_empty()
+            !self.shared_networks(service, other.spec).is_empty()
                 && (node == self.node || self.peer(local, node).is_ok())
         };
         let reached: Vec<_> = placed(service).filter(is_reachable).collect();
@@ -289,7 +289,7 @@ impl<'a> Neighbourhood<'a> {
         service: &ServiceRecord,
         endpoints: &SortedSet<u64>,
     ) {
-        let is_near = |other: &Placed<'_>| !self.shared(service, other.spec).is_empty();
+        let is_near = |other: &Placed<'_>| !self.shared_networks(service, other.spec).is_empty();
         let replicas: Vec<_> = placed(service).filter(is_near).collect();
         // During an update, the two replicas of a slot share a host name. The name moves to the new
         // replica when the service's connections do.
@@ -300,7 +300,7 @@ impl<'a> Neighbourhood<'a> {
             let holder = self.targets(namesakes.to_vec(), endpoints).pop();
             for other in namesakes {
                 let address = other.replica.host_number.map(|number| local.address(number));
-                for network in self.shared(service, other.spec) {
+                for network in self.shared_networks(service, other.spec) {
                     let network = map.networks.entry(network).or_default();
                     if holder.is_some_and(|holder| holder.replica.fence == other.replica.fence) {
                         network.hosts.entry(other.name()).or_default().extend(address);

@@ -137,7 +137,7 @@ fn advance(
     plan.retire(&mut slots, stops, |slot, replica| plan.reason_to_retire(slot, replica));
 
     let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));
-    stops.remaining_stay_up = plan.stays_up(&slots, policy.order);
+    stops.remaining_stay_up = plan.remaining_slots_stay_up(&slots, policy.order);
     plan.retire(&mut surplus, stops, |_, _| Some(StopReason::Surplus));
     plan.record_stops(stops, change);
 
@@ -165,7 +165,7 @@ fn advance(
     change.timed_out = timed_out;
     change.culprit = culprit;
     keep_room_for(due, &slots, &mut starts, stops);
-    plan.leave_unsuited(&mut unsuited, stops);
+    plan.stop_on_unsuited_nodes(&mut unsuited, stops);
     plan.record_stops(stops, change);
 
     let mut wanted: SortedMap<u64, Vec<u32>> = SortedMap::new();

@@ -127,7 +127,7 @@ impl Plan<'_> {
     /// if a serving replica need not stop before its successor starts, or if more slots serve than
     /// may stop together. A replica that has a new version or has just restarted counts only after
     /// `update.healthy_for`. A singleton has a gap in any case.
-    pub(super) fn stays_up(&self, remaining: &[SlotView], order: Order) -> bool {
+    pub(super) fn remaining_slots_stay_up(&self, remaining: &[SlotView], order: Order) -> bool {
         let rollout = &self.service.rollout;
         let target = self.service.rollout.target();
         let is_on_trial =
@@ -150,7 +150,7 @@ impl Plan<'_> {
 
     /// Stop a `per_node` service on the nodes that no longer match it, once its version runs on the
     /// others.
-    pub(super) fn leave_unsuited(&self, unsuited: &mut [SlotView], stops: &mut Stops) {
+    pub(super) fn stop_on_unsuited_nodes(&self, unsuited: &mut [SlotView], stops: &mut Stops) {
         if !matches!(self.service.rollout.phase, Phase::Done | Phase::RolledBack) {
             return;
         }

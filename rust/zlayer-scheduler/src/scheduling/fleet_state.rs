@@ -211,7 +211,7 @@ impl FleetState {
                 self.disks.forget_discarded(*node, &before, state.volumes());
             }
         }
-        self.view.records_stops = state.all_hold(zlayer_core::service::STOP_CAUSES_LEVEL);
+        self.view.records_stops = state.all_nodes_support(zlayer_core::service::STOP_CAUSES_LEVEL);
         let identified = self.identifies;
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
@@ -467,7 +467,7 @@ impl FleetState {
     /// No deadline runs while a worker is out of contact. Its lease may outlast the deadlines, and
     /// a dead machine would then hold an update or roll it back.
     pub(super) fn prepare_view(&mut self, service: &ServiceRecord, now: MonoMs) {
-        self.write_off(service, now);
+        self.record_lost_nodes(service, now);
         self.view.in_doubt.clear();
         self.view.missed_starts.clear();
         for (_, replica) in service.replicas() {

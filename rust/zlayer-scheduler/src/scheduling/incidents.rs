@@ -57,7 +57,7 @@ impl Incidents {
     }
 
     /// Store the guard crash in a worker's report, and return whether it is new.
-    pub(super) fn take_death(&mut self, node: NodeId, death: Option<GuardDeath>) -> bool {
+    pub(super) fn record_guard_death(&mut self, node: NodeId, death: Option<GuardDeath>) -> bool {
         let Some(death) = death else {
             self.reported_deaths.remove(&node);
             return false;

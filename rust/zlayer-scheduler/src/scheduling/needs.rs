@@ -302,10 +302,12 @@ impl NeedsEvaluator<'_> {
             let host = self.fleet.reachability.address(replica.grant.node).to_owned();
             let Some(network) = &spec.network else { return Some(Address { host, ports }) };
             let own_network = &service.spec(service.rollout.target()).ok()?.network;
-            Some(match own_network.as_ref().and_then(|joined| joined.common_with(network)) {
-                Some(_) => Address { host: name.to_owned(), ports },
-                None => network.seen_from_outside(Address { host, ports }),
-            })
+            Some(
+                match own_network.as_ref().and_then(|joined| joined.common_network_with(network)) {
+                    Some(_) => Address { host: name.to_owned(), ports },
+                    None => network.seen_from_outside(Address { host, ports }),
+                },
+            )
         });
         let mut addresses: Vec<Address> = addresses.collect();
         let still_serves = known.is_some_and(|known| addresses.contains(known));

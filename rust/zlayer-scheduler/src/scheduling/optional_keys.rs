@@ -58,7 +58,7 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
     if current != Some(&**spec) {
         spec.exact_requirements |= spec.installs_packages() && are_all_new();
         spec.reachable_route |= is_new_route
-            && state.all_hold(REACHABLE_LEVEL)
+            && state.all_nodes_support(REACHABLE_LEVEL)
             && !has_old_worker(state, REACHABLE_LEVEL);
         if is_auto {
             let is_possible = spec.place.over.is_empty() && keeps_results(state);
@@ -112,7 +112,7 @@ impl ServiceRequest {
 
 /// Whether every node that stores job records can read their results.
 pub(super) fn keeps_results(state: &State) -> bool {
-    state.all_hold(RESULTS_LEVEL)
+    state.all_nodes_support(RESULTS_LEVEL)
 }
 
 /// Whether a node runs processes, and would be skipped for a version with keys of this level.

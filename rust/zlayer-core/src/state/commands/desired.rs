@@ -264,7 +264,7 @@ impl State {
     }
 
     /// Return the desired state that is missing from a node with these lineages.
-    pub fn desired_beyond<'a>(
+    pub fn desired_state_missing_from<'a>(
         &'a self,
         existing: &'a SortedMap<ItemKey, Lineage>,
     ) -> impl Iterator<Item = DesiredState> + 'a {

@@ -16,7 +16,7 @@ impl State {
 
     /// Whether every node that stores service records can read the fields of this level. In mode
     /// `static`, each node has its own level.
-    pub fn all_hold(&self, level: FeatureLevel) -> bool {
+    pub fn all_nodes_support(&self, level: FeatureLevel) -> bool {
         let mut inventories = self.nodes().filter_map(|node| node.inventory.as_ref());
         self.feature_level >= level
             && (self.lineages().is_empty()

@@ -196,7 +196,7 @@ fn check_names(
     };
     if let Some((ours, theirs)) = ours.network.as_deref().zip(theirs.network.as_deref())
         && project_of(&service.name) == project_of(&other.name)
-        && let Some(network) = ours.common_with(theirs)
+        && let Some(network) = ours.common_network_with(theirs)
         && let Some(name) = service
             .names_in(ours)
             .chain(ours.hostname.as_deref())

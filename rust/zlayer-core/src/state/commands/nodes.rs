@@ -90,7 +90,7 @@ impl State {
         rules::check_reason(reason)?;
         // In mode `static`, an older node would reject the copied record, and so not learn of the
         // drain.
-        if keep_serving && !self.all_hold(KEEP_SERVING_LEVEL) {
+        if keep_serving && !self.all_nodes_support(KEEP_SERVING_LEVEL) {
             let message = "needs version 0.4.0 on all servers: upgrade them, or drain without it";
             return Err(rules::invalid("keep_serving", message));
         }

@@ -395,7 +395,7 @@ impl State {
                 held,
             )
         };
-        let (count, bytes) = self.secret_totals.used(for_job);
+        let (count, bytes) = self.secret_totals.count_and_bytes(for_job);
         admit(
             if for_job { "jobs with sealed variables" } else { "secrets" },
             count_max,

@@ -184,7 +184,7 @@ impl State {
         } else {
             VERSION_HISTORY_LEVEL
         };
-        let has_history = service.job.is_none() && self.all_hold(history_level);
+        let has_history = service.job.is_none() && self.all_nodes_support(history_level);
         service.history = if has_history { service.proven_versions() } else { Vec::new() };
         if self.must_forget_causes(&service) {
             service.forget_causes();
@@ -296,7 +296,7 @@ impl State {
     /// stopping them.
     pub(in crate::state) fn forget_replicas_of(&mut self, node: NodeId) {
         let Some(assigned) = self.assignments.get(node).cloned() else { return };
-        let holds_causes = self.all_hold(STOP_CAUSES_LEVEL);
+        let holds_causes = self.all_nodes_support(STOP_CAUSES_LEVEL);
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
             // Removing a version's last replica may drop that version, and with it a reference to a

@@ -92,7 +92,9 @@ impl State {
     /// Whether a node in mode `static` is too old to read the stop causes in this record, and so
     /// would reject its copy.
     pub(super) fn must_forget_causes(&self, service: &ServiceRecord) -> bool {
-        !self.lineages().is_empty() && !self.all_hold(STOP_CAUSES_LEVEL) && service.has_causes()
+        !self.lineages().is_empty()
+            && !self.all_nodes_support(STOP_CAUSES_LEVEL)
+            && service.has_causes()
     }
 
     fn name_or_id(&self, id: NodeId) -> String {

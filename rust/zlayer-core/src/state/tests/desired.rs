@@ -38,11 +38,11 @@ fn scale(log: &mut Log, leader: NodeId, replicas: u32, node_id: NodeId) {
 
 /// All desired state of a node.
 fn all(log: &Log) -> Vec<DesiredState> {
-    log.state.desired_beyond(&SortedMap::new()).collect()
+    log.state.desired_state_missing_from(&SortedMap::new()).collect()
 }
 
 fn copy(from: &Log, to: &mut Log) {
-    let items = from.state.desired_beyond(to.state.lineages()).collect();
+    let items = from.state.desired_state_missing_from(to.state.lineages()).collect();
     assert_eq!(to.apply(Command::Adopt { items }), Outcome::Done);
 }
 
@@ -73,7 +73,7 @@ fn a_copy_has_the_services_and_what_each_node_runs() {
     }
     assert!(node2.state.node(3).unwrap().cordoned);
     assert_eq!(node2.state.assignments_hash(1), node1.state.assignments_hash(1));
-    assert_eq!(node2.state.desired_beyond(node1.state.lineages()).count(), 0);
+    assert_eq!(node2.state.desired_state_missing_from(node1.state.lineages()).count(), 0);
     let index = node2.state.applied_index();
     let before = node2.state.revision();
     copy(&node1, &mut node2);
@@ -181,7 +181,7 @@ fn a_snapshot_keeps_the_lineages() {
     let json = serde_json::to_string(&node1.state).unwrap();
     let read: crate::state::State = serde_json::from_str(&json).unwrap();
     assert_eq!(read.desired_digest(), node1.state.desired_digest());
-    assert_eq!(read.desired_beyond(&SortedMap::new()).collect::<Vec<_>>(), all(&node1));
+    assert_eq!(read.desired_state_missing_from(&SortedMap::new()).collect::<Vec<_>>(), all(&node1));
     assert_eq!(read.assignments_hash(2), node1.state.assignments_hash(2));
 }
 

@@ -107,7 +107,7 @@ fn in_static_mode_a_new_value_is_copied_with_the_versions_that_it_created() {
     let mut decide = |make: &dyn Fn(&Log) -> Command| {
         let command = Box::new(make(&leader));
         leader.apply(Command::ByLeader { leader: 1, is_backed: true, command });
-        let items = leader.state.desired_beyond(other.state.lineages()).collect();
+        let items = leader.state.desired_state_missing_from(other.state.lineages()).collect();
         other.apply(Command::Adopt { items });
     };
     decide(&|_| put(1, true));

@@ -575,7 +575,11 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
     ];
     values.extend(gauges.iter().chain(port_gauges).map(|&(name, value)| (name.to_owned(), value)));
     for (name, times) in [("commit_us", health.commit), ("fsync_us", health.fsync)] {
-        values.extend(times.up_to().map(|(bound, count)| (format!("{name}_up_to_{bound}"), count)));
+        values.extend(
+            times
+                .cumulative_buckets()
+                .map(|(bound, count)| (format!("{name}_up_to_{bound}"), count)),
+        );
         values.insert(format!("{name}_count"), times.count);
         values.insert(format!("{name}_sum"), times.sum_us);
     }

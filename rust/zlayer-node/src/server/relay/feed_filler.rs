@@ -14,7 +14,7 @@ use crate::requests::{AdminRequest, AdminResponse, SelectedNewsQuery, TablePosit
 use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
 use crate::server::services::feed::CopyProgress;
-use crate::server::services::news::leader_selects;
+use crate::server::services::news::leader_supports_selection;
 use crate::server::services::scheduler::{leader, plan};
 use crate::server::services::state::Services;
 
@@ -111,7 +111,7 @@ impl FeedFiller {
     /// Build the request for the services watched on this server; `None` if the leader is too old
     /// and sends all services.
     fn selected_news(&self, after: Option<TablePosition>) -> Option<AdminRequest> {
-        leader_selects(&self.services).then(|| {
+        leader_supports_selection(&self.services).then(|| {
             let selection = Arc::unwrap_or_clone(self.services.feed.selected());
             AdminRequest::SelectedNews(SelectedNewsQuery { after, selection })
         })

@@ -111,7 +111,7 @@ impl Forwarder {
             return health::fetch_or_assess(&self.admin, Box::pin(self.route(request))).await;
         }
         if let ControlRequest::Admin(AdminRequest::NodeReplicas(query)) = &request
-            && !news::leader_selects(&self.admin.services)
+            && !news::leader_supports_selection(&self.admin.services)
         {
             return Ok(Box::pin(node_replicas::from_feed(&self.admin.services, query))
                 .await?

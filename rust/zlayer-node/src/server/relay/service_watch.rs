@@ -24,7 +24,7 @@ pub(super) async fn catch_up<Response: Future<Output = Result<AdminResponse, Adm
         // A server that is cut off fails here: its copy may be of any age.
         ask_leader(AdminRequest::Barrier {}).await?;
     }
-    if !(is_new || query.catch_up) || !news::leader_selects(services) {
+    if !(is_new || query.catch_up) || !news::leader_supports_selection(services) {
         return Ok(());
     }
     let selection = news::selection(services, query);

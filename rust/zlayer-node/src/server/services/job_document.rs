@@ -115,7 +115,8 @@ impl<'a> JobDocument<'a> {
 
     /// If the run is blocked, add the commands that its message suggests.
     fn with_advice(&self, mut verdict: Verdict, run: Option<u64>) -> Verdict {
-        let hold_up = run.and_then(|run| run_results::hold_up(self.planner, self.service, run));
+        let hold_up =
+            run.and_then(|run| run_results::explain_hold_up(self.planner, self.service, run));
         verdict.advice.extend(hold_up.into_iter().flat_map(|explanation| explanation.advice));
         verdict
     }
@@ -346,7 +347,8 @@ impl<'a> JobDocument<'a> {
         if run.ended_ms.is_some() {
             return run_ends::describe(self.service, run);
         }
-        if let Some(explanation) = run_results::hold_up(self.planner, self.service, number) {
+        if let Some(explanation) = run_results::explain_hold_up(self.planner, self.service, number)
+        {
             return Some(explanation.text);
         }
         let fleet = self.planner.fleet();

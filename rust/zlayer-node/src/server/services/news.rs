@@ -38,7 +38,7 @@ const SELECTION_LEVEL: FeatureLevel = 7;
 
 /// Whether the leader supports those requests. Neither writes to the log, so they do not wait for
 /// the active level.
-pub(crate) fn leader_selects(services: &Services) -> bool {
+pub(crate) fn leader_supports_selection(services: &Services) -> bool {
     !services.sessions.mode.is_leader_below(&services.common, SELECTION_LEVEL)
 }
 

@@ -32,7 +32,7 @@ pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
 }
 
 /// Explain what blocks the tasks of a run, quoting their worker, and suggest how to continue.
-pub(super) fn hold_up(
+pub(super) fn explain_hold_up(
     planner: &Planner,
     service: &ServiceRecord,
     number: u64,

@@ -107,7 +107,7 @@ impl StaticCluster {
         if self.leader(&common.state) == self.node_id {
             let known = known.into_iter().collect();
             let lacking: Vec<_> =
-                common.state.with_state(|state| state.desired_beyond(&known).collect());
+                common.state.with_state(|state| state.desired_state_missing_from(&known).collect());
             for item in lacking {
                 let answer =
                     self.ask(peer_id, &ControlRequest::Adopt(vec![item]), COPY_LIMIT).await;

@@ -22,7 +22,7 @@ pub(crate) struct DesiredAnswer {
 pub(crate) fn answer(state: &State, known: Vec<(ItemKey, Lineage)>) -> DesiredAnswer {
     let known = known.into_iter().collect();
     let mut bytes = 0;
-    let items = state.desired_beyond(&known).take_while(|item| {
+    let items = state.desired_state_missing_from(&known).take_while(|item| {
         let is_first = bytes == 0;
         bytes += serde_json::to_vec(item).map_or(0, |item| item.len());
         is_first || bytes <= ANSWER_BYTES_MAX

@@ -18,7 +18,7 @@ impl FleetState {
 
     /// Record the nodes that have been lost for so long that this `per_node` service no longer
     /// expects a replica on them.
-    pub(super) fn write_off(&mut self, service: &ServiceRecord, now: MonoMs) {
+    pub(super) fn record_lost_nodes(&mut self, service: &ServiceRecord, now: MonoMs) {
         let spec = service.spec(service.rollout.target()).ok();
         let Some(spec) = spec.filter(|spec| spec.kind == Kind::PerNode) else { return };
         for (node, loss) in &self.view.lost {

@@ -58,7 +58,7 @@ impl FleetState {
         let previous_revision = self.reported_revisions.insert(node, report.revision);
         concerns_all |= previous_revision.is_none();
         self.stalls.take_report(state, node, report, previous_revision);
-        let has_guard_died = self.incidents.take_death(node, report.guard_death);
+        let has_guard_died = self.incidents.record_guard_death(node, report.guard_death);
         self.incidents.take_deletions(node, &report.deferred_deletions);
         let was_restarting = self.reachability.has_announced_restart(node);
         concerns_all |= self.reachability.record_report(node, report.restarting, now);

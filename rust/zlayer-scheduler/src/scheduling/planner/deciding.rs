@@ -56,12 +56,16 @@ impl Planner {
         let ServiceRequest { name, verb, actor, .. } = &request;
         // In mode `static`, an older node would refuse the job's copy, and so not even stop its
         // tasks.
-        if matches!(verb, ServiceVerb::Job(JobVerb::Kill { .. })) && !state.all_hold(KILL_LEVEL) {
+        if matches!(verb, ServiceVerb::Job(JobVerb::Kill { .. }))
+            && !state.all_nodes_support(KILL_LEVEL)
+        {
             let reason =
                 "needs version 0.4.0 on all servers: upgrade them, or cancel without it".into();
             return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why: reason }));
         }
-        if let Some(needed) = verb.servers_level().filter(|needed| !state.all_hold(*needed)) {
+        if let Some(needed) =
+            verb.servers_level().filter(|needed| !state.all_nodes_support(*needed))
+        {
             let command = "change_service".into();
             let level = state.feature_level().min(needed - 1);
             return Err(Undecided::Refused(Refusal::FeatureLevelTooLow { command, needed, level }));

@@ -317,7 +317,7 @@ impl StaticWorld {
         let (Some(from), Some(to)) = (self.nodes.get(&from), self.nodes.get(&to)) else {
             return Vec::new();
         };
-        from.journal.state().desired_beyond(to.journal.state().lineages()).collect()
+        from.journal.state().desired_state_missing_from(to.journal.state().lineages()).collect()
     }
 
     /// Adopt the changes that `peer` has and `local` is missing. If `local` leads, also send `peer`
