@@ -47,7 +47,7 @@ TEXTS = {
     "log_bytes": "size of the control log on disk",
     "log_bytes_in_memory": "size of the part of the control log that is in memory",
     "log_full": "1 while commands are refused because no snapshot can be saved",
-    "log_last_index": "index of the control log's last entry",
+    "log_last_index": "index of the control log's last applied entry",
     "log_lines_dropped": "lines of the log that were lost",
     "log_purges_failed": "segments of the control log that could not be removed",
     "members": "members of the cluster, as this server has recorded them",

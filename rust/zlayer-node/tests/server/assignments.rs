@@ -255,6 +255,6 @@ async fn w15_a_worker_that_reads_a_byte_a_second_delays_nobody() {
     let with = time_to_start(&mut service, &mut workers).await;
     assert!(!reader.is_finished(), "the server closed the slow one's connection");
     println!("all others start within {without:?} without a slow reader, and {with:?} beside it");
-    // Wide, for a machine that does other things too: a server that waits for the slow one takes minutes.
+    // The bound allows for a busy machine. A server that waits for the slow reader takes minutes.
     assert!(with < without * 2 + Duration::from_secs(2), "{with:?} instead of {without:?}");
 }
