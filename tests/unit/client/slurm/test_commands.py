@@ -92,6 +92,10 @@ class Site:
         kept = [job for job in jobs if (job["run"]["ended_ms"] or since) >= since]
         return {"items": kept[: query["limit"]]}
 
+    def jobs_show(self, name: str, **_: Any) -> Any:
+        self.reads += 1
+        return self.jobs[name]
+
     jobs_cancel = Operations.jobs_cancel
     jobs_requeue = Operations.jobs_requeue
     jobs_retry = Operations.jobs_retry
@@ -335,3 +339,13 @@ def test_squeue_lists_waiting_jobs_by_their_expected_start(site: Site) -> None:
     shown = " ".join(site("scontrol show job 13"))
     assert "StartTime=2027-01-15T12:01:00 EndTime=2027-01-15T13:01:00" in shown
     assert site("sacct -nXP -j 13 -o Start") == ["Unknown"]
+
+
+def test_a_preempted_task_that_is_not_requeued_is_preempted(site: Site) -> None:
+    lost = span("failed", 1, end="interrupted", node_name="n2")
+    tasks = span("failed", end="interrupted"), lost, span("failed", 2, end={"exit": 3})
+    stops = [("n1", "preempted"), ("n2", "node_lost"), ("n1", "cancelled")]
+    job = site.add(20, *tasks, array="0-2")
+    job["lanes"] = [{"node_name": node, "stop_cause": cause} for node, cause in stops]
+    assert site("sacct -nPb -s pr") == ["20_0|PREEMPTED|0:0", "20_0.batch|CANCELLED|0:0"]
+    assert site("squeue -h -t all -j 20 -S i -o %t") == ["PR", "F", "F"]

@@ -21,7 +21,12 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.jobs.runs import exit_code
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobSummary, TaskEndSignal, TaskRow
+    from zlayer_native.client.generated.documents import (
+        JobSummary,
+        LaneView,
+        TaskEndSignal,
+        TaskRow,
+    )
 
 #: Shown for a job or a node that is in no partition.
 NO_PARTITION = "none"
@@ -44,6 +49,7 @@ class Job:
         facts: what `sbatch` has noted of it. A job of 0.3.0 has none.
         indices: Slurm's index of each task; empty unless it is known to be an array.
         parallel: the limit after the `%` of `--array`, or 0.
+        stopped_lanes: its replicas that the cluster has stopped, oldest first, if they were read.
     """
 
     def __init__(self, view: JobSummary, now_ms: int) -> None:
@@ -65,6 +71,7 @@ class Job:
         self.node_gpus: int = -(-resources["devices"].get("gpu", 0) // 1000)
         self.indices: Sequence[int] = ()
         self.parallel = 0
+        self.stopped_lanes: Sequence[LaneView] = ()
         if "array" in self.facts:
             with contextlib.suppress(ConfigError):  # A job file can set the variable to anything.
                 if (array := read_indices(self.facts["array"])).size == self.run["count"]:
@@ -103,7 +110,7 @@ class Job:
             return
         unstarted: dict[str, list[int]] = {}
         for span in self.view["tasks"]:
-            if (state := state_of(span)) not in states:
+            if (state := self._state_of(span)) not in states:
                 continue
             first, stop = span["first"], span["last"] + 1
             tasks: Sequence[int] = range(first, stop)
@@ -121,7 +128,16 @@ class Job:
     def _whole(self) -> Row:
         spans = self.view["tasks"]
         span = min(spans, key=lambda item: (_PRECEDENCE.index(item["state"]), "end" not in item))
-        return Row(self, state_of(span), (), span, _nodes(spans))
+        return Row(self, self._state_of(span), (), span, _nodes(spans))
+
+    def _state_of(self, span: TaskRow) -> str:
+        """A task does not record what interrupted it, so the last stop on its node decides."""
+        if span.get("end") == "interrupted":
+            node = span.get("node_name")
+            lanes = [lane for lane in self.stopped_lanes if node in (None, lane["node_name"])]
+            if lanes and lanes[-1]["stop_cause"] == "preempted":
+                return "PREEMPTED"
+        return state_of(span)
 
 
 def _nodes(spans: Sequence[TaskRow]) -> list[str]:

@@ -67,7 +67,8 @@ def _raw_id(row: Row) -> str:
 
 
 def _state(row: Row) -> str:
-    is_killed = row.state == "TIMEOUT" or (row.state == "FAILED" and row.exit.startswith("0:"))
+    is_signalled = row.state == "FAILED" and row.exit.startswith("0:")
+    is_killed = is_signalled or row.state in ("TIMEOUT", "PREEMPTED")
     return "CANCELLED" if row.is_step and is_killed else row.state
 
 

@@ -18,7 +18,7 @@ from zlayer_native.client.slurm.facts import PREFIX
 from zlayer_native.errors import ApiError, ConfigError
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobsListed, JobSummary
+    from zlayer_native.client.generated.documents import JobsListed, JobSummary, LaneView
 
 #: For how long `squeue` knows a job after its end: the default of Slurm's `MinJobAge`.
 MIN_JOB_AGE_SECS = 300
@@ -26,6 +26,8 @@ MIN_JOB_AGE_SECS = 300
 INVALID_ID = "Invalid job id specified"
 #: The API's limit on names in one request.
 _NAMES_MAX = 200
+#: The most lanes of a run that the API returns.
+_ALL_LANES = 10_000
 _ID = re.compile(r"0*([0-9]{1,27})(?:_(?:\*|([0-9]+|\[.+\])))?(?:\.([0-9]+|batch|extern))?")
 
 
@@ -106,10 +108,14 @@ class Selection:
         """
         jobs = {job.number: job for job in self._read_jobs(ended_since_ms)}
         self._resolve_ids(jobs)
+        numbers = self.ids if self._given_ids else jobs
+        selected = [jobs[number] for number in numbers if self._matches(jobs[number])]
+        if "FAILED" in states or "PREEMPTED" in states:
+            for job in selected:
+                job.stopped_lanes = self._read_stopped_lanes(job)
         rows = [
             row
-            for number in (self.ids if self._given_ids else jobs)
-            if self._matches(job := jobs[number])
+            for job in selected
             for row in job.rows(states, self._tasks(job))
             if not self._nodes or self._nodes.intersection(row.nodes)
         ]
@@ -154,6 +160,18 @@ class Selection:
                 error.hint = "this command needs version 0.4.0 on all servers"
             raise
         return page["items"]
+
+    def _read_stopped_lanes(self, job: Job) -> list[LaneView]:
+        """Find out what has interrupted a job with `--no-requeue`. Other jobs cost no request."""
+        if not any(span.get("end") == "interrupted" for span in job.view["tasks"]):
+            return []
+        try:
+            lanes = self._context.api().jobs_show(job.number, max_lanes=_ALL_LANES)["lanes"]
+        except ApiError as error:
+            if error.code != "job_not_found":
+                raise
+            return []
+        return [lane for lane in lanes if lane.get("stop_cause") not in (None, "cancelled")]
 
     def _resolve_ids(self, jobs: dict[str, Job]) -> None:
         for given in self._given_ids:

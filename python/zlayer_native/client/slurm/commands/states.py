@@ -11,11 +11,11 @@ from zlayer_native.errors import ConfigError
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import TaskRow
 
-#: Each state's abbreviation. Those after OUT_OF_MEMORY never occur here, but filters may name them.
+#: Each state's abbreviation. Those after PREEMPTED never occur here, but filters may name them.
 SHORT = {
     "COMPLETING": "CG", "PENDING": "PD", "RUNNING": "R", "COMPLETED": "CD", "CANCELLED": "CA",
-    "FAILED": "F", "TIMEOUT": "TO", "OUT_OF_MEMORY": "OOM", "BOOT_FAIL": "BF", "CONFIGURING": "CF",
-    "DEADLINE": "DL", "NODE_FAIL": "NF", "PREEMPTED": "PR", "REQUEUED": "RQ", "RESIZING": "RS",
+    "FAILED": "F", "TIMEOUT": "TO", "OUT_OF_MEMORY": "OOM", "PREEMPTED": "PR", "BOOT_FAIL": "BF",
+    "CONFIGURING": "CF", "DEADLINE": "DL", "NODE_FAIL": "NF", "REQUEUED": "RQ", "RESIZING": "RS",
     "REVOKED": "RV", "SPECIAL_EXIT": "SE", "STOPPED": "ST", "SUSPENDED": "S",
     "REQUEUE_FED": "RF", "REQUEUE_HOLD": "RH", "RESV_DEL_HOLD": "RD", "SIGNALING": "SI",
     "STAGE_OUT": "SO",
