@@ -8,6 +8,13 @@ from zlayer_native.client.slurm.launcher.plan import Refusal
 #: Maximum length of user input that an error message quotes.
 _QUOTED_MAX = 60
 _OLD_NAMES = {"cpu_bind": "cpu-bind", "mem_bind": "mem-bind", "tasks-per-node": "ntasks-per-node"}
+#: Abbreviations that were unique in the `srun` of 0.4.0, which had fewer options: the shortest one
+#: of each option that is affected.
+_SRUN_ABBREVIATIONS = {
+    "constraint": "con", "dependency": "de", "distribution": "di", "external-launcher": "ext",
+    "gpu-bind": "gpu-", "help": "he", "input": "i", "label": "l", "preserve-env": "pr",
+    "quiet": "qu", "threads-per-core": "th", "time": "ti", "unbuffered": "u",
+}  # fmt: skip
 
 
 def quoted(word: str) -> str:
@@ -48,6 +55,9 @@ def _long_option(command: str, flag: str) -> Option:
     begun = [known for known in options if known.startswith(name)]
     if len(begun) == 1:
         return options[begun[0]]
+    for known in begun if command == "srun" else ():
+        if name.startswith(_SRUN_ABBREVIATIONS.get(known, known)):
+            return options[known]
     import difflib
 
     near = begun[:3] or difflib.get_close_matches(name, options, 1)

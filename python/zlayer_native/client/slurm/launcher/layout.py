@@ -79,7 +79,10 @@ def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
         demand = demand._replace(gpus_per_node=0)
     elif demand.tasks_per_gpu and demand.gpus_per_node is None and not demand.gpus_per_task:
         needed = -(-tasks // (demand.nodes * demand.tasks_per_gpu))
-        demand = demand._replace(gpus_per_node=min(needed, hosts[0].gpus))
+        # Whole nodes may differ in size, and a step takes the same number of GPUs on each.
+        offered = sorted(hosts[node].gpus for node in usable)[-demand.nodes :]
+        offered += [hosts[node].gpus for node in required]
+        demand = demand._replace(gpus_per_node=min(needed, *offered))
     # `srun -n 4` may split the cores of a job that has one task with four.
     for cpus in [demand.cpus_per_task] if demand.cpus_per_task else [demand.job_cpus_per_task, 1]:
         if cpus and place(candidate := demand._replace(cpus_per_task=cpus), hosts, ()):
@@ -88,9 +91,10 @@ def settled(demand: Demand, hosts: Sequence[Host]) -> Demand:
     if tasks > most * demand.nodes:
         raise Refusal(f"--ntasks: {tasks} is more than {demand.nodes} node(s) with {most} each")
     gpus = (demand.gpus_per_task or 0) * tasks or (demand.gpus_per_node or 0) * demand.nodes
+    sizes = ", or ".join(dict.fromkeys(f"{host.cpus} and {host.gpus}" for host in hosts))
     raise Refusal(
         f"the step needs {tasks * cpus} core(s) and {gpus} GPU(s) on {demand.nodes} node(s), and"
-        f" the job has {hosts[0].cpus} and {hosts[0].gpus} on a node; ask sbatch for more"
+        f" the job has {sizes} on a node; ask sbatch for more"
     )
 
 

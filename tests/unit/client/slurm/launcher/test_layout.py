@@ -96,3 +96,20 @@ def test_nodes_have_names_that_can_be_reached(monkeypatch, resolved: str, name: 
 
 def test_the_launcher_fits_into_a_secret():
     assert len(launcher_archive()) <= VALUE_BYTES_MAX
+
+
+@pytest.mark.parametrize(
+    ("sizes", "words", "held"),
+    [((4, 2), "-n6", [2, 2]), ((0, 2), "-N1 -n2", [2]), ((4, 2), "-n3 -w n1", [2])],
+)
+def test_tasks_per_gpu_fit_nodes_of_different_sizes(
+    sizes: tuple[int, int], words: str, held: list[int]
+):
+    hosts = [HOSTS[node]._replace(gpus=gpus) for node, gpus in enumerate(sizes)]
+    demand = Options([*words.split(), "--ntasks-per-gpu=1", "true"], {}).demand()
+    assert [len(share.gpus) for share in place(settled(demand, hosts), hosts, ())] == held
+
+
+@pytest.mark.parametrize("word", ["--l", "--u", "--dis=block", "--tim=1", "--thread=1", "--ext"])
+def test_newer_options_do_not_make_an_abbreviation_ambiguous(word: str):
+    assert placed(word)
