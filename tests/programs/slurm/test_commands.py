@@ -92,3 +92,12 @@ def test_an_exported_function_reaches_the_script_also_through_a_wrapper(shell: S
     define = 'module() { echo "module $*"; }; export -f module'
     submit = "sbatch -QW -o new job.sh; bash ./sbatch -QW -o old job.sh"
     assert shell(f"{define}; {submit}; cat new old") == ["module load gcc"] * 2
+
+
+def test_an_exclusive_job_needs_quota_only_for_the_memory_that_it_asks_for(shell: Shell) -> None:
+    shell('zlayerd project create frugal --allow-path "$PWD" --quota memory=500MiB')
+    project = "ZLAYERD_PROJECT=frugal"
+    shell(f"{project} sbatch --wait --exclusive --mem-per-cpu=10 --wrap true")
+    assert shell(f"{project} squeue -h -t all -o '%C %m'") == [f"{CORES} {CORES * 10}M"]
+    for option in ("--mem=0", "--mem-per-cpu=400"):
+        assert "quota" in shell.error(f"{project} sbatch --exclusive {option} --wrap true")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -9,14 +10,17 @@ from typing import NamedTuple
 from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.launcher import srun_options
 from zlayer_native.client.slurm.launcher.command_line import take_option
+from zlayer_native.client.slurm.launcher.options import Option
 from zlayer_native.client.slurm.launcher.plan import Refusal
 from zlayer_native.client.slurm.launcher.shells import shell_of
 from zlayer_native.client.slurm.script import Script
-from zlayer_native.client.slurm.shell_commands import commands_in, is_expanded
+from zlayer_native.client.slurm.shell_commands import Command, commands_in, is_expanded
 from zlayer_native.errors import ConfigError
 
 #: The options of a job that only serve as the defaults of its steps.
 _STEP_DEFAULTS = ("distribution", "gpu-bind")
+#: Arguments with which `srun` only prints something.
+_QUERIES = ("--version", "-V", "--help", "-h", "--usage", "--mpi=list", "--mpi list")
 _DEFINES_SRUN = re.compile(r"\bsrun *\(\)|\b(function|alias) +srun\b")
 _RESETS_PATH = re.compile(r"(?m)^[ \t]*((\.|source) /etc/profile\s|(export )?PATH=[^$`\n]*$)")
 #: Maximum number of problems that are reported.
@@ -59,12 +63,14 @@ def _problems(
         try:
             srun_options.check_option(default.option, default.value or None, default.about(""))
         except Refusal as refusal:
-            yield _Problem(f"{refusal}, so srun would fail", is_certain=bool(calls))
+            is_used = any(_uses_default(call, default.option) for call in calls)
+            is_changed = f"SLURM_{default.option.name.upper().replace('-', '_')}" in text
+            yield _Problem(f"{refusal}, so srun would fail", is_used and not is_changed)
     for call in calls:
         try:
             _check_call(call.words[1:])
         except Refusal as refusal:
-            yield _Problem(f"{script.place(call.line)}: srun: {refusal}", not call.is_optional)
+            yield _Problem(f"{script.place(call.line)}: srun: {refusal}", _is_needed(call))
     if not calls:
         return
     try:
@@ -75,6 +81,21 @@ def _problems(
         place = script.place(text.count("\n", 0, reset.start()) + 1)
         advice = "keep $PATH in the new value, or use #!/bin/bash"
         yield _Problem(f"{place}: this can remove srun from PATH; {advice}", is_certain=False)
+
+
+def _is_needed(call: Command) -> bool:
+    """Return whether the script always makes this call, and does so to start a step."""
+    return not call.is_optional and " ".join(call.words[1:]) not in _QUERIES
+
+
+def _uses_default(call: Command, option: Option) -> bool:
+    """Return whether a needed call is certain to take an option's value from the job."""
+    words = call.words[1:]
+    with contextlib.suppress(Refusal):
+        while words and words[0].startswith("-"):
+            if take_option("srun", words)[0] == option:
+                return False
+    return _is_needed(call) and not any(map(is_expanded, words[:1]))
 
 
 def _check_call(words: list[str]) -> None:

@@ -32,6 +32,7 @@ _TRIES_MAX = 100
 #: The key in the key-value store whose revisions serve as job numbers.
 _COUNTER = "sbatch.last-job"
 _KEYS_OF_0_4 = ("place.exclude", "place.nodes", "needs_tasks")
+_MEMORY_OVER_QUOTA = re.compile(r"can never fit the quota of [^:]+: memory:")
 
 
 class Submission:
@@ -145,6 +146,18 @@ class Submission:
                 raise
         return int(self._api.now())  # Mode `static` has no values.
 
+    def _with_less_memory(self) -> dict[str, Any] | None:
+        """Return `resources` with an amount in place of an `all_memory` that was only implied."""
+        resources = {**self._job["resources"]}
+        least = self._placed.layout
+        if not resources.pop("all_memory", False) or not least.size.mebibytes:
+            return None
+        sizes = (size for size in self._placed.sizes.values() if size.holds(least.size))
+        layouts = (self._request.demand.layout(least.nodes, size) for size in sizes)
+        amounts = sorted(layout.size.mebibytes for layout in layouts)
+        # Enough nodes have this much, since no amount exceeds the memory of its node.
+        return resources | {"memory": f"{amounts[-least.nodes]}MiB"}
+
     def _put(self, name: str, *, dry_run: bool = False) -> JobChanged:
         job = cast("Job", self._job)  # The server validates the keys.
         try:
@@ -167,6 +180,9 @@ class Submission:
                 "requeue_on" in str(error) or error.code == "feature_level_too_low"
             ):
                 del self._job["requeue_on"]  # Some server is older than 0.4.0.
+                return self._put(name, dry_run=dry_run)
+            elif _MEMORY_OVER_QUOTA.search(str(error)) and (resources := self._with_less_memory()):
+                self._job["resources"] = resources
                 return self._put(name, dry_run=dry_run)
             elif key == "sandbox" and key not in self._job:  # The project requires one.
                 self._job |= {key: True, "workdir": without_users_links(self._job["workdir"])}
