@@ -70,6 +70,7 @@ class _ReplicaNames:
             name_files.rewrite(etc / "hostname", f"{hostname}\n")
             (etc / "hosts").touch()  # A mount point.
         self._is_legacy = (folder / _LEGACY).exists()
+        self._first_hostname = (etc / "hostname").read_text().strip()
         #: The hash of each file's text. Every start on the node waits for all replicas' updates.
         self._written: dict[Path, int] = {}
         #: When to try again to start the resolver; 0 unless it has failed.
@@ -78,6 +79,9 @@ class _ReplicaNames:
     def update(self, replica: LocalReplica, files: NameFiles, needed: Mapping[str, str]) -> None:
         if self._is_legacy:
             replica = {"fence": replica["fence"], "address": replica["address"]}
+        elif files.hostname(replica) != self._first_hostname:
+            # Maps from servers of 0.4.0 have no host names, but a running replica keeps its name.
+            needed = {self._first_hostname: replica["address"], **needed}
         self._write(name_files.rewrite, self._hosts, files.hosts(replica, needed))
         self._write(_replace, self._names, files.resolver_names(replica, needed))
         self._write(_replace, self._upstreams, files.upstreams)

@@ -255,3 +255,14 @@ def test_a_replica_that_0_4_0_started_keeps_its_names(empty_node):
     empty_node.restart()
     assert f"{WEB} web\n" in hosts.read_text()
     assert f"{address_of(1)} {socket.gethostname()}" in hosts.read_text()
+
+
+@pytest.mark.parametrize("starts_with_old_map", [True, False])
+def test_a_host_name_resolves_whichever_release_sends_the_map(empty_node, starts_with_old_map):
+    old, new = {"fence": 1, "address": address_of(1)}, MAP["replicas"][0]
+    for replica in (old, new) if starts_with_old_map else (new, old):
+        empty_node.map = {**empty_node.map, "replicas": [replica]}
+        empty_node.again()
+    empty_node.restart()
+    hostname = socket.gethostname() if starts_with_old_map else "web-0"
+    assert f"{address_of(1)} {hostname}" in empty_node.places.hosts_file(1).read_text()
