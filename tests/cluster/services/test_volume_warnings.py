@@ -99,6 +99,21 @@ def test_a_volume_that_gives_its_path_to_another_is_named(caller: Caller, tmp_pa
     assert "/pages gets volume data2, but its data is in volume data" in warnings
 
 
+def test_a_service_that_returns_to_its_volume_is_told_its_host_name(
+    caller: Caller, tmp_path: Path
+) -> None:
+    options = ("--app", "orders", "--prune")
+    apply(caller, write(tmp_path, broker={"data": {}}), *options, "--wait")
+    apply(caller, write(tmp_path, placeholder={}), *options, "--wait")
+    file = write(tmp_path, broker={"data": {}})
+    assert "host name" not in apply(caller, file, *options, "--dry-run")
+    service = json.loads(file.read_text()) | {"sandbox": True, "network": "shop"}
+    for keys, hostname in (({"hostname": "mq"}, "mq"), ({}, "its node's")):
+        file.write_text(json.dumps(service | keys))
+        warnings = apply(caller, file, *options, "--dry-run")
+        assert f"its host name is {hostname}, and volume broker.0.data" in warnings
+
+
 def test_the_commands_work_when_a_volume_becomes_shared_and_its_service_stops_slowly(
     caller: Caller, tmp_path: Path
 ) -> None:

@@ -7,13 +7,14 @@ data of a removed one's `db`. The cluster does not record which application has 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import Part
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.scalars.projects import DEFAULT
+from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.text import text
 
 if TYPE_CHECKING:
@@ -36,7 +37,10 @@ async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> Non
     for part, key in added:
         same = [item for item in listed if (item["service"], item["volume"]) == key]
         volume = await _in_own_project(backend, same)
-        if volume is None or _was_created_by_application(releases, part, volume):
+        if volume is None:
+            continue
+        part.warnings += _hostname_warnings(part, volume)
+        if _was_created_by_application(releases, part, volume):
             continue
         if not (users := volume.get("users")):
             whose = f"was made {text.since(volume['created_ms'])}, and nothing declares it now"
@@ -47,6 +51,18 @@ async def warn_of_inherited(backend: ApplyBackend, parts: Sequence[Part]) -> Non
         part.warnings.append(
             f"warning: it gets the data in volume {volume['name']}, which {whose}. If that is"
             " another application's data, rename the volume in the file, or use another project"
+        )
+
+
+def _hostname_warnings(part: Part, volume: VolumeSummary) -> Iterator[str]:
+    """Warn that an unused volume may come from another host name, which no record has."""
+    service = part.workload
+    if isinstance(service, Service) and service.network and not volume.get("users"):
+        hostname = service.hostname or "its node's"
+        yield (
+            f"warning: its host name is {hostname}, and volume {volume['name']} may have been"
+            " written under another. If the program names its data after the host, as RabbitMQ"
+            " does, keep `hostname` as it was then"
         )
 
 
