@@ -54,9 +54,8 @@ def _check_local_networks(subject: Subject) -> Check:
         fix = _FIREWALLD.format(f"--zone=trusted --add-interface={PREFIX}+")
         return warned(name, "firewalld keeps replicas with `network` from the outside", fix)
     link = Places(subject.guard_folder).name
-    if blocked := " and ".join(_blocked_directions(link)):
-        reason = f"the host's firewall has denied all {blocked} TCP connections of private networks"
-        return warned(name, f"{reason}: let it forward packets from and to the link {link}")
+    if blocked := _blocked_directions(link):
+        return warned(name, firewalls.describe_block(link, blocked))
     return passed(name, f"replicas can have private addresses in {addresses}")
 
 

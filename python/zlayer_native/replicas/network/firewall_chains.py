@@ -89,6 +89,15 @@ def default_denial(table: Table, chain: str, *, policy_drops: bool) -> int | Non
     return end
 
 
+def ends_in_denial(table: Table, rules: Sequence[Rule]) -> bool:
+    """Whether rules, or the chains that they jump to, deny a packet that matches no condition."""
+    return any(
+        rule.action == "deny" or ends_in_denial(table, table.get(rule.target, ()))
+        for rule in rules
+        if not rule.condition
+    )
+
+
 def _denies_all(table: Table, rule: Rule) -> bool:
     """Whether a rule denies by default, and leads to no explicit denial that we would skip."""
     if rule.condition:

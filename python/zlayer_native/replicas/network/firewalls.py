@@ -19,6 +19,7 @@ from zlayer_native.replicas.network.firewall_chains import (
     Rule,
     Table,
     default_denial,
+    ends_in_denial,
     read_iptables,
     read_nftables,
 )
@@ -34,7 +35,7 @@ _ACCEPTED = {
 }
 _LEGACY = "iptables-legacy"
 #: firewalld locks its table against other programs. `doctor` names the setting that it needs.
-_SKIPPED_TABLES = (PREFIX, "firewalld")
+_LOCKED_TABLE = "firewalld"
 
 
 class Chain(NamedTuple):
@@ -63,7 +64,7 @@ def nftables_chains() -> Iterator[Chain]:
             chain.get("hook") in _ACCEPTED
             and chain["type"] == "filter"
             and chain["family"] in ("ip", "inet")
-            and not chain["table"].startswith(_SKIPPED_TABLES)
+            and not chain["table"].startswith(PREFIX)
         ):
             table = f"{chain['family']} {chain['table']}"
             yield Chain(table, chain["name"], chain["hook"], chain["policy"] == "drop", read(table))
@@ -79,15 +80,25 @@ def legacy_chains() -> Iterator[Chain]:
             yield Chain("", hook.upper(), hook, f"-P {hook.upper()} DROP\n" in listing, table)
 
 
-def let_through(link: str, chains: Iterable[Chain]) -> None:
-    """Add our rules where they are missing, or no longer just before the default denial."""
+def let_through(link: str, chains: Iterable[Chain]) -> list[Chain]:
+    """Add our rules where they are missing, or no longer just before the default denial.
+
+    Returns the obstacles: the chains that may still deny our forwarded packets by default.
+    """
+    obstacles = []
     for chain in chains:
-        end = default_denial(chain.table, chain.name, policy_drops=chain.policy_drops)
+        rules = chain.table.get(chain.name, ())
+        end = None
+        if _LOCKED_TABLE not in chain.table_name:
+            end = default_denial(chain.table, chain.name, policy_drops=chain.policy_drops)
+        if chain.hook == "forward" and ends_in_denial(chain.table, rules[:end]):
+            obstacles.append(chain)
         if end is not None:
-            earlier = reversed(chain.table.get(chain.name, ())[:end])
+            earlier = reversed(rules[:end])
             in_place = itertools.takewhile(lambda rule: rule.action == "ours", earlier)
             if len(_own_rules(link, in_place)) != len(_ACCEPTED[chain.hook]):
                 _move_rules(link, chain, end)
+    return obstacles
 
 
 def withdraw(link: str) -> None:
@@ -99,12 +110,20 @@ def withdraw(link: str) -> None:
 def blocked_directions(link: str) -> list[str]:
     """Return `inbound` or `outbound` if TCP connections were tried that way, and none got through.
 
-    This covers the time since our rules last changed, whatever the kind of firewall.
+    This covers the time since our rules were last loaded, whatever the kind of firewall.
     """
     listing = run("nft", "list", "table", "ip", link)
     seen = re.findall(r'counter packets [1-9]\d* bytes \d+ comment "([^"]+)"', listing)
     directions = ("inbound", "outbound")
     return [way for way in directions if f"{way} tried" in seen and f"{way} passed" not in seen]
+
+
+def describe_block(link: str, directions: Iterable[str]) -> str:
+    """Return the message for `blocked_directions`."""
+    return (
+        f"the host's firewall has denied all {' and '.join(directions)} TCP connections of private"
+        f" networks: let it forward packets from and to the link {link}"
+    )
 
 
 def _move_rules(link: str, chain: Chain, index: int | None) -> None:

@@ -136,6 +136,7 @@ class Hub:
         loopback = [*servers, *([LoopbackPort(local, 53)] if local else [])]
         published, outcome.refusals = self._reservations.hold(network_map["published"])
         self._uplink.translate(node, published, loopback, is_check=is_check)
+        outcome.faults = self._uplink.faults(network_map) | outcome.faults
         self._attach_all(wanted, node, alive, outcome)
         return outcome
 

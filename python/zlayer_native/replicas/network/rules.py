@@ -33,6 +33,8 @@ _TO_HOST = f'oifname "{UPLINK}"'
 _LOOPBACK = "127.0.0.0/8"
 #: Applied to a SYN, this makes the other end send segments that fit the host's links.
 _CLAMP_MSS = "tcp option maxseg size set rt mtu"
+#: The kernel confirms a flow once its first packet has passed all filters.
+_NOT_YET_PASSED = "ct status & confirmed == 0"
 
 
 class LoopbackPort(NamedTuple):
@@ -126,7 +128,7 @@ def _translations(network_map: NetworkMap, node: NodeAddresses) -> Iterator[str]
             yield f"{_FROM_REPLICA} ip daddr {service['address']} dnat to {_any_of(targets)}"
     for port in network_map["published"]:
         if targets := [f"{target['address']} . {target['port']}" for target in port["targets"]]:
-            source = f"ip saddr {node['host']} " if _is_on_loopback(port["declared"]) else ""
+            source = f"ip saddr {node['host']} " if is_on_loopback(port["declared"]) else ""
             yield (
                 f"{_FROM_HOST} {source}ip daddr {node['hub']} {_match(port['declared'])}"
                 f" dnat ip addr . port to {_any_of(targets)}"
@@ -173,8 +175,8 @@ def host_rules(
         f"{outbound} {_CLAMP_MSS}",
         f'oifname "{link}" {_CLAMP_MSS}',
         # `firewalls.blocked_directions` compares these counters with those after all filters.
-        f'{inbound} ct state new counter comment "inbound tried"',
-        f'{outbound} ct state new counter comment "outbound tried"',
+        f'{inbound} {_NOT_YET_PASSED} counter comment "inbound tried"',
+        f'{outbound} {_NOT_YET_PASSED} counter comment "outbound tried"',
     ]
     forward = [
         "tcp flags & syn == syn jump opening",
@@ -240,7 +242,8 @@ def _match(port: PublishedPort) -> str:
     return f"{'udp' if port.get('udp') else 'tcp'} dport {port['port']}"
 
 
-def _is_on_loopback(port: PublishedPort) -> bool:
+def is_on_loopback(port: PublishedPort) -> bool:
+    """Return whether a port is published only to the node's own processes."""
     return (port.get("address") or "").startswith("127.")
 
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import ipaddress
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import conntrack, firewalls, kernel
 from zlayer_native.replicas.network.forwarding import Forwarding
 from zlayer_native.replicas.network.places import UPLINK, Places
-from zlayer_native.replicas.network.rules import LoopbackPort, host_rules, range_of
+from zlayer_native.replicas.network.rules import LoopbackPort, host_rules, is_on_loopback, range_of
 from zlayer_native.replicas.network.support import routes, run
 from zlayer_native.system.network.own_addresses import is_own
 
 if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import NodeAddresses
+    from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
     from zlayer_native.model.generated.spec import PublishedPort
 
 
@@ -30,6 +30,10 @@ class Uplink:
         self._generation: int | None = None
         self._has_stale_flows = False
         self._metric: int | None = None
+        #: The chains that deny by default in spite of our rules, for each kind of firewall.
+        self._obstacles: dict[str, list[firewalls.Chain]] = {}
+        #: The directions in which the obstacles have let no connection through.
+        self._blocked: list[str] = []
 
     def connect(self, node: NodeAddresses, *, is_ingress: bool) -> None:
         """Create and configure the link, unless it is up to date."""
@@ -77,13 +81,27 @@ class Uplink:
             self._rules, self._has_stale_flows = rules, True
         self._forwarding.turn_on(links)
         if may_have_changed:
-            firewalls.let_through(self._link, firewalls.nftables_chains())
+            self._let_through("nftables", firewalls.nftables_chains())
             self._generation = generation
         if is_check:
-            firewalls.let_through(self._link, firewalls.legacy_chains())
+            self._let_through("legacy", firewalls.legacy_chains())
+            # Without an obstacle, an administrator has denied these connections on purpose.
+            has_obstacle = any(self._obstacles.values())
+            self._blocked = firewalls.blocked_directions(self._link) if has_obstacle else []
         if self._has_stale_flows:
             _forget_stale_flows(node, published)
             self._has_stale_flows = False
+
+    def faults(self, network_map: NetworkMap) -> dict[int, str]:
+        """Return a fault, by fence, for each replica that the host's firewall cuts off."""
+        fences: list[int] = []
+        if "outbound" in self._blocked:
+            fences = [replica["fence"] for replica in network_map["replicas"]]
+        elif "inbound" in self._blocked:
+            for port in network_map["published"]:
+                if not is_on_loopback(port["declared"]):
+                    fences += port["fences"]
+        return dict.fromkeys(fences, firewalls.describe_block(self._link, self._blocked))
 
     def remove(self, node: NodeAddresses | None) -> None:
         """Undo all changes to the host. `node` has the addresses that were in use, if known."""
@@ -95,6 +113,12 @@ class Uplink:
         kernel.load_rules(f"add table ip {self._link}\ndelete table ip {self._link}\n")
         if node:
             _forget_stale_flows(node, ())
+
+    def _let_through(self, kind: str, chains: Iterable[firewalls.Chain]) -> None:
+        obstacles = firewalls.let_through(self._link, chains)
+        if obstacles != self._obstacles.get(kind, []):
+            kernel.load_rules(self._rules)  # Reset the counters, which describe the old firewall.
+            self._obstacles[kind] = obstacles
 
     def _has_rules(self) -> bool:
         try:

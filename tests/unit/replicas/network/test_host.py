@@ -137,6 +137,60 @@ def test_a_firewall_that_we_may_not_pass_is_detected(machines, verdict):
     assert blocked_after_visits() == []
 
 
+def faults_after_visits(node, outsider):
+    node.again()
+    visit(outsider.host, (node.address, 8080), node.replica(1))
+    visit(node.replica(1), (outsider.address, 80), outsider.host)
+    outcome = node.again()
+    assert outcome.attached.keys() == {1, 2}
+    return outcome.faults
+
+
+@pytest.mark.parametrize("iptables", ["iptables-nft", "iptables-legacy"])
+def test_a_firewall_that_begins_to_block_is_a_fault_until_it_is_opened(machines, iptables):
+    node, outsider = machines
+    node.apply([1, 2], {"shop": [1, 2]}, published=[published(8080)])
+    assert not faults_after_visits(node, outsider)
+    node.run(
+        f"{iptables} -N own; {iptables} -A own -d 203.0.113.1 -j DROP;"
+        f"{iptables} -A own -j REJECT; {iptables} -A FORWARD -j own"
+    )
+    assert "denied all inbound and outbound TCP" in faults_after_visits(node, outsider)[2]
+    node.run(f"{iptables} -I own -i {node.places.name} -j ACCEPT")
+    node.run(f"{iptables} -I own -m conntrack --ctstate ESTABLISHED -j ACCEPT")
+    assert faults_after_visits(node, outsider).keys() == {1}
+    node.run(f"{iptables} -I own -o {node.places.name} -j ACCEPT")
+    assert not node.again().faults
+    assert not faults_after_visits(node, outsider)
+
+
+@pytest.mark.parametrize(
+    ("table", "rules", "cut_off"),
+    [("firewalld", "reject", {1, 2}), ("own", "tcp dport { 80, 8080 } reject; reject", set())],
+)
+def test_only_a_default_denial_is_a_fault(machines, table, rules, cut_off):
+    node, outsider = machines
+    chain = f"chain f {{ type filter hook forward priority 10; {rules}; }}"
+    node.run(f"nft 'table inet {table} {{ {chain}; }}'")
+    node.apply([1, 2], {"shop": [1, 2]}, published=[published(8080)])
+    assert faults_after_visits(node, outsider).keys() == cut_off
+
+
+def test_a_repeated_syn_to_a_silent_host_is_not_blamed_on_the_firewall(machines):
+    node, outsider = machines
+    outsider.run("iptables-nft -A INPUT -p tcp -j DROP")
+    node.apply([1], ALONE)
+    with bound(outsider.host, 80) as listener, bound(node.replica(1)) as client:
+        listener.listen()
+        client.setblocking(False)
+        client.connect_ex((outsider.address, 80))
+        node.restart()
+        outsider.run("iptables-nft -F INPUT")
+        listener.accept()[0].close()
+    with kernel.inside(node.host):
+        assert firewalls.blocked_directions(node.places.name) == []
+
+
 def test_segments_fit_a_link_with_a_small_mtu(machines):
     node, outsider = machines
     node.run("ip link set eth0 mtu 1300")
