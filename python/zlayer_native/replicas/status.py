@@ -19,6 +19,8 @@ NODE_FAULT = "node fault: "
 _LIMITS = {"memory_bytes": "memory", "cpu_millis": "cpu"}
 #: Milliseconds after a kill at which a task that is stuck in the kernel counts as a node fault.
 _HELD_MS = 5000
+#: Begins the detail of a starting replica whose port is still closed.
+NOT_LISTENING = "waiting for the program to listen on"
 #: A probe's error before the program has opened its port.
 _REFUSED = re.compile(r"(\S+): .*Connection refused")
 
@@ -108,7 +110,7 @@ def detail_of(state: Mapping[str, Any]) -> str:
         if state["health"] == "unhealthy" or _REFUSED.match(detail):
             detail = _loopback_warning(state) or detail
         if state["health"] == "starting" and (refused := _REFUSED.match(detail)):
-            return f"waiting for the program to listen on {refused[1]}"
+            return f"{NOT_LISTENING} {refused[1]}"
         return detail
     if phase == "killing" and pids:
         return f"processes that do not end: {pids}"

@@ -264,6 +264,15 @@ def test_the_outputs_of_a_failed_last_attempt_are_kept(caller: Caller, tmp_path:
     assert tree(tmp_path) == {"log": "2\n", "again/log": "2\n"}
 
 
+def test_a_failed_run_that_fetches_suggests_no_download(caller: Caller, tmp_path: Path) -> None:
+    write_tree(tmp_path, {"task.sh": "touch log; exit $TASK_INDEX"})
+    words = ("-n", "2", "--artifact", ".", "--fetch", "log", "--", "sh", "task.sh")
+    code, _, err = caller.cli("run", *words, cwd=tmp_path)
+    assert (code, set(tree(tmp_path))) == (1, {"task.sh", "0/log", "1/log"})
+    assert "job get" not in err
+    assert "will be uploaded next time as a change to the code" in err
+
+
 @AS_ROOT
 def test_outputs_are_read_with_the_rights_of_the_task(
     running: Servers, caller: Caller, tmp_path: Path

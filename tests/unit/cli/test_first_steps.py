@@ -41,6 +41,17 @@ def test_a_command_uses_the_first_running_dev_and_says_so_once(
     assert dev_clusters.find() is None
 
 
+@pytest.mark.parametrize("verb", ["ls", "show"])
+def test_contexts_name_the_dev_cluster_that_commands_use(
+    alone: Zlayerd, dev: DevCluster, verb: str
+) -> None:
+    assert alone("context", verb).err == ""
+    with dev_clusters.announced(dev):
+        assert f"commands use its cluster at {dev.addr}" in alone("context", verb).err
+        alone("context", "add", "other", dev.addr, "--use")
+        assert alone("context", verb).err == ""
+
+
 @pytest.mark.parametrize("setting", ["addr", "token_file", "context", "variable", "own server"])
 def test_any_other_setting_wins_over_dev(
     dev: DevCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str
@@ -97,7 +108,7 @@ def test_explain_describes_every_key_of_the_manual_in_the_same_words(alone: Zlay
     explained = {(item["key"].partition(".")[2], item["meaning"]) for item in items}
     rows = re.findall(r"^\| `(.+?)` \| .*? \| (.+) \|$", page, re.MULTILINE)
     assert len(rows) > 100
-    assert set(rows) <= explained
+    assert {(key, meaning.replace(r"\|", "|")) for key, meaning in rows} <= explained
 
 
 def test_explain_shows_a_block_and_corrects_a_key(alone: Zlayerd) -> None:

@@ -57,7 +57,7 @@ class FailureReport:
         return [
             *(
                 f"  {self.writer} | {text.plain(line[:_LINE_CHARACTERS_MAX])}"
-                for line in self.output[-_LINES_SHOWN:]
+                for line in map(text.without_colours, self.output[-_LINES_SHOWN:])
             ),
             *self.reasons,
             *([f"fix: {self.remedy.text}"] if self.remedy else []),

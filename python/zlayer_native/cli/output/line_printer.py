@@ -71,7 +71,7 @@ class LinePrinter:
         formatting.note(content)
 
     def _shown(self, text: str) -> str:
-        return text if self._is_raw else formatting.plain_lines(text)
+        return text if self._is_raw else formatting.plain_lines(formatting.without_colours(text))
 
     def _write(self, to: TextIO, text: str) -> None:
         if self._is_raw:

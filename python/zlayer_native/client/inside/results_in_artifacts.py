@@ -41,8 +41,8 @@ def warning(
             count = len(sent)
             files = f"{first} is" if count == 1 else f"{first} and {count - 1} more are"
             return (
-                f"{files} now in the artifact's folder, so the next upload has changed and runs the"
-                f" job again: list the results in {os.path.relpath(folder / '.zlayerignore')}, or"
+                f"{files} now in the artifact's folder, and will be uploaded next time as a change"
+                f" to the code: list the results in {os.path.relpath(folder / '.zlayerignore')}, or"
                 " keep them outside that folder"
             )
     return None

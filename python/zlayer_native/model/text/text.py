@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 import unicodedata
@@ -14,6 +15,7 @@ from zlayer_native.model.text import cluster_clock, suggested
 #: width), surrogate, private use, unassigned, and line separators.
 _HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 _SHOWN_ASCII = b"\n" + bytes(range(0x20, 0x7F))
+_COLOUR = re.compile(r"\x1b\[[0-9;:]*m")
 _NONE = "-"
 
 
@@ -40,6 +42,11 @@ def plain_lines(lines: str) -> str:
         if _is_hidden(char):
             lines = lines.replace(char, _escaped(char))
     return lines
+
+
+def without_colours(output: str) -> str:
+    """Remove the colour codes that programs such as Flask write even without a terminal."""
+    return _COLOUR.sub("", output)
 
 
 def _is_hidden(char: str) -> bool:

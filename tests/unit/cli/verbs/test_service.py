@@ -485,6 +485,48 @@ def test_a_crash_is_shown_once_and_not_blamed_on_the_port(
     assert "set GREETING with `env`" in told
 
 
+@pytest.mark.parametrize(("since_ms", "is_shown"), [(100, False), (6000, True)])
+def test_a_restarted_program_gets_time_to_listen(
+    zlayerd: Zlayerd,
+    services: FakeServices,
+    file: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    since_ms: int,
+    is_shown: bool,
+) -> None:
+    waiting = "waiting for the program to listen on 127.0.0.1:20001"
+    restarted = {"version": 2, "state": "starting", "restarts": 1, "since_ms_ago": 8000}
+    services.output = {0: [(at_ms, "guard", "started as process 7\n") for at_ms in (1, 2000)]}
+    monkeypatch.setattr("zlayer_native.model.text.cluster_clock.now", lambda: 2 + since_ms / 1000)
+    services.replicas = {0: {**restarted, "detail": waiting}}
+    held = {"phase": "held", "message": "web.0 on node w00: exit code 1"}
+    services.progress = [{"phase": "rolling", "ready": 0}, {"ready": 1}, held]
+    assert (waiting in zlayerd("service", "apply", file, "--wait", code=3).err) == is_shown
+
+
+def test_colour_codes_are_removed_from_logs_and_reports(
+    zlayerd: Zlayerd, services: FakeServices, file: Path
+) -> None:
+    coloured = "\x1b[31m\x1b[1;4mno database\x1b[0m"
+    services.output = {0: [(1, "stderr", f"{coloured}\n")]}
+    assert zlayerd("service", "logs", "web").out == "web.0 | no database\n"
+    assert json.loads(zlayerd("service", "logs", "web", "-o", "json").out)["text"] == coloured
+    services.replicas = {0: {"version": 2, "state": "unhealthy", "detail": "exit code 1"}}
+    services.progress = [{"phase": "held", "message": "web.0 on node w00: exit code 1"}]
+    assert "web.0 | no database\n" in zlayerd("service", "apply", file, "--wait", code=3).err
+
+
+@pytest.mark.parametrize(
+    ("state", "restarts", "has_hint"),
+    [("unhealthy", 0, True), ("starting", 1, True), ("starting", 0, False), ("healthy", 1, False)],
+)
+def test_ps_points_to_the_output_of_a_failing_replica(
+    zlayerd: Zlayerd, services: FakeServices, state: str, restarts: int, has_hint: bool
+) -> None:
+    services.replicas = {0: {"state": state, "restarts": restarts}}
+    assert ("`zlayerd service logs web`" in zlayerd("service", "ps", "web").err) == has_hint
+
+
 def test_a_program_that_has_exited_gets_no_advice_on_ports() -> None:
     cause = "waiting for the program to listen on 127.0.0.1:20001"
     assert remedy_for(cause, ["starting"], {}) is not None

@@ -15,7 +15,7 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http import context_file
-from zlayer_native.client.http.connection import CONTEXT_VARIABLE, checked_project
+from zlayer_native.client.http.connection import CONTEXT_VARIABLE, Remote, checked_project
 from zlayer_native.client.http.context_file import LOCAL, Context, Contexts
 from zlayer_native.errors import ConfigError
 
@@ -143,6 +143,7 @@ def list_contexts(output_format: options.Output = Format.TABLE) -> None:
     _LISTING.show(
         output_format, {"items": [_view(contexts, name) for name in (LOCAL, *contexts.named)]}
     )
+    _note_dev_cluster()
 
 
 @app.command()
@@ -174,6 +175,8 @@ def show(
     if "project" in view:
         facts.append(("project", Cell(view["project"])))
     output.show(output_format, view, [view["name"]], lambda _: output.facts(facts))
+    if view["is_current"]:
+        _note_dev_cluster()
 
 
 @app.command()
@@ -190,6 +193,14 @@ def rm(name: _Name, output_format: options.Output = Format.TABLE) -> None:
     if contexts.get(name).ca_file == str(context_file.ca_path(name)):
         context_file.ca_path(name).unlink(missing_ok=True)
     output.outcome(output_format, {"name": name, "removed": True}, name, f"removed {name}")
+
+
+def _note_dev_cluster() -> None:
+    """Say so if commands use a running `zlayerd dev` instead of the context marked as current."""
+    if any(map(os.environ.get, ("ZLAYER_ADDR", "ZLAYER_TOKEN_FILE"))):
+        return
+    if dev := Remote().dev_cluster():
+        output.note(f"while `zlayerd dev` runs, commands use its cluster at {dev.addr} instead")
 
 
 def _current(contexts: Contexts) -> str:

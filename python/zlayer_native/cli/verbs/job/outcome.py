@@ -31,8 +31,8 @@ def report(api: Api, job: JobShown, *, is_attached: bool = False) -> bool:
     Args:
         api: the API.
         job: the job, with that run.
-        is_attached: the caller is `zlayerd run`, which has options instead of a file, and lists the
-            results itself.
+        is_attached: the caller is `zlayerd run`, which has options instead of a file, and fetches
+            and lists the results itself.
     """
     name, run = job["name"], run_of(job)
     took = "" if run["started_ms"] is None else f" ({text.span(duration_ms(run))})"
@@ -45,7 +45,7 @@ def report(api: Api, job: JobShown, *, is_attached: bool = False) -> bool:
         _add_output(api, job, ending, as_options=is_attached)
     hint, ending.hint = ending.hint, ""
     ending.print()
-    if run.get("outputs"):
+    if run.get("outputs") and not is_attached:
         which = _run_option(job)
         output.note(f"`zlayerd job get {name}{which}` downloads the outputs")
     if not is_attached:

@@ -193,6 +193,8 @@ def _draw_replicas(service: ServiceShown, wide: bool) -> None:
         output.note(f"{service['name']}: {verdict_cell(service).text}")
     for awaited in service["waits"]:
         output.note(f"waiting for {awaited}")
+    if any(map(_is_failing, service["replicas"])):
+        output.note(f"hint: `zlayerd service logs {service['name']}` shows the replicas' output")
     if service["pending"]:
         output.note(f"{service['pending']} of {service['wanted']} replicas can't be placed")
         if not service["reasons"]:
@@ -201,6 +203,11 @@ def _draw_replicas(service: ServiceShown, wide: bool) -> None:
         draw_reasons(service["reasons"])
     else:
         draw_node_reasons(service["nodes"])
+
+
+def _is_failing(replica: ReplicaView) -> bool:
+    is_restarting = replica["state"] == "starting" and replica["restarts"] > 0
+    return is_restarting or replica["state"] == "unhealthy"
 
 
 def _note_network(declared: Service) -> None:

@@ -18,6 +18,7 @@ from zlayer_native.model.services import rollout
 from zlayer_native.model.text import cluster_clock
 from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first, reasons_in
 from zlayer_native.model.workload.remedies import Remedy, remedy_for
+from zlayer_native.replicas.status import NOT_LISTENING
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import (
@@ -204,7 +205,8 @@ class ReplicaCauses:
                 continue
             if (detail := replica["detail"]) not in self._shown and len(self._shown) < _CAUSES_MAX:
                 attempts = self._attempts(replica)
-                yield _Failure(replica, detail, _output_for(detail, attempts))
+                if not (detail.startswith(NOT_LISTENING) and _has_just_restarted(attempts)):
+                    yield _Failure(replica, detail, _output_for(detail, attempts))
         if self._first_former is None:
             self._first_former = {replica["fence"] for replica in service["former"]}
         for past in self._unchecked_replicas(service)[:_LOGS_MAX]:
@@ -254,6 +256,11 @@ class ReplicaCauses:
             return None
         detail = (attempts and attempts[0].last_note) or "failed, and was replaced"
         return _Failure(replica, detail, last_output)
+
+
+def _has_just_restarted(attempts: Sequence[Attempt]) -> bool:
+    """Whether the log shows a recent restart. A replica's `since_ms_ago` spans its restarts."""
+    return len(attempts) > 1 and cluster_clock.now() * 1000 - attempts[0].at_ms < _STARTING_MS
 
 
 def _cause(failure: _Failure) -> str:
