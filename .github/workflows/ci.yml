@@ -61,6 +61,7 @@ jobs:
           - slow-failover
           - slow-fleets
           - slow-machines
+          - slow-upgrade
           - slow-kernel
           - slow-hour
           - sim-fleets
