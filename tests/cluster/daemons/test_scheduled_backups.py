@@ -90,6 +90,43 @@ def test_the_guide_restores_a_cluster_from_a_scheduled_backup(tmp_path: Path) ->
         assert running.cli("exec", "web.1", "--", "printenv", "WORD").strip() == "hush"
 
 
+def test_neither_a_lost_artifact_nor_a_failed_rotation_stops_the_backups(tmp_path: Path) -> None:
+    (tmp_path / "web.sh").write_text("true")
+    (service := tmp_path / "web.yaml").write_text(
+        "{name: web, artifact: web.sh, exec: [sh], replicas: 0}"
+    )
+    with cluster(tmp_path) as running:
+
+        def restart(every: str) -> None:
+            running.server.terminate()
+            settings = f"ZLAYER_BACKUPS__EVERY={every}", "ZLAYER_BACKUPS__KEEP=1"
+            running.start_server(["env", *settings, *ZLAYERD])
+
+        def wait_status(words: str) -> list[Path]:
+            eventually(lambda: re.search(words, running.cli("status")), within=PATIENCE, what=words)
+            return sorted(running.data.glob("backups/2*"))
+
+        running.cli("apply", str(service))
+        next(running.data.glob("artifacts/*")).unlink()
+        loss = "degraded.*saved without an artifact of web: no server has"
+        restart("1h")
+        (incomplete,) = wait_status(loss)
+        restart("1h")
+        assert wait_status(loss) == [incomplete], "neither a retry nor a restart adds a backup"
+        restore = "raft", "snapshot", "restore", str(incomplete / "cluster.zlb")
+        options = f"--artifacts={incomplete}/artifacts", f"--data-dir={tmp_path}/restored"
+        subprocess.run([*ZLAYERD, *restore, *options, "--allow-missing-artifacts"], check=True)
+
+        running.cli("apply", str(service))
+        (complete,) = wait_status("health +ok")
+        assert (incomplete.suffix, complete.suffix) == (".incomplete", "")
+
+        (complete / "artifacts" / ("0" * 64)).mkdir()
+        restart("1s")
+        newest = wait_status(f"{complete} can't be deleted")[-1]
+        eventually(lambda: not newest.exists(), within=PATIENCE, what="a further backup")
+
+
 class Scheduled(Servers):
     """Only server 2 has a schedule, on a small disk that no other process sees."""
 

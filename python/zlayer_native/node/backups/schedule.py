@@ -55,6 +55,8 @@ class BackupSchedule:
         self._store = BackupStore(settings.folder(config.data_dir), cluster_id, server_id)
         self._scratch = config.data_dir.absolute() / "run"
         self._newest: Backup | None = None
+        #: When the next backup is due, by the monotonic clock.
+        self._due_at = 0.0
         self._error: str | None = None
 
     def metrics(self) -> dict[str, float]:
@@ -71,11 +73,18 @@ class BackupSchedule:
         await self._report(None)
         await self._until_done(self._open)
         if self._newest is not None:
-            await asyncio.sleep(self._newest.made_at + self._every_secs - time.time())
+            age = time.time() - self._newest.made_at
+            self._due_at = time.monotonic() + self._every_secs - age
         while True:
-            await self._until_done(self._back_up)
-            await self._until_done(self._rotate)
-            await asyncio.sleep(self._every_secs)
+            if self._is_newest_complete():
+                await asyncio.sleep(self._due_at - time.monotonic())
+            await self._until_done(self._catch_up)
+
+    def _is_newest_complete(self) -> bool:
+        return self._newest is not None and self._newest.is_complete
+
+    def _is_due(self) -> bool:
+        return time.monotonic() >= self._due_at
 
     async def _open(self) -> None:
         now = time.time()
@@ -84,7 +93,16 @@ class BackupSchedule:
             self._newest = max((item for item in backups if item.made_at <= now), default=None)
         await in_thread(self._store.prepare)
 
-    async def _back_up(self) -> None:
+    async def _catch_up(self) -> None:
+        """Back up and rotate. While this step fails, its retries still make each due backup."""
+        loss = await self._back_up() if self._is_due() or not self._is_newest_complete() else None
+        if self._newest is not None:
+            await in_thread(partial(self._store.rotate, self._keep, self._newest))
+        if loss is not None:
+            raise ZLayerError(loss)
+
+    async def _back_up(self) -> str | None:
+        """Make a backup if one is due or would be complete; return what the newest one lacks."""
         while not has_leader(self._core):  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(_LEADER_POLL_SECS)
         await in_thread(self._store.prepare)
@@ -95,24 +113,38 @@ class BackupSchedule:
         await self._core.admin_request({"artifacts": {}})  # Listing them postpones their deletion.
         try:
             await self._core.admin_request({"snapshot": {"path": str(state)}})
-            now = time.time()
-            used = (await in_thread(partial(read_work, state)))["artifacts"]
-            files = {sha256: await self._fetch(sha256, users[0]) for sha256, users in used.items()}
-            self._newest = await in_thread(partial(self._store.add, state, files, now))
+            return await self._save(state, time.time())
         finally:
             state.unlink(missing_ok=True)
-        _log.info("saved a backup", path=str(self._newest.path))
 
-    async def _fetch(self, sha256: str, user: str) -> Path:
-        try:
-            file = await self._core.admin_request({"artifact": {"sha256": sha256, "verb": "fetch"}})
-        except ArtifactError as error:
-            raise ZLayerError(f"an artifact of {shown(user)} can't be saved: {error}") from None
+    async def _save(self, state: Path, now: float) -> str | None:
+        used = (await in_thread(partial(read_work, state)))["artifacts"]
+        files: dict[str, Path | None] = dict.fromkeys(used)
+        causes: dict[str, str] = {}
+        for sha256 in used:
+            try:
+                files[sha256] = await self._fetch(sha256)
+            except ArtifactError as error:
+                causes[sha256] = str(error)
+        lost: list[str] = []
+        if self._newest is not None and not self._is_due():
+            # A retry adds no second incomplete backup, which would rotate out an older state.
+            lost = await in_thread(partial(self._newest.lost_artifacts, files))
+        if not lost:
+            self._newest = await in_thread(partial(self._store.add, state, files, now))
+            self._due_at = time.monotonic() + self._every_secs
+            _log.info("saved a backup", path=str(self._newest.path))
+            lost = await in_thread(partial(self._newest.lost_artifacts, files))
+        if not lost:
+            return None
+        first, *others = lost
+        cause = causes.get(first, f"{files[first]} is damaged or unreadable (remove it)")
+        more = f" and {len(others)} more" if others else ""
+        return f"the state was saved without an artifact of {shown(used[first][0])}{more}: {cause}"
+
+    async def _fetch(self, sha256: str) -> Path:
+        file = await self._core.admin_request({"artifact": {"sha256": sha256, "verb": "fetch"}})
         return Path(file["path"])
-
-    async def _rotate(self) -> None:
-        if self._newest is not None:
-            await in_thread(partial(self._store.rotate, self._keep, self._newest))
 
     async def _until_done(self, step: Callable[[], Awaitable[None]]) -> None:
         """Repeat a step until it succeeds. One failure is no alarm, as an election can cause it."""

@@ -2,6 +2,7 @@
 
     20270103T120000Z-CLUSTER-server-1/cluster.zlb         the control state
                                       artifacts/SHA256    hard links to the previous backup's copies
+    20270104T000000Z-CLUSTER-server-1.incomplete/         a backup that lacks some artifacts
     .CLUSTER-server-1.partial/                            the backup that is being written
 
 A backup gets its name by one rename, after it has been verified. Everything here blocks, and raises
@@ -14,13 +15,13 @@ import contextlib
 import errno
 import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
 from zlayer_native._bridge.backup import inspect_backup
-from zlayer_native.errors import ConfigError
+from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.saved_artifacts import ARTIFACT_NAMES, verify_artifact
 from zlayer_native.model.text import text
 from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
@@ -29,6 +30,7 @@ from zlayer_native.system.files.private_files import sync_dir
 
 _STATE = "cluster.zlb"
 _ARTIFACTS = "artifacts"
+_INCOMPLETE = ".incomplete"
 _TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 #: A backup leaves this much free, or a tenth of a small disk. That is twice the space at which a
 #: server's disk counts as full.
@@ -36,11 +38,24 @@ _RESERVE_BYTES = 512 << 20
 
 
 class Backup(NamedTuple):
-    """A complete backup."""
+    """A verified backup."""
 
     #: Unix time in seconds.
     made_at: float
     path: Path
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the backup has every artifact that its state uses."""
+        return self.path.suffix != _INCOMPLETE
+
+    def lost_artifacts(self, artifacts: Mapping[str, Path | None]) -> list[str]:
+        """Return the hashes that are not in this backup, and have no intact source either."""
+        return [
+            sha256
+            for sha256, source in artifacts.items()
+            if not ((self.path / _ARTIFACTS / sha256).exists() or (source and _is_intact(source)))
+        ]
 
 
 class BackupStore:
@@ -55,9 +70,10 @@ class BackupStore:
         """Return the backups, oldest first. Those dated after `now` predate a step of the clock."""
         backups = []
         for path in self.folder.iterdir():
-            stamp, _, owner = path.name.partition("-")
-            if owner == self._owner and not path.is_symlink() and (path / _STATE).is_file():
-                with contextlib.suppress(ValueError):
+            stamp, _, owner = path.name.removesuffix(_INCOMPLETE).partition("-")
+            # A folder that this account can't enter was put there by somebody else.
+            with contextlib.suppress(ValueError, PermissionError):
+                if owner == self._owner and not path.is_symlink() and (path / _STATE).is_file():
                     made_at = datetime.strptime(stamp, _TIME_FORMAT).replace(tzinfo=UTC)
                     backups.append(Backup(made_at.timestamp(), path))
         return sorted(backups, key=lambda backup: (backup.made_at <= now, backup.made_at))
@@ -71,21 +87,20 @@ class BackupStore:
         self._partial.rmdir()
         check_room(self.folder)
 
-    def add(self, state: Path, artifacts: Mapping[str, Path], now: float) -> Backup:
-        """Copy a saved state and its artifacts, given by SHA-256, and verify the copies."""
-        earlier = self.backups(now)
-        path = self.folder / f"{datetime.fromtimestamp(now, UTC):{_TIME_FORMAT}}-{self._owner}"
+    def add(self, state: Path, artifacts: Mapping[str, Path | None], now: float) -> Backup:
+        """Copy a saved state and its artifacts, given by SHA-256, and verify the copies.
+
+        An artifact is left out if it has no intact source, and no earlier backup has a copy.
+        """
+        earlier = [backup.path / _ARTIFACTS for backup in reversed(self.backups(now))]
+        name = f"{datetime.fromtimestamp(now, UTC):{_TIME_FORMAT}}-{self._owner}"
         self._partial.mkdir(0o700)
         try:
             self._copy(state, self._partial / _STATE)
             inspect_backup(self._partial / _STATE)
             (self._partial / _ARTIFACTS).mkdir(0o700)
-            for sha256, source in artifacts.items():
-                copy = self._partial / _ARTIFACTS / sha256
-                if not (earlier and _link_if_intact(earlier[-1].path / _ARTIFACTS / sha256, copy)):
-                    verify_artifact(source)  # So that an error names the file that is damaged.
-                    self._copy(source, copy)
-                    verify_artifact(copy)
+            saved = [self._save(sha256, source, earlier) for sha256, source in artifacts.items()]
+            path = self.folder / (name if all(saved) else name + _INCOMPLETE)
             sync_dir(self._partial / _ARTIFACTS)
             sync_dir(self._partial)
             self._partial.rename(path)
@@ -96,15 +111,32 @@ class BackupStore:
         return Backup(now, path)
 
     def rotate(self, keep: int, newest: Backup) -> None:
-        """Delete all but `keep` backups. Files that somebody has added to a backup stay."""
-        for _, path in self.backups(newest.made_at)[:-keep]:
-            artifacts = path / _ARTIFACTS
-            for file in () if artifacts.is_symlink() else artifacts.glob(ARTIFACT_NAMES):
-                file.unlink()
-            (path / _STATE).unlink()  # Last, so that the next rotation finishes an interrupted one.
-            with contextlib.suppress(OSError):
-                artifacts.rmdir()
-                path.rmdir()
+        """Delete all but the newest `keep` backups and the newest complete one."""
+        backups = self.backups(newest.made_at)
+        last_complete = next((backup for backup in reversed(backups) if backup.is_complete), None)
+        failures = []
+        for backup in backups[:-keep]:
+            if backup != last_complete:
+                try:
+                    _delete(backup)
+                except OSError as error:
+                    failures.append(f"{backup.path} can't be deleted: {error.strerror}")
+        if failures:
+            raise ZLayerError(f"the old backup {failures[0]}")
+
+    def _save(self, sha256: str, source: Path | None, earlier: Sequence[Path]) -> bool:
+        """Put an artifact into the new backup; return False if there is no intact copy of it."""
+        copy = self._partial / _ARTIFACTS / sha256
+        if shared := next(filter(_is_intact, (folder / sha256 for folder in earlier)), None):
+            with contextlib.suppress(OSError):  # Not every file system has hard links.
+                copy.hardlink_to(shared)
+                return True
+        original = source if source and _is_intact(source) else shared
+        if original is None:
+            return False
+        self._copy(original, copy)
+        verify_artifact(copy)
+        return True
 
     def _copy(self, source: Path, target: Path) -> None:
         check_room(self.folder, source.stat().st_size)
@@ -123,11 +155,20 @@ def check_room(folder: Path, size: int = 0) -> None:
         raise OSError(errno.ENOSPC, f"the disk is too full: it has {amounts}", str(folder))
 
 
-def _link_if_intact(artifact: Path, link: Path) -> bool:
-    """Share an earlier backup's copy, unless it is missing, is damaged or can't be linked."""
+def _delete(backup: Backup) -> None:
+    """Delete a backup's own files. Files that somebody has added to its folder stay."""
+    artifacts = backup.path / _ARTIFACTS
+    for file in () if artifacts.is_symlink() else artifacts.glob(ARTIFACT_NAMES):
+        file.unlink()
+    (backup.path / _STATE).unlink()  # Last, so that the next rotation finishes an interrupted one.
+    with contextlib.suppress(OSError):
+        artifacts.rmdir()
+        backup.path.rmdir()
+
+
+def _is_intact(artifact: Path) -> bool:
     try:
         verify_artifact(artifact)
-        link.hardlink_to(artifact)
-    except (ConfigError, OSError):
+    except ConfigError:
         return False
     return True

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from zlayer_native.errors import ConfigError, CoreError
+from zlayer_native.errors import CoreError, ZLayerError
 from zlayer_native.node.backups import store as store_module
 from zlayer_native.node.backups.store import BackupStore
 
@@ -67,11 +67,36 @@ def test_a_damaged_backup_replaces_nothing(store: BackupStore, tmp_path: Path):
     assert [*store.folder.iterdir()] == [good]
 
 
-def test_a_damaged_artifact_fails_the_backup(store: BackupStore, tmp_path: Path):
+def test_a_damaged_artifact_is_left_out_and_named(store: BackupStore, tmp_path: Path):
     (tmp_path / SHA256).write_text("rot")
-    with pytest.raises(ConfigError, match=f"{tmp_path / SHA256} is damaged"):
-        back_up(store, 1)
-    assert [*store.folder.iterdir()] == []
+    assert back_up(store, 1).suffix == ".incomplete"
+    (backup,) = store.backups(1)
+    assert backup.lost_artifacts({SHA256: tmp_path / SHA256}) == [SHA256]
+
+
+def test_a_lost_artifact_is_taken_from_any_earlier_backup(store: BackupStore, tmp_path: Path):
+    back_up(store, 1)
+    store.add(tmp_path / "state", {}, 2)
+    backup = store.add(tmp_path / "state", {SHA256: None}, 3)
+    assert backup.is_complete
+    assert (backup.path / "artifacts" / SHA256).read_text() == "code"
+
+
+def test_the_last_complete_backup_outlives_incomplete_ones(store: BackupStore, tmp_path: Path):
+    complete = back_up(store, 1)
+    for now in (2, 3):
+        newest = store.add(tmp_path / "state", {"0" * 64: None}, now)
+        store.rotate(1, newest)
+        assert {*store.folder.iterdir()} == {complete, newest.path}
+    assert [back_up(store, 4, keep=1)] == [*store.folder.iterdir()]
+
+
+def test_rotation_continues_past_a_backup_that_it_cannot_delete(store: BackupStore):
+    stuck, old = back_up(store, 1), back_up(store, 2)
+    (stuck / "artifacts" / ("0" * 64)).mkdir()
+    with pytest.raises(ZLayerError, match=f"{stuck} can't be deleted"):
+        back_up(store, 3, keep=1)
+    assert not old.exists()
 
 
 def test_a_backup_that_would_fit_but_fill_the_disk_is_not_made(
