@@ -115,6 +115,13 @@ class Api(Operations):
         other.project, other.project_query = project, {"project": project}
         return other
 
+    def each_server(self) -> Iterator[Api]:
+        """Yield a client for each address, on the same connections. These do not fail over."""
+        for address in tuple(self._addresses):
+            single = copy.copy(self)
+            single._addresses = deque([address])
+            yield single
+
     def within(self, seconds: float) -> Api:
         """Return a client on the same connections whose timeout is at most `seconds`."""
         hurried = copy.copy(self)

@@ -24,6 +24,7 @@ from zlayer_native.cli.verbs.upgrade.machines import (
 )
 from zlayer_native.cli.verbs.upgrade.plan import Batch
 from zlayer_native.cli.verbs.upgrade.procedure import Upgrade
+from zlayer_native.cli.verbs.upgrade.static_nodes import level_holders
 from zlayer_native.cli.verbs.upgrade.wheel import Build, Wheel
 from zlayer_native.client.generated.paths import RAFT_SNAPSHOT
 from zlayer_native.client.http.client import Api
@@ -110,7 +111,8 @@ def upgrade(
         if has_servers:
             _keep_a_way_back(api, backup_dir, dry_run=dry_run)
         try:
-            run.carry_out([] if dry_run else batches)
+            if not dry_run:
+                run.carry_out(batches)
         except ZLayerError as error:
             error.add_note(f"hint: {_how_to_continue(api, error)}")
             raise
@@ -131,7 +133,8 @@ def _prepare(run: Upgrade, batch_size: int) -> list[Batch]:
         if isinstance(error, MachineUnavailable):
             error.add_note(
                 "hint: every server must be reachable without a password prompt, as root or with"
-                " sudo; set the account in ~/.ssh/config, or pass --command"
+                " sudo; set the account in ~/.ssh/config, or pass --command. If a server is lost"
+                " permanently, remove it from the cluster first"
             )
         raise
 
@@ -151,6 +154,11 @@ def _warn(api: Api, batches: Sequence[Batch]) -> bool:
     alarms = api.overview_cluster_health()["alarms"]
     warnings = [f"the cluster has an alarm: {alarm}" for alarm in alarms]
     voters = [server.id for server in read_servers(api) if server.is_voter]
+    if not voters:
+        warnings.append(
+            "in mode static, changes pause while the leader restarts, and while fewer than act_with"
+            " nodes are running"
+        )
     for batch in batches:
         daemon = batch.daemons[0]
         if voters == [daemon.id]:
@@ -184,7 +192,9 @@ def _keep_a_way_back(api: Api, backup_dir: Path, *, dry_run: bool) -> None:
         error.add_note("the backup has failed, so nothing was changed")
         raise
     output.plain_line(f"saved a backup as {file}")
-    level = api.servers_hold_feature_level({"held": True})["level"]
+    level = max(
+        holder.servers_hold_feature_level({"held": True})["level"] for holder in level_holders(api)
+    )
     output.plain_line(f"holding feature level {level}")
 
 

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Literal
 from urllib.parse import urlsplit
 
+from zlayer_native.cli.verbs.upgrade.static_nodes import answering_nodes, is_static
 from zlayer_native.cli.verbs.upgrade.wheel import Build
 from zlayer_native.client.following.backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
-from zlayer_native.errors import ApiError, NotSupported, Unreachable
+from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.model.views.verdicts import verdict_of
 
 if TYPE_CHECKING:
@@ -55,18 +57,14 @@ def read_servers(api: Api) -> list[Daemon]:
 
     Raises:
         Unreachable: there is no leader.
-        NotSupported: the cluster is in mode `static`, where no server votes.
     """
     servers = api.servers_index()
     if not servers["items"]:
         return [_only_server(api)]
     if servers["leader"] is None:
         raise Unreachable("the cluster has no leader", hint="`zlayerd raft peers` shows why")
-    if not any(member["voter"] for member in servers["items"]):
-        raise NotSupported(
-            "in mode static, each node has its own feature level, so this command can't keep a way"
-            " back. On one node at a time, hold the level, install the wheel and restart the daemon"
-        )
+    if is_static(servers):
+        return _static_servers(api, servers["items"], servers["leader"])
     return [_server(member, servers["leader"]) for member in servers["items"]]
 
 
@@ -96,7 +94,8 @@ def wait_for(find_obstacle: Callable[[], str], seconds: float, *, steady_secs: f
         try:
             obstacle = find_obstacle()
         except ApiError as error:
-            if not is_transient(error):
+            # A restarted static node accepts another node's admin.token only after probing it.
+            if not is_transient(error) and error.status != HTTPStatus.UNAUTHORIZED:
                 raise
             obstacle = str(error)
         now = time.monotonic()
@@ -129,6 +128,27 @@ def _server(member: Member, leader: int) -> Daemon:
         is_voter=member["voter"],
         is_leader=member["id"] == leader,
     )
+
+
+def _static_servers(api: Api, members: Sequence[Member], leader: int) -> list[Daemon]:
+    """Ask each node for its own view, because the nodes probe each other only every few seconds."""
+    ready = {node_id: node for node_id, node in answering_nodes(api).items() if node.is_ready()}
+    missed_by = {
+        member["id"]: node_id
+        for node_id, node in ready.items()
+        for member in node.servers_index()["items"]
+        if verdict_of(member)["health"] == "down"
+    }
+
+    def trouble_of(server: Daemon) -> str:
+        if server.id not in ready:
+            return "is not ready"
+        if server.id in missed_by:
+            return f"can't be reached by server {missed_by[server.id]}"
+        return server.trouble
+
+    servers = (_server(member, leader) for member in members)
+    return [replace(server, trouble=trouble_of(server)) for server in servers]
 
 
 def _only_server(api: Api) -> Daemon:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.upgrade.daemons import read_servers, read_workers, wait_for
+from zlayer_native.cli.verbs.upgrade.static_nodes import level_holders
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 
@@ -17,7 +18,7 @@ def finish_upgrade(api: Api, wait_secs: float, *, dry_run: bool) -> None:
     Raises:
         ApiError: a server is down, or the servers run different builds.
     """
-    servers = read_servers(api)
+    holders, servers = level_holders(api), read_servers(api)
     leader = max(servers, key=lambda server: server.is_leader)
     for server in servers:
         if reason := server.why_not_running(leader.build):
@@ -38,7 +39,8 @@ def finish_upgrade(api: Api, wait_secs: float, *, dry_run: bool) -> None:
         supported = min((server["max"] for server in levels["servers"]), default=0)
         return f"the level is still {levels['level']}" if levels["level"] < supported else ""
 
-    api.servers_hold_feature_level({"held": False})
+    for holder in holders:
+        holder.servers_hold_feature_level({"held": False})
     if obstacle := wait_for(find_obstacle, wait_secs, steady_secs=_STEADY_SECS):
         raise ApiError(
             f"the feature level was released, but has not risen: {obstacle}",

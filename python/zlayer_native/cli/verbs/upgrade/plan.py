@@ -100,15 +100,25 @@ def check_level(level: int, target: Build, findings: Findings) -> None:
 def quorum_risk(servers: Sequence[Daemon], restarted: Daemon) -> str:
     """Return why restarting a server would lose the quorum; empty if it would not.
 
-    The only voter of a cluster may restart, because there is no other way to upgrade it.
+    The only voter of a cluster may restart, because there is no other way to upgrade it. In mode
+    `static` nobody votes, and `act_with` may need any number of nodes. So a healthy node restarts
+    only while all others are healthy.
     """
     voters = [server for server in servers if server.is_voter]
+    if not voters:
+        is_broken = any(server.trouble for server in servers if server.id == restarted.id)
+        return "" if is_broken else _troubles(servers)
     others = [voter for voter in voters if voter.id != restarted.id]
     healthy = sum(not voter.trouble for voter in others)
     if len(others) in (0, len(voters)) or healthy > len(voters) // 2:
         return ""
-    troubles = ", and ".join(f"{voter} {voter.trouble}" for voter in others if voter.trouble)
-    return troubles or "a cluster of two servers needs both; add a third, or upgrade by hand"
+    return (
+        _troubles(others) or "a cluster of two servers needs both; add a third, or upgrade by hand"
+    )
+
+
+def _troubles(servers: Sequence[Daemon]) -> str:
+    return ", and ".join(f"{server} {server.trouble}" for server in servers if server.trouble)
 
 
 def check_quorum(servers: Sequence[Daemon], batches: Sequence[Batch], *, is_resumed: bool) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.upgrade import plan
@@ -21,6 +22,7 @@ from zlayer_native.cli.verbs.upgrade.machines import (
     Machines,
     MachineUnavailable,
 )
+from zlayer_native.cli.verbs.upgrade.static_nodes import level_holders
 from zlayer_native.cli.verbs.upgrade.wheel import Build
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paging import list_services
@@ -45,23 +47,23 @@ class Upgrade:
         self._api, self._machines, self._target, self._wait_secs = api, machines, target, wait_secs
         self.skipped: list[MachineFailed] = []
         self._positions: dict[int, int] = {}
+        self._upgraded: list[Daemon] = []
         self._printing = threading.Lock()
 
     def prepare(self, batch_size: int) -> list[plan.Batch]:
         """Check the cluster and its machines, and return the plan. Nothing is changed."""
         status = self._api.overview_status(consistency="linearizable")
+        level = max(holder.servers_feature_level()["level"] for holder in level_holders(self._api))
         servers, workers = read_servers(self._api), read_workers(self._api)
         findings: dict[int, Findings] = {}
 
         def check(daemon: Daemon) -> None:
             if found := self._check(daemon, status["cluster_id"]):
-                plan.check_level(status["feature_level"]["level"], self._target, found)
+                plan.check_level(level, self._target, found)
                 findings[daemon.id] = found
 
         _for_each(servers, check, _CHECKS_AT_ONCE)
-        are_servers_done = all(found.has_wheel for found in findings.values())
-        if are_servers_done:  # Resuming need not send the wheel to the finished workers again.
-            workers = [worker for worker in workers if worker.why_not_running(self._target)]
+        # Even a worker that reports the target may have another wheel installed.
         _for_each(workers, check, max(batch_size, _CHECKS_AT_ONCE))
         wait_for(
             lambda: "".join(server.trouble for server in read_servers(self._api)), _SETTLE_SECS
@@ -99,16 +101,47 @@ class Upgrade:
         daemons = (daemon for batch in batches for daemon in batch.daemons)
         self._positions = {daemon.id: position for position, daemon in enumerate(daemons, 1)}
         for batch in batches:
-            if batch.keeps_replicas:
-                _for_each(batch.daemons, self._upgrade, len(batch.daemons))
-            else:
+            self._check_upgraded_servers()
+            if not batch.keeps_replicas:
                 self._upgrade_with_replicas(*batch.daemons)
+                continue
+            waiting = [*batch.daemons]
+            # If the worker that was to try the wheel alone has been skipped, the next one does so.
+            while waiting and not any(daemon.role == "worker" for daemon in self._upgraded):
+                self._upgrade(waiting.pop(0))
+            _for_each(waiting, self._upgrade, len(waiting))
+        self._check_result()
+
+    def _check_upgraded_servers(self) -> None:
+        """Stop if a server has failed since its upgrade, before the wheel breaks a majority."""
+        for server in (daemon for daemon in self._upgraded if daemon.role == "server"):
+            if obstacle := wait_for(partial(self._why_not_back, server), _SETTLE_SECS):
+                reason = f"failed after its upgrade: {obstacle}"
+                raise MachineFailed(server, reason, self._machines.log(server))
+
+    def _check_result(self) -> None:
+        """Look at all daemons again, since some may have failed or joined during the upgrade."""
+        self._check_upgraded_servers()
+        skipped = {failure.daemon.id for failure in self.skipped}
+
+        def find_obstacle() -> str:
+            for daemon in (*read_servers(self._api), *read_workers(self._api)):
+                if daemon.id not in skipped and (reason := daemon.why_not_running(self._target)):
+                    return f"{daemon} {reason}"
+            return ""
+
+        if obstacle := wait_for(find_obstacle, 0):
+            output.note(f"waiting: {obstacle}")
+            obstacle = wait_for(find_obstacle, self._wait_secs)
+        if obstacle:
+            raise ApiError(f"the upgrade is not complete: {obstacle}")
+
+    def _why_not_back(self, daemon: Daemon) -> str:
+        reason = read_again(self._api, daemon).why_not_running(self._target)
+        return reason and f"the {daemon.role} {reason}"
 
     def _upgrade(self, daemon: Daemon, *, keeps_replicas: bool = True) -> None:
-        def why_not_back() -> str:
-            reason = read_again(self._api, daemon).why_not_running(self._target)
-            return reason and f"the {daemon.role} {reason}"
-
+        why_not_back = partial(self._why_not_back, daemon)
         self._report(daemon, "installing")
         try:
             runs_wheel = self._machines.install(daemon)
@@ -127,6 +160,7 @@ class Upgrade:
         if obstacle := wait_for(why_not_back, self._wait_secs, steady_secs=_STEADY_SECS):
             reason = f"not back after {self._wait_secs:g} s: {obstacle}"
             raise MachineFailed(daemon, reason, self._machines.log(daemon))
+        self._upgraded.append(daemon)
         self._report(daemon, f"runs {self._target}")
 
     def _wait_until_dispensable(self, server: Daemon) -> None:
@@ -136,6 +170,9 @@ class Upgrade:
             servers = read_servers(self._api)
             if risk := plan.quorum_risk(servers, server):
                 return risk
+            for other in servers:  # The wheel may be the cause, and would then break this one too.
+                if other.trouble and any(other.id == done.id for done in self._upgraded):
+                    return f"{other} has been upgraded, and {other.trouble}"
             others = [other for other in servers if other.is_voter and other.id != server.id]
             if not others or any(other.is_leader for other in others):
                 return ""

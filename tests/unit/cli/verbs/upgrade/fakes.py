@@ -38,7 +38,6 @@ class Host:
     is_reachable: bool = True
     is_stopped: bool = False
     keeps_replicas: bool = True
-    is_voter: bool = True
     lag: int = 0
     #: The step that fails here; with `connect`, the restarted daemon never reaches the cluster.
     failing: str = ""
@@ -91,7 +90,7 @@ class FakeFleet:
     def servers_index(self) -> dict[str, Any]:
         members = [
             {"id": host.id, "name": host.name, "raft_addr": f"{host.name}.test:3671"}
-            | {"voter": host.is_voter, "lag": host.lag, "version": host.running}
+            | {"voter": True, "lag": host.lag, "version": host.running}
             | {"verdict": {"health": "ok" if host.is_up else "down"}}
             for host in self.servers
         ]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.running import Done, Zlayerd
-from tests.unit.cli.verbs.upgrade.fakes import NEW, OLD, FakeFleet, FakeMachines, make_wheel
+from tests.unit.cli.verbs.upgrade.fakes import NEW, OLD, FakeFleet, FakeMachines, Host, make_wheel
 from zlayer_native.cli.verbs.upgrade import command, daemons
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ZLayerError
@@ -158,11 +159,42 @@ def test_a_single_server_gets_a_warning_and_manual_steps_if_it_fails(
     assert "systemctl restart zlayerd" in upgrade(OLD, code=1).err
 
 
-def test_static_mode_is_refused(upgrade: Upgrade, fleet: FakeFleet):
-    for server in fleet.servers:
-        server.is_voter = False
-    assert "in mode static" in upgrade(NEW, code=2).err
-    assert fleet.changes == []
+@pytest.mark.parametrize("fleet", [5], indirect=True)
+@pytest.mark.parametrize(
+    ("moment", "code", "restarts"),
+    [("install s4", 8, 1), ("restart s4", 1, 2), ("restart w4", 1, 9)],
+)
+def test_a_server_that_fails_after_its_upgrade_stops_the_run(
+    upgrade: Upgrade, fleet: FakeFleet, moment: str, code: int, restarts: int
+):
+    fleet.after_change = lambda _: setattr(fleet.hosts["s3"], "is_up", moment not in fleet.changes)
+    assert "does not answer" in upgrade(NEW, code=code).err
+    assert len(fleet.restarted()) == restarts
+
+
+def test_a_worker_that_joins_meanwhile_is_not_taken_for_upgraded(
+    upgrade: Upgrade, fleet: FakeFleet
+):
+    fleet.after_change = lambda change: change == "hold" and fleet.workers.append(Host(1005, "w5"))
+    assert "not complete: worker w5 (w5.test) runs 0.4.0" in upgrade(NEW, code=1).err
+
+
+def test_an_abandoned_downgrade_leaves_no_old_wheel_behind(upgrade: Upgrade, fleet: FakeFleet):
+    upgrade(NEW)
+    fleet.hosts["w1"].installed = OLD
+    upgrade(NEW)
+    assert fleet.versions() == {NEW}
+
+
+def test_if_the_first_worker_is_skipped_the_next_is_alone(upgrade: Upgrade, fleet: FakeFleet):
+    def cut_off_w1(change: str) -> None:
+        fleet.hosts["w1"].is_reachable = False
+        if change == "install w2":
+            time.sleep(0.05)  # Lets the rest of a batch begin.
+
+    fleet.after_change, fleet.hosts["w2"].failing = cut_off_w1, "connect"
+    upgrade(NEW, code=1)
+    assert fleet.restarted()[3:] == ["w2"]
 
 
 def test_unavailable_workers_are_listed_and_can_follow_later(upgrade: Upgrade, fleet: FakeFleet):
