@@ -123,7 +123,7 @@ impl Quotas {
             None => 1,
         };
         let holder = Holder::charged_for(service, version, 0);
-        let demand = self.left.cheapest(holder, &spec.place, fleet);
+        let demand = self.left.cheapest(holder, &spec.place, count, fleet);
         let (excess, raise) = self.left.excess(holder, &demand, count)?;
         let raise = Advice::new(raise, holder.project);
         Some(format!("{excess}; ask for less, or have an admin raise it with {raise}"))

@@ -148,7 +148,7 @@ impl<'a> RunPlan<'a> {
         let reservations = &self.around.view.reservations;
         let name = &self.service.name;
         let (holder, quota) = self.quota();
-        let allowed = quota.places(holder, &quota.cheapest(holder, self.demand, self.fleet));
+        let allowed = quota.places(holder, &quota.cheapest(holder, self.demand, 1, self.fleet));
         let claimed = reservations.claim(position).map_or(0, |claim| claim.lanes);
         let is_behind =
             allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();

@@ -93,6 +93,19 @@ fn whole_nodes_count_towards_the_quota() {
 }
 
 #[test]
+fn a_gang_is_rejected_if_too_few_nodes_fit_its_share_of_the_quota() {
+    let mut rig = Rig::at_level(8, &[4, 8, 16], 500);
+    limit(&mut rig, "red", 9);
+    let spec = Box::new(exclusive(gang(2)));
+    let refusal = rig.request("red..a", ServiceVerb::Apply { replicas: None, spec });
+    assert!(refusal.unwrap_err().contains("wants 16, quota 9"));
+    limit(&mut rig, "blue", 16);
+    rig.apply("blue..a", exclusive(gang(2)));
+    rig.pass(200);
+    assert_eq!(cores(&rig, "blue..a"), [4, 8]);
+}
+
+#[test]
 fn an_exclusive_array_makes_room_for_a_service() {
     let mut rig = Rig::at_level(8, &[4], 500);
     rig.apply("whole", exclusive(array(100)));

@@ -92,7 +92,8 @@ impl<'a> Round<'a> {
 
     /// Return the amounts that one more replica of a queue entry takes of its quota.
     pub(super) fn charged(self, queued: &Queued) -> Cow<'_, Demand> {
-        self.view.quotas.left.cheapest(queued.account.holder(), &queued.demand, self.fleet)
+        let holder = queued.account.holder();
+        self.view.quotas.left.cheapest(holder, &queued.demand, queued.needed, self.fleet)
     }
 
     fn jobs_with_lanes(self) -> impl Iterator<Item = (&'a ServiceRecord, &'a ServiceMemory)> {
