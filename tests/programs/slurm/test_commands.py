@@ -101,3 +101,8 @@ def test_an_exclusive_job_needs_quota_only_for_the_memory_that_it_asks_for(shell
     assert shell(f"{project} squeue -h -t all -o '%C %m'") == [f"{CORES} {CORES * 10}M"]
     for option in ("--mem=0", "--mem-per-cpu=400"):
         assert "quota" in shell.error(f"{project} sbatch --exclusive {option} --wrap true")
+
+
+def test_the_queue_shows_what_an_exclusive_job_holds(shell: Shell) -> None:
+    shell("sbatch --exclusive --wrap 'exec sleep 600'")
+    shell.wait_for("zlayerd queue | grep -o 'cpu=[0-9]*'", [f"cpu={CORES}"])

@@ -143,6 +143,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         let named = state.node(id).filter(|node| !node.name.is_empty());
         named.map_or_else(|| id.to_string(), |node| node.name.clone())
     });
+    let granted = run.and_then(|run| run.granted.as_deref().cloned());
     Some(QueueEntry {
         position,
         project: account.project.clone(),
@@ -152,7 +153,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         run: run.map(|_| queued.run),
         priority: job.map(|job| job.priority),
         preemptible: job.is_some_and(|job| job.preemptible),
-        resources: Amounts::for_replicas(&queued.demand, 1),
+        resources: granted.unwrap_or_else(|| Amounts::for_replicas(&queued.demand, 1)),
         running,
         waiting,
         created_ms: run.map_or(version.at_ms, |run| run.created_ms),
