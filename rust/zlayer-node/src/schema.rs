@@ -38,8 +38,8 @@ pub struct Schemas {
 impl Schemas {
     /// Return the schemas of this crate's requests and answers.
     ///
-    /// A type goes into the first module that needs it. The first three are what an idle worker
-    /// loads.
+    /// A type goes into the first module that needs it. An idle worker loads only the modules
+    /// `inventory`, `spec` and `session`.
     pub fn of_node() -> Self {
         let settings = SchemaSettings::draft2020_12();
         let mut schemas = Self {

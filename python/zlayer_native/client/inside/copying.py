@@ -189,7 +189,7 @@ def _last_entries(torn: Sequence[str]) -> bytes:
 
 
 class _Fetch:
-    """A copy of `path` to this machine."""
+    """An operation that downloads `path` from a replica or an ended task to this machine."""
 
     def __init__(
         self, backend: Backend, path: str, to: str, excludes: Excludes, on_progress: OnProgress

@@ -21,8 +21,8 @@ def warning(
 ) -> str | None:
     """Return a warning if downloaded files are inside an artifact's directory and not ignored.
 
-    The cluster does not know where an artifact came from. Unless the caller does, the folders are
-    those that the job files nearby name, and the current one if it has the job's script.
+    The cluster does not record an artifact's source folder. If `artifact` is None, check the
+    folders declared in nearby job files, and the current folder if it has the job's script.
 
     Args:
         written: real paths of the files.

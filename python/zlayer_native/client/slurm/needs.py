@@ -18,7 +18,9 @@ _TASK_ID_FACTOR = 10**7
 
 
 def needs(api: Api, request: Request) -> dict[str, Any]:
-    """Return the keys for `--dependency`; add to the request's notes if a job has gone.
+    """Translate `--dependency` into the dependency keys of a job declaration.
+
+    If any outcome is accepted, a missing job counts as ended, and the request gets a note.
 
     Raises:
         ConfigError: a job or a task does not exist.

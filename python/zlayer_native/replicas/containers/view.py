@@ -59,7 +59,7 @@ def configuration(
 
 
 def container(root: Root, folder: Path, config: dict[str, Any]) -> dict[str, Any]:
-    """Return the guard's `container`, with the empty folders that the configuration mounts."""
+    """Build the `container` settings for the guard; `scratch` lists the empty folders to mount."""
     sources = {mount["source"] for mount in config["mounts"]}
     scratch = [name for name in (TMP, TASK_TMP) if str(folder / name) in sources]
     return oci.container(folder, config, root.layers) | {"scratch": scratch}

@@ -57,7 +57,7 @@ class Lingering:
         self._paths = read_state(self._file, dict[str, _Path]) or {}
 
     def follow(self, before: NetworkMap, after: NetworkMap) -> set[str]:
-        """Let the addresses linger that a new map drops; return those that are gone for good."""
+        """Keep addresses that the new map drops for a while; return those now gone for good."""
         if before == after and not self._paths:
             return set()
         current = dict(_paths_of(after))

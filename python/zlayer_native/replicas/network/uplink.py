@@ -1,4 +1,7 @@
-"""The host's side of the hub: outbound traffic, and inbound at published ports. All calls block."""
+"""Connects the host to its hub, the network namespace that routes private traffic.
+
+The link carries outbound traffic, and inbound traffic to published ports. All calls block.
+"""
 
 from __future__ import annotations
 

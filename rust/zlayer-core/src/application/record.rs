@@ -49,8 +49,9 @@ pub struct ApplicationRecord {
     pub members: SortedMap<String, ServiceId>,
     /// The kept releases, oldest first. There is at least one.
     pub releases: Vec<Arc<Release>>,
-    /// The previous state of each member that the release in progress, or an unfinished release
-    /// that it superseded, has changed. `None` marks a member that one of those releases created.
+    /// The previous state of each member that the release in progress has changed. Changes by
+    /// unfinished releases that it superseded are included. `None` marks a member that one of those
+    /// releases created.
     pub before: SortedMap<String, Option<Before>>,
     /// Highest release number that may have been used before a restore from a backup; 0 if there
     /// was no restore. Requires feature level 7.

@@ -20,8 +20,8 @@ pub struct Past {
     pub fence: u64,
     /// When the back-off after the task's last failure ends.
     pub ready_ms: UnixMs,
-    /// Nodes on which the task has failed, the latest last. Each comes with the number of failures
-    /// there whose retries are refunded if the node turns out to be at fault.
+    /// Nodes on which the task has failed, the latest last, each with a count of failures. If the
+    /// node turns out to be at fault, the task gets that many retries back.
     pub(super) failed_on: Vec<(NodeId, u32)>,
     /// Failures that cost no retry.
     pub(super) excused: u32,

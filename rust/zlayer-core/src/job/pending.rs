@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::index_set::IndexSet;
 use crate::time::UnixMs;
 
-/// Once `Pending::waiting` has this many ranges, no task gets its first start until some of the
-/// waiting ones are retried. This bounds the record of a run in which every other task fails.
+/// Limit on the ranges in `Pending::waiting`. At the limit, no new task starts until some waiting
+/// tasks are retried. This bounds the record of a run in which every other task fails.
 const WAITING_MAX: usize = 2_000;
 
 /// Consecutive tasks in the same attempt.

@@ -50,8 +50,8 @@ pub struct JobStep {
     /// [`super::HISTORY_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_history: bool,
-    /// Runs, each with a node that it now avoids: failures on that node so far cost no retry.
-    /// Applied after the outcomes.
+    /// Pairs of a run and a node that the run now avoids. Earlier failures on that node use up no
+    /// retries. Applied after the outcomes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub excuse: Vec<(u64, NodeId)>,
     /// Slots that get particular tasks: the slot, the first index, and the number of tasks.
@@ -68,8 +68,8 @@ pub struct JobStep {
     /// [`super::RESULTS_LEVEL`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
-    /// The runs whose tasks this step assigns have a [`super::Timeline`] from now on. This field
-    /// needs [`TASKS_LEVEL`].
+    /// Whether to start a [`super::Timeline`] for each run that this step assigns tasks of. This
+    /// field needs [`TASKS_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_times: bool,
 }

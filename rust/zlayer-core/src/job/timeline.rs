@@ -6,12 +6,12 @@ use super::pending::Tasks;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Maximum number of tasks in a run that retains the times of finished tasks. This is Slurm's
+/// The times of finished tasks are kept only in runs with at most this many tasks. This is Slurm's
 /// default maximum array size.
 pub(super) const TIMED_TASKS_MAX: u32 = 1_001;
 
-/// Number of entries at which restarts of further tasks are no longer counted. This bounds the
-/// size of the record.
+/// Limit on the timeline's entries, which bounds the size of the record. At the limit, restarts of
+/// further tasks are not counted.
 const ENTRIES_MAX: usize = 10_000;
 
 /// The latest start of one task.
@@ -31,7 +31,8 @@ pub struct TaskTimes {
     pub restarts: u32,
 }
 
-/// The tasks of a run that are running or were restarted; in a small run, all that have started.
+/// The times of a run's running and restarted tasks. A small run keeps the times of all tasks that
+/// have started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Timeline {

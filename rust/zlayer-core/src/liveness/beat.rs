@@ -183,9 +183,8 @@ impl BeatPath {
 
     /// Renew the lease for a beat that was received at `now`.
     ///
-    /// The lease lasts TTL + grace from `now`, or as long as an earlier response of this session
-    /// granted, if that is longer: if this response is lost, the worker still relies on the older
-    /// one.
+    /// The lease lasts TTL + grace from `now`, but never ends before an earlier grant to this
+    /// session. If this response is lost, the worker still relies on that earlier grant.
     ///
     /// # Errors
     ///

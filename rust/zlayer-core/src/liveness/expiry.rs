@@ -164,8 +164,8 @@ impl LivenessEngine {
         self.expired = expired;
     }
 
-    /// Return how many of the leases that heartbeats renew would run out within one time window of
-    /// the brake, if all heartbeats stopped.
+    /// Return how many leases would run out within one window of the mass-expiry brake if all
+    /// heartbeats stopped. Only leases that heartbeats renew are counted.
     fn due_per_window(&self) -> u64 {
         let beating = self.live.len() - self.awaited_leases;
         let ttl_ms = self.beats.ttl_ms().max(1);

@@ -14,9 +14,9 @@ pub struct LivenessLimits {
     pub decisions_max: usize,
     /// Planned time between ticks.
     pub tick_ms: u64,
-    /// A tick that is delayed by more than this shows that the server was paused, so the whole gap
-    /// is added to every deadline. The value is half of the 1 s by which a node may become
-    /// Unreachable later than the end of its TTL and grace.
+    /// A tick that is later than this shows that the server was paused, so the whole gap is added
+    /// to every deadline. A node may become Unreachable up to 1 s after its TTL and grace have
+    /// ended; this value is half of that allowance.
     pub late_tick_ms: u64,
     /// After a late tick nothing expires for this long, so that heartbeats queued in the sockets
     /// are read first.

@@ -141,8 +141,8 @@ impl LivenessEngine {
     }
 
     /// Record how long a worker may rely on a lease from an earlier leader. If the worker has not
-    /// reconnected yet, its lease now lasts for the longer of that time and the current TTL +
-    /// grace, instead of the longer time that all nodes get after a failover.
+    /// reconnected yet, this replaces the long lease that all nodes get after a failover. The new
+    /// lease lasts for the recorded time or the current TTL + grace, whichever is longer.
     pub(super) fn record_earlier_grant(&mut self, now: MonoMs, node: NodeId, lease_ms: u64) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         node_state.granted_until = node_state.granted_until.max(now.plus(lease_ms));

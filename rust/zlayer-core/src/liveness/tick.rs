@@ -23,9 +23,9 @@ pub(super) struct TickWatch {
 }
 
 impl TickWatch {
-    /// Record the time of an event. Returns the milliseconds by which every deadline must move: the
-    /// whole gap since the last tick if the next tick is overdue by more than `late_tick_ms`, and
-    /// otherwise 0.
+    /// Record the time of an event, and return how many milliseconds to add to every deadline. If
+    /// the next tick is overdue by more than `late_tick_ms`, the result is the whole gap since the
+    /// last tick. Otherwise it is 0.
     pub(super) fn observe(&mut self, now: MonoMs, limits: &LivenessLimits) -> u64 {
         let Some(last) = self.last else {
             self.last = Some(now);

@@ -128,9 +128,9 @@ impl TrackedNode {
         }
     }
 
-    /// Return the change to propose, unless one is in flight. A new process of a Ready node is a
-    /// change, too, and so is a `leaving` report after a session that was too short to be recorded:
-    /// the worker waits for its commit.
+    /// Return the change to propose, unless one is in flight. A new process on a Ready node counts
+    /// as a change. So does a `leaving` report from a session that was too short to be recorded,
+    /// because the worker waits for that report to be committed.
     pub(super) fn change_due(&self) -> Option<(Liveness, Reason)> {
         let (to, reason) = self.observed_liveness()?;
         let new_process = to == Liveness::Ready && self.incarnation != self.incarnation_recorded;

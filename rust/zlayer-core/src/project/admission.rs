@@ -50,8 +50,8 @@ impl ProjectRecord {
             return refuse("kind", format!("project {name} has no services: run it as a job"));
         }
         let user = author.user.or(self.user.as_deref());
-        // Without an account, an image may run as any user by its own `USER`, so `user` grants
-        // nothing more.
+        // If no account is enforced, an image can already choose any user with `USER`. Setting
+        // `user` then grants no extra rights.
         let is_image_user = user.is_none() && spec.user.is_some() && spec.image.is_some();
         if let Some(image) = &mut spec.image {
             image.resolves_user = is_image_user;

@@ -41,8 +41,8 @@ impl<'a> Member<'a> {
     /// If no known replica has the fence, the member must be allowed to use every version of the
     /// service.
     ///
-    /// Returns the fences of the replicas whose leftover files the member may then read, which are
-    /// those of the same run of a job; `None` if the fence is unknown.
+    /// Returns the fences of the job's replicas in the same run, whose leftover files the member
+    /// may then read. Returns `None` if the fence is unknown.
     ///
     /// # Errors
     /// A human-readable refusal.

@@ -47,7 +47,8 @@ pub(super) enum Blame {
 
 /// The nodes on which the target version works, and those on which it fails.
 pub(super) struct Evidence {
-    /// Nodes with a replica that is healthy without an exit, and since when.
+    /// Nodes with a healthy replica that has no recent exits. The value is when that replica became
+    /// healthy.
     healthy: SortedMap<NodeId, MonoMs>,
     /// Nodes with a replica that is down after an exit.
     failing: SortedSet<NodeId>,

@@ -126,7 +126,8 @@ impl Reach {
         self.remaining(successor.version, old).find_map(|from| self.barrier(from, successor))
     }
 
-    /// Return why some node that may use `old` reaches none of the replicas that stand in for it.
+    /// Check that every node that may use `old` reaches at least one of the replicas that take
+    /// over. Return the barrier if some node does not.
     pub(super) fn stand_in_barrier(
         &self,
         old: NetworkMember,
@@ -154,7 +155,7 @@ impl Reach {
             .find_map(|from| self.tunnel_barrier(old.version, from, node))
     }
 
-    /// Return a tunnel that does not work, if every neighbour has one. No node is then known to be
+    /// If every neighbour has a broken tunnel, return one such tunnel. No node is then known to be
     /// a safe place for the successor of `old`.
     pub(super) fn split_barrier(&self, old: NetworkMember) -> Option<Barrier> {
         let mut barriers =
@@ -208,8 +209,8 @@ impl Reach {
         }
     }
 
-    /// Remove the replicas that are missing from a map which has the oldest one. They could not
-    /// reach what runs on that map's node, such as their database.
+    /// Remove a replica if some node's map lacks it but has the oldest replica. The missing replica
+    /// could not reach anything on that node, such as its database.
     fn drop_unloaded(&self, endpoints: &mut Vec<NetworkMember>) {
         let Some(&oldest) = endpoints.iter().min_by_key(|replica| replica.fence) else { return };
         for version in self.0.keys() {

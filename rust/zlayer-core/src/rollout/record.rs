@@ -66,7 +66,7 @@ pub(super) struct Memory {
     pub(super) phase_since: Option<MonoMs>,
     /// Since when some requested stop has been held back; `None` if no stop is waiting.
     pub(super) held_since: Option<MonoMs>,
-    /// Since when the update has been unable to stop a replica because too few others serve, while
+    /// When the update became blocked. It is blocked if too few replicas serve to allow a stop, and
     /// no other replica is starting.
     pub(super) blocked_since: Option<MonoMs>,
     /// Whether the rollback replaces replicas that serve. Its new replicas must then stay healthy

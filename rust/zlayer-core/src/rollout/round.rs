@@ -439,7 +439,8 @@ impl<'a> Round<'a> {
             if self.now.since(since) >= self.policy.healthy_for_ms)
     }
 
-    /// Whether a slot that a rollback has yet to reach serves, but with no steady replica.
+    /// Whether a slot that still awaits its rollback serves only with replicas that have not yet
+    /// been healthy for `healthy_for`.
     fn only_seems_to_serve(&self, parts: &Parts<'_>) -> bool {
         self.rollout.goes_back
             && parts.target.is_none()

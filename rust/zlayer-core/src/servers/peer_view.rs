@@ -108,9 +108,9 @@ impl PeerView {
     /// Whether a returning node may count as healthy before the second probe interval, because a
     /// request is waiting for an active leader. `leader` is the leader that this node sees.
     ///
-    /// The node that led meanwhile is the first to count the returning node as healthy, and does so
-    /// only after an earlier response from the returning node has made it stop acting. So two
-    /// leaders never act at the same time.
+    /// The interim leader is the first to count the returning node as healthy. By then, an earlier
+    /// response from the returning node has made the interim leader stop acting. So two leaders
+    /// never act at the same time.
     pub fn may_count_early(&self, id: NodeId, leader: NodeId) -> bool {
         if leader == self.rules.own {
             id > leader || self.leader_reported_by(id) == Some(id)
@@ -197,8 +197,8 @@ impl PeerView {
             .count()
     }
 
-    /// Whether a healthy peer follows a leader with a lower id than this node, or another leader
-    /// has more followers. This node counts as following itself.
+    /// Whether this node's leadership is disputed. It is if a healthy peer follows a leader with a
+    /// lower id, or if another leader has more followers. This node counts as following itself.
     fn is_disputed(&self) -> bool {
         let own = self.rules.own;
         let mut followers = SortedMap::from([(own, 1)]);

@@ -39,7 +39,7 @@ pub struct ReachReport {
     pub unreached: Vec<NodeId>,
 }
 
-/// The latest calls to one server that all had the same result.
+/// The current streak of successful or failed calls to one server.
 #[derive(Debug, Default)]
 struct Calls {
     first: MonoMs,

@@ -48,8 +48,8 @@ impl RunningClock {
     }
 }
 
-/// Return how much longer no other leader can be elected, if a quorum has acknowledged a heartbeat
-/// that was sent `real_age` ago.
+/// Return the remaining time during which no other leader can be elected. `real_age` is the age of
+/// a heartbeat that a quorum has acknowledged.
 ///
 /// `promise` is how long this server itself would refuse to vote for other candidates after a
 /// heartbeat. The other servers may be configured for less, so at most `PROMISE_MIN` counts.

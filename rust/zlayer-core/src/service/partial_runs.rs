@@ -20,8 +20,8 @@ pub(crate) fn no_earlier_run(name: &str) -> ServiceError {
 }
 
 impl ServiceRecord {
-    /// Return the number and the record of the run from which a declaration with `only` takes the
-    /// other tasks.
+    /// Return the earlier run that supplies the results of the tasks outside `only`, with its
+    /// number.
     pub(super) fn run_to_carry_over(
         &self,
         new: &Spec,

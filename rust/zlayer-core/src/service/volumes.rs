@@ -57,10 +57,10 @@ pub struct SlotVolumes {
     /// The hold that keeps the slot without a replica, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
-    /// Number of moves that were aborted after the old copy of the data may have been marked as
-    /// superseded. The mark on the copy stores this count, and is void once the count is higher. A
-    /// backup from before the move has no higher count, so restoring it can't make a stale copy
-    /// valid again.
+    /// Number of aborted moves that may have left the old copy of the data marked as superseded.
+    /// Each mark stores the count at that time, so raising the count cancels the mark. Restoring a
+    /// backup from before a move never raises the count, and so can't make a stale copy valid
+    /// again.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub failed_moves: u32,
     /// The member whose account last owned each volume, by volume name. This outlives the spec and

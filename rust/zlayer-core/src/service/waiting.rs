@@ -31,8 +31,8 @@ impl ServiceRecord {
         }
     }
 
-    /// Whether a declaration that leads to `after` changes nothing, and leaves nothing to try
-    /// again.
+    /// Whether applying a declaration would change nothing and retry nothing. `after` is this
+    /// service with the declaration applied.
     pub fn is_up_to_date(&self, after: &Self) -> bool {
         let outline = |service: &Self| {
             (
@@ -51,9 +51,9 @@ impl ServiceRecord {
         is_same && !is_stuck && !after.withdraws_update()
     }
 
-    /// Whether the declaration that has just been applied withdraws an update that was rolled back,
-    /// by declaring the running version's spec again. That is impossible if both versions have the
-    /// same spec, as when the failed update only changed a secret's value.
+    /// Whether the latest apply withdraws a rolled-back update by declaring the running version's
+    /// spec again. That is impossible if both versions have the same spec, as when the failed
+    /// update only changed a secret's value.
     pub fn withdraws_update(&self) -> bool {
         self.rollout.phase == Phase::RolledBack
             && self.spec(self.declared()) == self.spec(self.rollout.target())
@@ -71,7 +71,8 @@ impl ServiceRecord {
         self.versions.get(&version).map_or(&[], |record| &record.spec.needs)
     }
 
-    /// Return how the run of a job that a version needs has to end; none if it has to succeed.
+    /// Return the outcome that `version` requires of the needed job `name`; `None` if that job must
+    /// succeed.
     pub fn needed_end(&self, version: u64, name: &str) -> Option<NeededEnd> {
         match *self.spec(version).ok()?.job.as_ref()?.needs_end.get(name)? {
             // `sbatch` stores `afternotok` as `failure`, which servers of every level accept.
@@ -93,8 +94,8 @@ impl ServiceRecord {
         runs.any(|(_, run)| run.waits_for_needs() && self.needed_tasks(run.version, name).is_some())
     }
 
-    /// Return the environment variables that tell a version the addresses of the services that it
-    /// needs, except those that the version's spec sets itself.
+    /// Return the environment variables with the addresses of the services that a version needs.
+    /// Variables that the version's spec already sets are left out.
     pub fn address_variables(&self, version: u64) -> SortedMap<String, String> {
         let Ok(spec) = self.spec(version) else { return SortedMap::new() };
         let addresses = spec.needs.iter().filter_map(|name| self.addresses.get_key_value(name));

@@ -47,7 +47,8 @@ impl AssignmentIndex {
         Self { nodes, changes: VecDeque::new(), truncated_at: index }
     }
 
-    /// Index of the last change of each node that ever had one.
+    /// Return the log index of the last change to each node's assignments. Nodes that never had an
+    /// assignment are left out.
     pub(super) fn revisions(&self) -> Vec<(NodeId, u64)> {
         self.nodes.iter().map(|(node, assigned)| (*node, assigned.revision())).collect()
     }

@@ -12,9 +12,9 @@ const TOKEN_LIFE_MS_MAX: u64 = 25 * 3_600_000;
 impl State {
     /// Return whether the first release wrote a token's record.
     ///
-    /// Records look the same in all releases, but their events do not: later releases name who made
-    /// a token, and the first one did not. All of its tokens are older than any other. Where the
-    /// events that would decide it were dropped, this returns false.
+    /// Token records look the same in all releases, so this checks their events: only later
+    /// releases name the token's creator. Tokens of the first release are also older than all
+    /// others. Return false if the necessary events were dropped.
     pub fn is_token_of_first_release(&self, jti: &str) -> bool {
         self.tokens.get(jti).is_some_and(|token| self.precedes_later_tokens(token))
     }

@@ -35,8 +35,8 @@ pub struct Moment {
 pub enum Overdue {
     /// The worker is removed.
     Remove,
-    /// The worker stays, because it was lost with replicas, whose disconnect policy a removal would
-    /// overrule.
+    /// The worker stays, because it had replicas when it was lost. Removing it would override their
+    /// disconnect policy.
     MayRunReplicas,
 }
 

@@ -71,7 +71,8 @@ struct StateSnapshot {
     next_service_id: ServiceId,
     #[serde(default)]
     last_fence: u64,
-    /// Index of the last change of the assignments of each node that ever had one.
+    /// For each node that has ever had an assignment, the log index of the last change to its
+    /// assignments.
     #[serde(default)]
     assignment_revisions: Vec<(NodeId, u64)>,
     #[serde(default)]

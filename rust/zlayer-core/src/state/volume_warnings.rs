@@ -89,7 +89,7 @@ impl<'a> Mount<'a> {
         volume_name(&self.key, slot, self.name)
     }
 
-    /// Return the evidence that one mount is the other under a new name, the strongest first.
+    /// Return the signs that one mount is a rename of the other, the strongest sign first.
     fn rename_evidence(&self, other: &Self) -> [bool; 4] {
         let image = |mount: &Self| mount.spec.image.as_ref().map(|image| image.reference.as_str());
         [

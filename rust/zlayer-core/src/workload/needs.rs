@@ -17,7 +17,8 @@ pub const NEEDS_LEVEL: FeatureLevel = 5;
 /// Feature level that introduced [`NeedsStep::Revive`].
 pub const REVIVAL_LEVEL: FeatureLevel = 6;
 
-/// Maximum number of needs of a service, and below feature level 7 of a job.
+/// Maximum number of dependencies of a service. Below feature level 7, this limit also applies to
+/// jobs.
 pub const NEEDS_MAX: usize = 64;
 
 /// Maximum number of dependencies of a job. Whenever one of them is met, a log entry records the
@@ -146,8 +147,8 @@ pub enum NeedsStep {
     Address(String, Address),
     /// Replicas are replaced, since the needed service with this name has moved.
     Restart(String),
-    /// Reopen the run with this number if it has ended, and mark it so that the runs that were
-    /// cancelled because they depend on it are reopened too.
+    /// Reopen the run with this number if it has ended. Also mark the run, so that its cancelled
+    /// dependants are reopened too.
     Revive(u64),
 }
 

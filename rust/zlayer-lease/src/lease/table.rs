@@ -298,8 +298,8 @@ impl LeaseTable {
 
     /// Pauses expiry for all leases. Grants, renewals and revocations continue. Idempotent.
     ///
-    /// Until the thaw, renew through the table: a renewal through [`LeaseSlots`] is extended by the
-    /// whole freeze.
+    /// Until the thaw, renew leases through the table. A renewal through [`LeaseSlots`] would last
+    /// too long, because the whole duration of the freeze is later added to its deadline.
     pub fn freeze(&mut self, now: MonoMs) {
         self.frozen_at.get_or_insert(now);
     }

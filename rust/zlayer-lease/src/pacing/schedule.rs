@@ -15,9 +15,9 @@ use crate::time::MonoMs;
 const CELLS_MAX: u64 = 1 << 20;
 /// Width of a cell in milliseconds if there is no cap. It equals the width at the default cap.
 const CELL_MS_UNCAPPED: u64 = 20;
-/// Number of cells in a group, the span of time that has one quota of heartbeats. That is 160 ms at
-/// the default cap on heartbeats per second, short enough to keep the number of heartbeats in each
-/// second close to the fleet's average rate.
+/// Number of cells in a group. Each group has one quota of heartbeats. At the default cap on
+/// heartbeats per second, a group lasts 160 ms. That is short enough to keep the number of
+/// heartbeats in each second close to the fleet's average rate.
 const CELLS_PER_GROUP: u64 = 8;
 /// Maximum number of groups that one search inspects: 10 s at the default cap.
 const GROUPS_MAX: u64 = 64;

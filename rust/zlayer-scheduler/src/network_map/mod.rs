@@ -1,8 +1,8 @@
 //! Computes each node's map of the private networks: which replicas may connect to each other, what
 //! names resolve to, and which tunnels the node needs.
 //!
-//! A map follows from the control state and the endpoints. The node's worker translates it into
-//! network rules, and only leaves out the targets behind its dead tunnels.
+//! A map is derived from the control state and the endpoints. The node's worker translates the map
+//! into network rules. The worker's only change is to omit targets behind dead tunnels.
 
 mod document;
 mod neighbourhood;

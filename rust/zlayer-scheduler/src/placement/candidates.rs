@@ -5,21 +5,22 @@ use std::collections::BinaryHeap;
 
 use zlayer_core::record::NodeId;
 
-/// Marks a class of nodes on which the service may not be placed, in place of a zone index.
+/// A special zone index. It marks a class of nodes on which the service may not be placed.
 pub(super) const NO_ZONE: u32 = u32::MAX;
 
 /// Rank of a node among all that have room: the lowest comes first. The rank of a subtree is a
 /// lower bound of its nodes' ranks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// 2 after recent failures, plus 1 if the node has devices that the replica does not need.
+    /// Sum of two penalties: 2 for recent failures on the node, and 1 if the node has devices that
+    /// the replica does not need.
     pub(super) penalty: u32,
     /// Replicas of the service in the zone. Filled in where zones are compared.
     pub(super) in_zone: u32,
     /// Replicas of the service on the node.
     pub(super) on_node: u32,
-    /// False if the replica that is being replaced runs on this node, which therefore has the
-    /// slot's directory.
+    /// False only on the node of the replica that is being replaced. That node has the slot's
+    /// directory.
     pub(super) is_elsewhere: bool,
     pub(super) load: u64,
     pub(super) id: NodeId,

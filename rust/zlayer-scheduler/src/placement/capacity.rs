@@ -38,8 +38,8 @@ impl Fleet {
             .is_some_and(|index| self.entries[index as usize].room.is_free(demand, grant))
     }
 
-    /// Whether nodes exist that run replicas, but are too few, too small or of the wrong kind to
-    /// run this many concurrently.
+    /// Whether the fleet's nodes are too few, too small or of the wrong kind to run `wanted`
+    /// replicas at once. False if no node runs replicas at all.
     pub fn is_too_small_for(&self, demand: &Demand, wanted: u32) -> bool {
         !self.could_ever_hold(demand, wanted) && self.could_ever_hold(&Demand::default(), 1)
     }

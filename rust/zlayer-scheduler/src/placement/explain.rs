@@ -96,8 +96,8 @@ impl Fleet {
         self.index(node).map(|index| self.zone(index, demand))
     }
 
-    /// For each node with replicas of a service, return how many of those replicas are in the
-    /// node's zone, and how many are on the node itself.
+    /// Return two counts for each node that runs the service: the service's replicas in the node's
+    /// zone, and those on the node itself.
     pub fn zone_and_node_replica_counts(
         &self,
         service: ServiceId,

@@ -39,9 +39,9 @@ impl NodeCopy {
         self.fits(demand).then(|| self.resources.take(self.node, demand))
     }
 
-    /// Make room for a replica that may be granted other devices than this copy would choose, and
-    /// return whether there was room. Whole devices are interchangeable, but a share could land on
-    /// any device, and so it counts as a whole one.
+    /// Reserve room for a replica, and return whether there was room. The replica may later get
+    /// other devices than this copy would choose. That is harmless for whole devices, which are
+    /// interchangeable. A share could land on any device, so it counts as a whole device.
     pub(crate) fn set_aside(&mut self, demand: &Demand) -> bool {
         let mut rounded = demand.clone();
         for device in &mut rounded.devices {

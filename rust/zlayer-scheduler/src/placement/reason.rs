@@ -8,8 +8,8 @@ use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::resources::Bytes;
 
-/// The first reason, in the order of this list, that a node does not take one more replica of a
-/// service.
+/// Why a node can't take one more replica of a service. If several reasons apply, the first in this
+/// list is reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub enum PlacementReason {
@@ -111,7 +111,8 @@ pub enum PlacementReason {
         /// largest free share.
         free: u32,
     },
-    /// The task wants the node for itself and other tasks run there, or the other way round.
+    /// The task needs the node for itself, but other tasks run there; or another task has the node
+    /// for itself.
     Exclusive,
     /// A fixed port is in use.
     Port {

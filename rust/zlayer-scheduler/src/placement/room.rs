@@ -166,8 +166,8 @@ impl NodeResources {
         self.devices_of(kind).filter(|held| held.present).count() as u32 * WHOLE_DEVICE
     }
 
-    /// For whole devices, the thousandths of those that are free as a whole; for a share, the
-    /// largest free share.
+    /// Return the device capacity that this demand could use, in thousandths. For whole devices,
+    /// count the completely free devices. For a share, return the largest free share.
     fn free_devices(&self, wanted: &DeviceDemand) -> u32 {
         let free = self.devices_of(&wanted.kind).map(DeviceUsage::free);
         match wanted.whole() {

@@ -135,8 +135,7 @@ impl Search<'_> {
         }
     }
 
-    /// Leave one replica that is being stopped or replaced on this node out of the counts by which
-    /// replicas are spread.
+    /// Ignore one outgoing (stopping or replaced) replica on this node when spreading new replicas.
     fn discount(&mut self, index: u32, zone: Option<usize>) {
         let going = &mut self.scratch.going[index as usize];
         if *going < self.scratch.counts[index as usize] {

@@ -1,8 +1,9 @@
 //! Placement of new replicas while other replicas of the service are being stopped or replaced.
 //!
-//! A successor (the new replica that replaces an old one) should go where it would go if those
-//! replicas had already exited. It is placed now only if a node that has room now spreads the
-//! service equally well; otherwise the caller learns which replicas have to exit first.
+//! A successor is a new replica that replaces an old one. Its best node is the node that it would
+//! get if the outgoing replicas had already exited. The successor is placed now only if an equally
+//! good node for the spread has room. Otherwise the caller learns which replicas have to exit
+//! first.
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
@@ -59,8 +60,8 @@ struct Trial<'a> {
 }
 
 impl Fleet {
-    /// Grant places for up to `wanted` replicas that leave the service spread as a fresh placement
-    /// would.
+    /// Place up to `wanted` new replicas, such that the service is spread as well as if it were
+    /// placed from scratch.
     ///
     /// # Arguments
     /// * `homes` - nodes of the replicas that are replaced; of equally good nodes these come first.

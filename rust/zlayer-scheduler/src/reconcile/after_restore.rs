@@ -13,8 +13,8 @@ use super::observed::Unconfirmed;
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
-/// How long after its recorded TTL a lost node may still hold a lease from the servers that ran
-/// before the restore, in milliseconds. This is several times the default grace period.
+/// Extra time beyond its recorded TTL for which a lost node may hold a lease from before the
+/// restore, in milliseconds. This is several times the default grace period.
 const OLD_LEASE_MS: u64 = 60_000;
 
 /// Return what a restored singleton waits for; none if it may start, and for all other services.

@@ -38,10 +38,11 @@ pub struct Change {
     /// Slots (numbered positions in the service) that need a replica, but have to wait for a node
     /// with capacity or for their old replica to exit.
     pub pending: Vec<u32>,
-    /// The node of each pending slot that waits only for its predecessor's resources there.
+    /// Some pending slots wait only for their old replica to free its resources. This lists the
+    /// node of each such slot.
     pub awaited_homes: Vec<NodeId>,
-    /// Nodes on which a replica is stopped that did not become healthy in time, or that keeps
-    /// exiting.
+    /// Nodes on which this change stops a replica because it keeps exiting or did not become
+    /// healthy in time.
     pub timed_out: Vec<NodeId>,
     /// Fence of a replica whose failure counts against the version.
     pub culprit: Option<u64>,

@@ -29,8 +29,8 @@ impl Loss {
     /// When `disconnect` lets a replica of this version be replaced; none if it never does.
     pub(crate) fn replace_at(self, spec: &Spec) -> Option<MonoMs> {
         let after_ms = spec.given_up_after_ms()?;
-        // How long the node was lost before this leader's election is known only from wall clocks,
-        // and a singleton's safety must not depend on those.
+        // A singleton ignores the time for which the node was lost before this leader's election.
+        // That time comes from wall clocks, and a singleton's safety must not depend on them.
         let earlier_ms = if spec.singleton { 0 } else { self.earlier_ms };
         Some(
             self.since
@@ -156,9 +156,9 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Hold back the starts that would push a lost replica that is `due` for replacement out of its
-/// slot, which has room for only two replicas. If the slot's other replica is known not to serve,
-/// stop that replica to make room, and start nothing in the slot yet.
+/// Hold back the starts that would displace a lost replica in `due`, since a slot holds at most two
+/// replicas. If the slot's other replica is known not to serve, stop that replica to make room, and
+/// start nothing in the slot yet.
 pub(super) fn keep_room_for(
     due: &[(u32, &ReplicaRecord)],
     slots: &[SlotView],

@@ -33,8 +33,8 @@ pub(crate) struct Neighbours {
     lost: SortedSet<NodeId>,
     /// The feature level at which the index was built; `None` if the index is out of date.
     built_at_level: Option<u32>,
-    /// Services whose current change waits for no node, because an operator has said so. Each has
-    /// its newest version at that time: a later version waits again.
+    /// Services for which an operator has overridden the waits for network nodes. The value is the
+    /// service's newest version at that time; a later version waits again.
     pub(crate) overridden: SortedMap<ServiceId, u64>,
 }
 
@@ -161,8 +161,8 @@ fn reports_map(node: &NodeRecord) -> bool {
         })
 }
 
-/// Whether a lost node answers none of a service's `hosts`, each of which has a tunnel to it. If it
-/// answers, only its daemon is down, and its replicas still send requests.
+/// Whether all of a service's nodes (`hosts`) have a tunnel to the lost node, and get no answer. If
+/// the lost node answers, only its daemon is down, and its replicas still send requests.
 fn is_silent(lost: NodeId, nodes: &Nodes, hosts: &SortedSet<NodeId>) -> bool {
     let hosts = hosts.iter().filter_map(|node| nodes.get(node));
     let mut witnesses = hosts.filter(|host| host.is_in_contact).peekable();

@@ -80,8 +80,8 @@ pub struct View {
     /// Fences of replicas that are still being fetched or installed, without errors. Their deadline
     /// for becoming healthy has not started.
     pub preparing: SortedSet<u64>,
-    /// The version that a worker is preparing to replace a replica, and its progress, by the
-    /// replica's fence.
+    /// The versions that workers are preparing as replacements, with their progress. The key is the
+    /// fence of the replica to replace.
     pub successors: SortedMap<u64, (u64, Preparation)>,
     /// Fences of the service's replicas whose state is uncertain: their workers are out of contact,
     /// are stalled, or have not reported since they came back.
@@ -120,8 +120,8 @@ pub struct View {
     pub avoid: SortedMap<NodeId, Avoid>,
     /// [`zlayer_core::state::State::first_service_since_restore`].
     pub first_service_since_restore: ServiceId,
-    /// Nodes of a restored cluster that have yet to report to this leader that they run only what
-    /// is assigned.
+    /// After a restore, the nodes that may still run unassigned replicas. A node is listed until it
+    /// reports otherwise to this leader.
     pub unconfirmed: SortedMap<NodeId, Unconfirmed>,
     /// Task outcomes that workers have reported and that may not be in the log yet. They are listed
     /// by the fence of the replica that ran the tasks, in order of sequence numbers.

@@ -112,10 +112,9 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Whether a slot that is empty after this change should stay on its cordoned or draining node.
-    /// It should stay if no available node with a working worker has room for `version`, or for the
-    /// version that a rollback would restore, because a slot that leaves such a node can't return
-    /// to it.
+    /// Whether a slot that this change leaves empty should stay on its cordoned or draining node. A
+    /// slot that leaves such a node can't return. So the slot stays if `version`, or the version
+    /// that a rollback would restore, fits on no available node with a working worker.
     fn needs_closed_node(&mut self, slot: u32, version: u64, gone: &SortedSet<u64>) -> bool {
         let Plan { service, view, .. } = *self.plan;
         let may_return = match service.slots.get(&slot) {

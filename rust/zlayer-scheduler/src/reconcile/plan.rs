@@ -99,9 +99,8 @@ fn decide(
     change
 }
 
-/// Return the number of replicas that a service should have. For a `per_node` service this is at
-/// least one if it has any slot, or if a node on which it ran still suits it, even if that node is
-/// being drained.
+/// Return the number of replicas that a service should have. A `per_node` service wants at least
+/// one if it has any slot, or if one of its former nodes still suits it. Draining nodes count too.
 fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
     let Plan { service, spec, view, .. } = *plan;
     match spec.kind {

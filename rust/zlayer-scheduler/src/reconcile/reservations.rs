@@ -53,17 +53,18 @@ pub(crate) struct Claim {
     pub(crate) turn: usize,
     /// Number of lanes (replicas that run tasks) that the run may start.
     pub(crate) lanes: u32,
-    /// The reserved node of each such lane, except for lanes that still wait for quota, or that
-    /// must not start before a run that is further ahead.
+    /// The node that is reserved for each of these lanes. A lane has no entry while it waits for
+    /// quota, or while an earlier run in the queue must start first.
     pub(crate) nodes: Vec<NodeId>,
-    /// The entries of `nodes` that the run can't use yet: another job's replica still holds the
-    /// reserved capacity, and the capacity that is free on that node is reserved for a larger run.
+    /// The entries of `nodes` that the run can't use yet. On these nodes, another job's replica
+    /// still holds the reserved capacity, and the free capacity is reserved for a larger run.
     pub(crate) occupied: Vec<NodeId>,
     /// When the run's next task will start, according to the time limits of the running tasks.
     pub(crate) expected_start: Option<UnixMs>,
     /// Number of the entries of `nodes` whose expected start is now.
     pub(crate) ready: u32,
-    /// The node of each further lane that the run may start now, because it delays no reservation.
+    /// Nodes on which the run may start extra lanes now without delaying any reservation, with one
+    /// entry per lane.
     pub(crate) backfill: Vec<NodeId>,
 }
 
@@ -74,8 +75,8 @@ impl Claim {
     }
 }
 
-/// The capacity that waiting runs and services will get, once the replicas of runs that come later
-/// in the queue have finished their tasks.
+/// The capacity that is promised to waiting runs and services. It becomes free as runs further back
+/// in the queue finish their tasks.
 #[derive(Debug, Clone, Default)]
 pub struct Reservations {
     /// For each node with reserved capacity: the queue position and name of the first waiter.
@@ -88,7 +89,7 @@ pub struct Reservations {
     pub yielding: SortedSet<u64>,
     /// Fences of job replicas that are stopped to make room for a run with a higher priority.
     pub preempted: SortedSet<u64>,
-    /// The fences in `yielding` of replicas that have taken too long to prepare to backfill. They
+    /// The replicas in `yielding` that were allowed to backfill, but took too long to prepare. They
     /// give back even their first task.
     pub(crate) late: SortedSet<u64>,
     /// A new leader has yet to compute the reservations. No task that reserves capacity is handed
@@ -112,8 +113,8 @@ impl Reservations {
         (*holder < self.with_turn(position)).then_some(name)
     }
 
-    /// For each node that is reserved for work ahead of this position in the queue, return how many
-    /// replicas the run at this position may start there.
+    /// Return how many replicas the run at `position` may start on each node that earlier work in
+    /// the queue has reserved.
     pub(crate) fn shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares: SortedMap<_, _> =
             self.ahead_of(position).map(|(node, _)| (node, 0)).collect();

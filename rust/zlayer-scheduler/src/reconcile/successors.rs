@@ -1,8 +1,8 @@
 //! Determines where the successor of a replica could start once the replica has stopped.
 //!
-//! A cordon or a drain keeps new slots away. A slot does not count as new if the cluster itself
-//! stopped it to change its version or a secret, or to copy a volume, or if it went down with its
-//! node. Such a slot may start on its node again if it has no other place.
+//! A cordon or a drain keeps new slots off a node. A stopped slot may still return to the node if
+//! it has no other place. That applies if the slot went down with its node, or if the cluster
+//! stopped it for a new version, a new secret or a volume copy.
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;

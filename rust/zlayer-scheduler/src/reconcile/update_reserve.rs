@@ -124,8 +124,8 @@ pub(crate) fn reserve(
     }
 }
 
-/// Return the wanted slots that are changing: those whose replica has stopped or is stopping, and,
-/// if the rollout has a version to fall back to, those that run another version.
+/// Return the wanted slots whose replica has stopped or is stopping. If the rollout has a fallback
+/// version, also return the wanted slots that run a different version.
 fn changing_slots<'a>(
     service: &'a ServiceRecord,
     rollout: &Rollout,

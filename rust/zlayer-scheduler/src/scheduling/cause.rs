@@ -20,9 +20,9 @@ pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     }
 }
 
-/// Whether a fault that was blamed on the node should be blamed on the version if it occurs on
-/// every node: the version asks for a user, key or port that no node can provide. `former` is the
-/// demand of the previous version.
+/// Whether the version may be the real cause of a fault that was blamed on the node. If the fault
+/// occurs on every node, the version asks for a user, key or port that no node can provide.
+/// `former` is the demand of the previous version.
 pub(super) fn may_be_version_fault(status: &ReplicaStatus, former: Option<&Demand>) -> bool {
     match reported_cause(status) {
         ReplicaCause::Unsupported => true,

@@ -20,8 +20,8 @@ pub struct Disks {
     records: Arc<DiskRecords>,
     /// Keys of the volumes whose copies have changed since their users were last reconciled.
     pub(super) changed: SortedSet<String>,
-    /// Whether the log recorded all found data (volume copies that belong to no volume record) when
-    /// it was last compared with the workers' reports, and nothing has changed since.
+    /// Whether the log is known to list all found data (volume copies that belong to no volume
+    /// record). A comparison with the workers' reports sets this flag, and any change clears it.
     pub(super) is_recorded: bool,
     /// Earliest time at which the workers' reports are next compared with the log's disk records.
     pub(super) next_round: MonoMs,

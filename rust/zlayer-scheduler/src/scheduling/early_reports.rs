@@ -14,8 +14,8 @@ use super::report::NodeReport;
 /// replaced, so an older report's revision must be from before a restore.
 const KEPT_MS: u64 = 30_000;
 
-/// The newest report of each node, with its arrival time, if that report refers to assignments that
-/// the leader has not applied yet.
+/// Reports that refer to assignments which the leader has not applied yet. Only each node's newest
+/// report is kept, with its arrival time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct EarlyReports(SortedMap<NodeId, (MonoMs, NodeReport)>);
 

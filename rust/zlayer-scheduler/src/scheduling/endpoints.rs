@@ -179,9 +179,9 @@ impl Reachability {
 
     /// Choose among healthy replicas, given by fence and node.
     ///
-    /// Replicas on a node that lost its connection without notice are left out after its grace
-    /// period, if any, unless fewer than half would remain: then the fault is more likely between
-    /// the workers and the servers than in the workers.
+    /// If a node loses its connection without notice, its replicas are left out once any grace
+    /// period has ended. They are kept if fewer than half of the replicas would remain, because the
+    /// fault is then more likely in the network between workers and servers.
     fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> SortedSet<u64> {
         let mut sure = SortedSet::new();
         let mut doubtful = SortedSet::new();

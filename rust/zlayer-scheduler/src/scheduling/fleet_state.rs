@@ -70,8 +70,8 @@ pub struct FleetState {
     /// For each new shared volume, by key: the nodes on which it should preferably be created, and
     /// the time at which that preference ends.
     pub(super) preferred: SortedMap<String, (SortedSet<NodeId>, MonoMs)>,
-    /// For each new shared volume that has no node which suits all its users: the names of those
-    /// users, by the volume's key, as of the last decision about one of them.
+    /// New shared volumes for which no node suits all users (services and jobs). Maps the volume's
+    /// key to the users' names, as of the last decision about one of those users.
     pub(super) unplaced: SortedMap<String, String>,
     /// The services and jobs as they were last committed, for naming the holders of resources.
     pub(super) records: SortedMap<ServiceId, Arc<ServiceRecord>>,
@@ -91,8 +91,8 @@ pub struct FleetState {
     /// Suspect nodes: they hold a lease, but their workers may be unable to get assignments or to
     /// report.
     suspect: SortedSet<NodeId>,
-    /// Nodes whose workers have not reported since the node became Suspect. Each has the time at
-    /// which it stopped being Suspect, or, while it still is, the time at which it became Suspect.
+    /// Nodes whose workers have not reported since the node became Suspect. The value is when the
+    /// node last entered or left that state.
     stale: SortedMap<NodeId, MonoMs>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
     confirmed: SortedSet<NodeId>,

@@ -14,7 +14,8 @@ use super::fleet_state::FleetState;
 /// milliseconds. Each comparison is a pass over all copies.
 const ROUND_MS: u64 = 200;
 
-/// Number of nodes and copies at which a command is full.
+/// Size limit of one command. Each node and each volume copy counts as one item, and no further
+/// node is added once the limit is reached.
 const ITEMS_PER_COMMAND_MAX: usize = 250;
 
 impl FleetState {

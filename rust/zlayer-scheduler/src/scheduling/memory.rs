@@ -43,8 +43,8 @@ pub struct ServiceMemory {
     /// Workers' remarks on job replicas that do not run as declared: the run number, the node, and
     /// the text.
     pub remarks: Vec<(u64, NodeId, String)>,
-    /// Workers' reports of the files that the job's tasks have left on their nodes, by the
-    /// replica's fence. They are kept until the log records them.
+    /// Reports of the files that the job's tasks have left on their nodes. The key is the fence of
+    /// the replica that ran the tasks. A report stays here until the log records it.
     pub(super) left: SortedMap<u64, LeftFiles>,
     /// The nodes that get no more tasks, by run.
     pub avoided: SortedMap<u64, Vec<NodeId>>,

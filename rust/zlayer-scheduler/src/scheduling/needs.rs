@@ -90,8 +90,8 @@ impl NeedsEvaluator<'_> {
         Ok(steps)
     }
 
-    /// Return a run that was cancelled because a needed run failed, if that run has been retried
-    /// since and no need would cancel it again.
+    /// Return a cancelled run that can be reopened, because the dependency whose failure cancelled
+    /// it has been retried. Skip runs that a dependency would cancel again.
     fn next_revival(&self, service: &ServiceRecord) -> Option<u64> {
         let mut cancelled = revival::candidates(self.state, service);
         let (number, _) = cancelled.find(|(_, run)| {
@@ -118,8 +118,8 @@ impl NeedsEvaluator<'_> {
         })
     }
 
-    /// Return a step for the waiting version and each waiting run, where the state of their needs
-    /// differs from the record.
+    /// Evaluate the needs of the waiting version and of each waiting run. Return a step for each
+    /// result that differs from the record.
     fn evaluate_all(&self, service: &ServiceRecord) -> Vec<NeedsStep> {
         let version_step = service.waiting.as_ref().and_then(|waiting| {
             let mut new = self.evaluate(service, waiting.version, &waiting.needs, None);
@@ -315,8 +315,8 @@ impl NeedsEvaluator<'_> {
     }
 }
 
-/// Mark the run that a verb has just retried, so that the runs which its failure cancelled are
-/// revived.
+/// Mark the run that a request has just retried. The leader then reopens the runs that were
+/// cancelled by this run's failure.
 pub(super) fn mark_retried(
     state: &State,
     service: &mut Arc<ServiceRecord>,

@@ -265,8 +265,8 @@ impl FleetState {
     }
 
     /// Place as many tasks of a gang as fit. Return a message prefix with that number, and the
-    /// reasons why the next task does not fit on the nodes that would take more tasks if they were
-    /// empty.
+    /// reasons why the next task does not fit. The reasons cover only the nodes that would take
+    /// more tasks if they were empty.
     ///
     /// # Errors Returns the complete message if the gang would not fit even on empty nodes.
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {

@@ -54,8 +54,8 @@ pub(super) fn check(
     )
 }
 
-/// Return the runs that would be cancelled with these runs of a job, or with the removal of a job
-/// or service, because they wait for it directly or through others.
+/// Return the runs that would be cancelled as a side effect of cancelling these runs, or of
+/// removing a job or service. Both direct and indirect dependants count.
 fn dependent_runs<'a>(
     state: &'a State,
     job: &ServiceRecord,

@@ -81,8 +81,7 @@ pub struct Planner {
     time: (MonoMs, UnixMs),
     /// The servers have yet to agree on the cluster time.
     is_time_unknown: bool,
-    /// Whether this leader has worked out for how long each lost node had been lost before it took
-    /// over.
+    /// Whether this leader has backdated the node losses that happened before its election.
     are_losses_dated: bool,
 }
 

@@ -113,7 +113,8 @@ fn check_version(
     })
 }
 
-/// Return the stored version of which a verb starts replicas or tasks, if it does.
+/// Return the stored version that a request would start replicas or tasks of; `None` if the request
+/// starts none.
 fn started_version(
     verb: &ServiceVerb,
     before: &ServiceRecord,

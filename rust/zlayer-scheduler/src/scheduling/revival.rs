@@ -18,8 +18,8 @@ use super::optional_keys::keeps_results;
 /// A run by the id of its job and its number.
 type RunId = (ServiceId, u64);
 
-/// Whether every node that stores job records supports revivals, which have the same feature level
-/// as results.
+/// Whether a retry may reopen the runs that its failure had cancelled. Every node that stores job
+/// records must support this. The required feature level is the one that `keeps_results` checks.
 pub fn revives_runs(state: &State) -> bool {
     keeps_results(state)
 }

@@ -37,8 +37,8 @@ impl<'a> User<'a> {
     }
 }
 
-/// Return the declarations with a shared volume from which replicas or tasks may still start
-/// without a further request.
+/// Return the declarations that use this shared volume and are still active: they may start
+/// replicas or tasks without a further request.
 pub(super) fn users<'a>(state: &'a State, key: &str) -> Vec<User<'a>> {
     let name = shared_name(key).unwrap_or_default();
     let mut users = Vec::new();
@@ -109,8 +109,8 @@ impl<'a> Group<'a> {
 }
 
 impl FleetState {
-    /// Check that a group could be on one node. A declaration that no node suits yet may wait for
-    /// one, like any other declaration.
+    /// Check that the members of a group can run on the same node. It is not an error if a member
+    /// has no suitable node at all: that member waits for one, like any other service or job.
     ///
     /// # Errors
     /// The reason, and a remedy.

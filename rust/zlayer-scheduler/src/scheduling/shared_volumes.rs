@@ -20,8 +20,9 @@ use crate::reconcile::SharedView;
 use super::fleet_state::FleetState;
 use super::shared_groups::{Group, User, conflict, crowding_error, users};
 
-/// How long a new shared volume prefers the nodes that suit all services and jobs which were
-/// announced as its users, in milliseconds. Their artifacts are uploaded during this time.
+/// How long the preferred nodes of a new shared volume are remembered, in milliseconds. Those nodes
+/// suit all services and jobs that were announced as its users. The users' artifacts are uploaded
+/// during this time.
 const PREFERRED_MS: u64 = 600_000;
 
 /// Maximum number of new volumes that the leader keeps hints for. Forgetting one loses only a
@@ -41,7 +42,7 @@ pub struct Announced {
     pub spec: Spec,
 }
 
-/// The nodes that could take the shared volumes which a version is the first to use.
+/// The candidate nodes for the new shared volumes of a version.
 #[derive(Debug)]
 pub(super) struct Choice {
     /// Names of those volumes.

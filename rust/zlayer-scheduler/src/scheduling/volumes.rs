@@ -16,9 +16,9 @@ use crate::reconcile::PlanBug;
 use super::fleet_state::{FleetState, ObservedHold};
 use super::obstacles::Wanted;
 
-/// Time for which a new leader of a restored cluster creates no volume while a node with a lease
-/// has yet to report, in milliseconds. This is the only protection while the feature level is below
-/// 7. It is longer than workers take to reconnect.
+/// How long a new leader of a restored cluster waits for reports from nodes with a lease before it
+/// creates volumes, in milliseconds. This is longer than workers take to reconnect. Below feature
+/// level 7, this wait is the only protection.
 const RESTORED_MS: u64 = 15_000;
 
 impl FleetState {
@@ -62,8 +62,8 @@ impl FleetState {
         copies.iter().copied().filter(concerns).collect()
     }
 
-    /// Return a copy that belongs to no volume record, but has the name of a volume that a healthy
-    /// replica of the service uses. That replica may be running on the wrong data.
+    /// Return an unrecorded volume copy with the same name as a volume of one of the service's
+    /// healthy replicas. That replica may be running on the wrong data.
     pub(crate) fn conflicting_copy(
         &self,
         service: &ServiceRecord,

@@ -11,8 +11,8 @@ use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown, Updat
 use super::health::{HealthState, Verdict};
 use crate::scheduling::{FleetState, Planner, ReplicaCause};
 
-/// Time for which a replica has to be healthy before a rollout that is not an update counts as
-/// done, in milliseconds. Most programs that can't start fail within this time.
+/// How long replicas must stay healthy before a rollout counts as done, in milliseconds. This does
+/// not apply to updates. Most programs that can't start fail within this time.
 const FIRST_RUN_MS: u64 = 2_000;
 
 /// Time for which a replica has to be healthy after it was restarted, in milliseconds.
@@ -52,8 +52,8 @@ pub struct ServiceFacts {
     /// Slots beyond the wanted ones that serve: after scaling down, they stay until a wanted slot
     /// serves.
     pub surplus: usize,
-    /// Wanted slots that do not serve as far as is known, and have a replica whose worker is out of
-    /// contact.
+    /// Wanted slots whose state is unknown: no replica is known to serve, and a replica's worker is
+    /// out of contact.
     pub unsure: usize,
     /// Wanted slots that do not serve yet because their very first replica is starting, and has
     /// neither failed nor run out of time.

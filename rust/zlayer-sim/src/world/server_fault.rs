@@ -7,7 +7,8 @@ use crate::fact::{Fact, Impact};
 use crate::scenario::Fault;
 use crate::worker::Ending;
 
-/// Time that reading the sockets takes after a sleep: less than the engine's drain hold.
+/// Time that a server needs to read its sockets' backlog after a pause. It is less than
+/// `drain_hold_ms`, the time for which the liveness engine then delays expiry.
 const DRAIN_MS: Ms = 250;
 /// Time within which timers and commit responses are handled after the server's process resumes.
 const FIRST_MS: Ms = 30;

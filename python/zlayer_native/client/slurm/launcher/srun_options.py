@@ -66,7 +66,10 @@ def usage() -> str:
 
 
 def check_option(option: Option, value: str | None, place: str = "") -> None:
-    """Raise `Refusal` if no step can have this option or value. None is a value not yet known."""
+    """Raise `Refusal` if this `srun` option is unsupported or its value is invalid.
+
+    Pass None as `value` if the value is not known yet.
+    """
     place = place or f"--{option.name}"
     if option.treatment == "refused":
         raise Refusal(f"{place} can't be honoured: {option.text}")

@@ -21,8 +21,9 @@ const RENEWABLE_MS: u64 = 7 * 24 * 3_600_000;
 /// Maximum size in bytes of a certificate or a sealed key. Ours have about 700.
 const TEXT_MAX: usize = 4_096;
 
-/// A join token that is recorded up to this many milliseconds after the servers applied a stage may
-/// have been signed before that stage. This is longer than a proposal takes.
+/// Safety margin after the servers apply a rotation stage, in milliseconds. A join token that is
+/// recorded within the margin may have been signed before that stage. The margin is longer than a
+/// proposal takes.
 const TOKEN_MARGIN_MS: u64 = 10_000;
 
 /// Longest period over which members may spread their certificate renewals, in milliseconds. This

@@ -15,8 +15,8 @@ impl State {
         &self.disks
     }
 
-    /// Return the data on a node's disk that belongs to no volume and blocks the node's removal. A
-    /// copy that is left over from a move blocks it only if the volume's current node is gone.
+    /// Return the data that blocks a node's removal: copies on its disk that belong to no volume. A
+    /// copy that is left over from a move counts only if the volume's current node is gone.
     pub(super) fn data_blocking_removal(&self, node: NodeId) -> impl Iterator<Item = &DiskVolume> {
         self.disks.on(node).iter().filter(move |copy| {
             let volumes = self.volumes.of_slot(&copy.service, copy.slot);

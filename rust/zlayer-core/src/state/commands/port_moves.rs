@@ -12,7 +12,8 @@ use crate::state::control_state::State;
 /// Feature level from which the state records moves of published ports.
 const PORT_MOVES_LEVEL: FeatureLevel = 8;
 
-/// Maximum number of moves that a service remembers, and that one log entry records as events.
+/// Maximum number of port moves that a service remembers. The same limit applies to the port move
+/// events of one log entry.
 const MOVES_MAX: usize = 16;
 
 impl ServiceRecord {

@@ -101,8 +101,8 @@ impl State {
         Ok(())
     }
 
-    /// Warn about each path whose requests will go to another route that omits some of its
-    /// middlewares. `changes` maps the qualified name of each changed service to its new route.
+    /// Warn about paths that lose middlewares because another route will take over their requests.
+    /// `changes` maps the qualified name of each changed service to its new route.
     pub fn exposed_paths(&self, changes: &SortedMap<&str, Option<&Route>>) -> Vec<String> {
         let mut warnings = Vec::new();
         for (&name, &new) in changes {

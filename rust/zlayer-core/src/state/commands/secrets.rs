@@ -156,7 +156,8 @@ impl State {
         self.secret_totals = SecretTotals::from_secrets(self.secrets(), &self.secret_references);
     }
 
-    /// Check that all secrets exist for the version that a verb has made the service's target.
+    /// After an apply, restart or rollback, check that every secret of the service's target version
+    /// exists.
     ///
     /// # Errors
     /// [`Refusal::Invalid`] that names the variable or the file.
@@ -429,8 +430,8 @@ impl State {
     }
 
     /// Restart the services that use an older value of any of these secrets, by giving each a new
-    /// version. Return two lists of names: the restarted services, and those that were skipped
-    /// because they use an account, a path or another setting that their project no longer allows.
+    /// version. Return the names of the restarted services, and those of the skipped services. A
+    /// service is skipped if its project no longer allows its account, a path or another setting.
     fn restart_users(
         &mut self,
         project: &str,

@@ -27,8 +27,8 @@ use crate::state::secret_references::referenced_secrets;
 use crate::state::shared_store::SharedStore;
 use crate::workload::needs::NeedsStep;
 
-/// Maximum number of services. This is ten times the largest number in the placement benchmarks,
-/// apart from those whose services have a single replica.
+/// Maximum number of services. This is ten times as many as in the largest placement benchmark, not
+/// counting benchmarks with single-replica services.
 pub const SERVICES_MAX: usize = 100_000;
 
 /// Maximum number of devices of a node, several times what one machine has.

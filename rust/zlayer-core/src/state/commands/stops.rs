@@ -51,8 +51,8 @@ impl Stops {
 }
 
 impl State {
-    /// Record that replicas have changed: the summary, and for each cause the replicas of `before`
-    /// that it stopped.
+    /// Record a change of replicas in the event log. The text has the summary, and lists the
+    /// stopped replicas of `before` by cause.
     ///
     /// A job gets an event only for stops that the events of its runs do not explain.
     pub(super) fn record_replica_changes(

@@ -146,7 +146,8 @@ fn look_up(
                 return Some(false);
             };
             let Some(endpoints) = service.known()?.ports.get(port) else {
-                // Without replicas the names of the ports are not known.
+                // A service without replicas has no known port names, so assume that the name
+                // exists. Otherwise the service has no such port.
                 return Some(service.ports.is_empty());
             };
             if query.query_type == RecordType::SRV {

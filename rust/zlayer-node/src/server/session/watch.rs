@@ -64,7 +64,7 @@ pub(crate) struct AssignmentStream {
     servers_sent: Arc<Vec<String>>,
     /// The last value of `ServerList::renewals` that this stream has handled.
     renewals_seen: u64,
-    /// Set for a worker of the first release.
+    /// Present if the worker opened this stream under the gRPC name of zlayer's first release.
     first_release: Option<FirstRelease>,
     done: bool,
 }

@@ -91,7 +91,7 @@ mod tests {
         while let Ok(Some(request)) = timeout(5 * HOLD, carrier.next()).await {
             let committed = request.leader_commit.map_or(0, |id| id.index);
             sent.push((request.entries.len(), committed));
-            // As if entries came at the same pace all the time.
+            // Reset the measured gap, to simulate entries that arrive at a constant rate.
             carrier.gap = gap;
         }
         sent

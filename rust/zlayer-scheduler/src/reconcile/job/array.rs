@@ -17,9 +17,9 @@ use super::ready::{Alternatives, Ready};
 /// microseconds. This lasts for several reports of the worker, yet is cheap to take back.
 const PREFETCH_MICROS: u64 = 500_000;
 
-/// Minimum time between two replacements of a busy lane (a replica that runs tasks) to make way for
-/// a retry. It is in milliseconds, and is multiplied by the number of lanes that the run has had
-/// before, because a run can locate the logs of only a limited number of lanes.
+/// Minimum interval between replacing busy lanes (replicas that run tasks) to make way for retries,
+/// in milliseconds. The interval is multiplied by the run's number of former lanes, because a run
+/// can track the logs of only a limited number of lanes.
 const REPLACE_EVERY_MS: u64 = 1_000;
 
 /// Maximum number of failed placement searches for retries in one decision.
@@ -224,9 +224,9 @@ impl<'a> RunPlan<'a> {
         ready.retries.retain(|retry| retry.tasks.count > 0);
     }
 
-    /// If no open lane (a replica that runs tasks) may run some retry, close one lane so that a
-    /// newer one can replace it: a retry needs a higher fence than its previous attempt had. Return
-    /// whether a place has to stay free for the new lane.
+    /// Close one lane (a replica that runs tasks) if a retry can use none of the open lanes. A
+    /// retry needs a higher fence than its previous attempt, so a newer lane must replace the
+    /// closed one. Return whether a place has to stay free for the new lane.
     fn replace_busy_lane(
         &mut self,
         open: &mut Vec<OpenLane<'a>>,
@@ -264,8 +264,8 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Stop the idle lanes that could run a retry if their fence were higher than that of the
-    /// task's previous attempt, so that newer lanes can replace them. Return the number of stopped
+    /// Stop the idle lanes that are too old to run a retry, so that newer lanes can replace them. A
+    /// retry needs a higher fence than the task's previous attempt. Return the number of stopped
     /// lanes.
     fn replace_idle_lanes(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &Ready) -> u32 {
         let retry_count = ready.retry_count();

@@ -55,8 +55,8 @@ pub(super) struct RunPlan<'a> {
 }
 
 impl<'a> RunPlan<'a> {
-    /// Return the run's history of attempts; `None` unless the step keeps histories, which all
-    /// servers have to support.
+    /// Return the run's history of attempts. Return `None` while histories are disabled, which they
+    /// are until all servers support them.
     pub(super) fn history(&self) -> Option<&'a History> {
         self.run.history.as_ref().filter(|_| self.step.keeps_history)
     }
@@ -120,7 +120,7 @@ impl<'a> RunPlan<'a> {
         started.filter(|(lane, _)| lane.run == self.number).map(|(_, new)| new.grant.node)
     }
 
-    /// Return the node of each further lane with which this change may backfill.
+    /// Return the nodes on which this change may still backfill, with one entry per lane.
     fn backfill_left(&self, position: QueuePosition) -> Vec<NodeId> {
         let claim = self.around.view.reservations.claim(position);
         let mut nodes = claim.map(|claim| claim.backfill.clone()).unwrap_or_default();
@@ -132,8 +132,8 @@ impl<'a> RunPlan<'a> {
         nodes
     }
 
-    /// For each node that is reserved for a run or service ahead in the queue, return how many more
-    /// lanes (replicas that run tasks) this change may start there.
+    /// Return how many more lanes (replicas that run tasks) this change may start on each reserved
+    /// node. Only reservations of work that is ahead in the queue count.
     fn shares_left(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares = self.around.view.reservations.free_shares(position);
         for node in self.started_on() {

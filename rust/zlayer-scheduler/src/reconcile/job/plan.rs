@@ -16,8 +16,8 @@ use super::lanes::{RunPlan, Surroundings};
 use super::ready::wait_deadline;
 use super::{calendar, expiry};
 
-/// Once a change has this many task outcomes, the outcomes of the job's remaining replicas wait for
-/// the next change, so that a log entry stays below a megabyte.
+/// Limit on the task outcomes in one change, which keeps a log entry below a megabyte. Once the
+/// limit is reached, the outcomes of the job's remaining replicas wait for the next change.
 const OUTCOMES_MAX: usize = 2_000;
 
 /// Decide the next change of a job. The steps run on a copy, in the order in which

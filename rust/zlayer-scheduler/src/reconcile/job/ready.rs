@@ -8,8 +8,8 @@ use zlayer_core::job::{AttemptHistory, Lane, Past, Pending, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
 
-/// How long a failed task, once its back-off is over, waits for one of the run's replicas on
-/// another node, in milliseconds. The wait is short because those replicas may be busy for hours.
+/// How long a retry waits for a replica of its run on another node, in milliseconds. The wait
+/// starts when the back-off ends. It is short because those replicas may be busy for hours.
 const WAIT_FOR_OTHERS_MS: u64 = 15_000;
 
 /// Tasks that were started before.

@@ -40,8 +40,10 @@ impl FleetState {
         }
     }
 
-    /// Return the nodes outside a service's networks, if its only replica has stopped first and a
-    /// node inside has room. The former have no tunnels yet, and nothing would serve if those failed.
+    /// Return the nodes outside a service's networks, which its new replica should avoid. These
+    /// nodes have no tunnels yet, and nothing would serve if their new tunnels failed. This applies
+    /// only if the service's single replica has stopped first, and a node inside the networks has
+    /// room.
     fn untested_destinations(&self, service: &ServiceRecord) -> Option<Vec<NodeId>> {
         let version = service.rollout.target();
         let neighbours = self.view.reach.0.get(&version)?;

@@ -18,8 +18,8 @@ use crate::scheduling::report::{NodeReport, ReplicaState, ReplicaStatus};
 use crate::scheduling::stopped_tasks::distrust_last_success;
 
 impl FleetState {
-    /// Mark a node as confirmed, meaning that singletons need not wait for it after a restore, if
-    /// its report shows no replica from before the restore.
+    /// Mark a node as confirmed if its report shows no replica from before the restore. Singletons
+    /// need not wait for a confirmed node.
     fn confirm(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         if self.view.first_service_since_restore == 0 || self.confirmed.contains(&node) {
             return;
@@ -165,8 +165,8 @@ impl FleetState {
         }
     }
 
-    /// Check that no replica counts as steady (its healthy reports are skipped) although such a
-    /// report could change its state.
+    /// Check that a healthy report could change the state of no steady replica. The leader skips
+    /// such reports for steady replicas.
     pub(in crate::scheduling) fn check_steady(&self) -> Result<(), String> {
         let is_wrong = |fence| !self.may_be_steady(fence) || self.statuses.contains_key(&fence);
         self.steady.all().find(|(_, fence)| is_wrong(*fence)).map_or(Ok(()), |(node, fence)| {

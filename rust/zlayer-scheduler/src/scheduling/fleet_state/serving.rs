@@ -17,9 +17,8 @@ impl FleetState {
         )
     }
 
-    /// Whether an earlier start of this replica would be known: either this leader or the worker's
-    /// process has seen its whole life. After a reboot, a worker reports an old replica like a new
-    /// one.
+    /// Whether this leader or the worker's process has seen the replica's whole life, and so would
+    /// know of an earlier start. After a reboot, a worker reports an old replica like a new one.
     pub(crate) fn knows_history_of(&self, replica: &ReplicaRecord) -> bool {
         replica.fence > self.inherited_fence
             || self
@@ -28,8 +27,8 @@ impl FleetState {
                 .is_some_and(|fence| replica.fence > *fence)
     }
 
-    /// Whether the last report on a replica may be out of date. An announced restart of the worker
-    /// changes no replica.
+    /// Whether the last report on a replica may be out of date. A worker's silence during an
+    /// announced restart does not count, because its replicas keep running.
     pub(super) fn is_replica_in_doubt(&self, replica: &ReplicaRecord) -> bool {
         let node = replica.grant.node;
         self.awaited.get(&node).is_some_and(|(_, fence)| replica.fence <= *fence)
@@ -50,9 +49,9 @@ impl FleetState {
             && (!self.statuses.contains_key(fence) || self.view.causes.contains_key(fence))
     }
 
-    /// Whether a new version's replica had not been healthy for `update.healthy_for` when its
-    /// worker went away. Even if the worker has announced a restart, only its next report shows
-    /// whether the replica has passed.
+    /// Whether contact with the worker was lost before a new version's replica had been healthy for
+    /// `update.healthy_for`. Only the worker's next report shows whether the replica stayed
+    /// healthy, even after an announced restart.
     pub(super) fn is_probation_unobserved(
         &self,
         service: &ServiceRecord,

@@ -17,8 +17,8 @@ use crate::scheduling::decision::Draft;
 use crate::scheduling::needs::watched;
 use crate::scheduling::next_reconcile::pause_ms;
 
-/// Checking which of a service's workers have yet to report costs about as much as one
-/// reconciliation of the service, divided by this number.
+/// Cost ratio: one reconciliation of a service costs about as much as this many scans for its
+/// missing worker reports.
 const SCAN_SHARE: usize = 10;
 
 impl Planner {

@@ -10,7 +10,7 @@ use crate::reconcile::Change;
 use crate::scheduling::decision::ServiceRequest;
 
 impl Planner {
-    /// Mark the services as due whose neighbours have changed.
+    /// Mark a service as due if the nodes in its private networks have changed.
     pub(super) fn follow_networks(&mut self, state: &State) {
         let names = self.fleet.refresh_neighbours(state);
         self.mark_due_after_report(names);

@@ -15,8 +15,8 @@ use crate::placement::{Avoid, Fleet};
 use crate::reconcile::{QueuePosition, Reservations};
 use crate::sharing::{Allowances, Turns};
 
-/// Number of runs that can't backfill after which a round tries no more. A run does not count if an
-/// earlier one that failed was neither larger nor longer.
+/// A round stops trying to backfill after this many runs were refused. A run does not count if it
+/// is at least as large and as long as a run that was already refused.
 const REFUSED_MAX: usize = 100;
 
 /// One pass of backfill over the queue.
@@ -72,8 +72,9 @@ impl<'a> Backfill<'a, '_> {
         }
     }
 
-    /// Let a run start as many lanes (replicas that run tasks) as delay no reservation, and return
-    /// their number. Return `None` if a later run of the same size and length can't start either.
+    /// Let a run start as many lanes (replicas that run tasks) as possible without delaying a
+    /// reservation, and return their number. Return `None` if a later run of the same size and
+    /// length can't start either.
     fn try_run(&mut self, queued: &'a Queued) -> Option<u32> {
         let round = self.timetable.round;
         let Queued { demand, account, needed, .. } = queued;
@@ -180,7 +181,8 @@ impl<'a> Backfill<'a, '_> {
     }
 }
 
-/// Whether only its size and length decide where a run can start, so that it stands for similar runs.
+/// Whether a run's placement depends only on its size and length. If so, its result also applies to
+/// similar runs.
 fn is_typical(waiter: &Waiter<'_>) -> bool {
     waiter.avoid.is_empty() && waiter.queued.is_unstarted()
 }

@@ -173,9 +173,8 @@ impl Line {
         2 * self.groups.len()
     }
 
-    /// Skip the entries that follow `after` and can reserve no capacity, or whose group can't fit
-    /// according to `is_hopeless`. Return the remaining entries, and one skipped entry of each
-    /// group.
+    /// Skip ahead from `after`, past entries that can reserve no capacity and past groups for which
+    /// `is_hopeless` is true. Return the remaining entries, and one skipped entry of each group.
     pub(super) fn skip(
         &self,
         after: &Key,

@@ -40,8 +40,8 @@ impl Timetable<'_> {
         concerned
     }
 
-    /// Let the lanes that are in reserved capacity go on for as long as their tasks may backfill.
-    /// A lane still closes if a run in `refused` that is ahead of it could backfill in its place.
+    /// Keep lanes open in reserved capacity while their tasks may backfill. A lane still closes if
+    /// a run in `refused` is ahead of it in the queue, and could use the capacity instead.
     pub(super) fn reopen_lanes(
         &self,
         refused: &[Waiter<'_>],
@@ -77,15 +77,16 @@ impl Timetable<'_> {
     }
 }
 
-/// Whether a booking's expected start assumes that a lane behind it in the queue is gone by then.
+/// Whether a booking's expected start depends on the exit of this lane, which comes later in the
+/// queue.
 fn waits_for(booking: &Booking, occupant: &Occupant<'_>, round: Round<'_>) -> bool {
     booking.start != UNKNOWN
         && !occupant.is_ahead_of(booking.position)
         && occupant.end_for(booking.position, round.time) <= booking.start
 }
 
-/// Whether a task would have ended before a booking's start if it had started when it was handed
-/// out, but no longer would.
+/// Whether a task is too late to end before a booking's start, although it had enough time when it
+/// was assigned.
 fn has_missed_its_gap(occupant: &Occupant<'_>, booking: &Booking, round: Round<'_>) -> bool {
     let Occupant { started, tenure, .. } = *occupant;
     waits_for(booking, occupant, round)

@@ -24,8 +24,8 @@ pub(super) struct Occupant<'a> {
     end: UnixMs,
     /// Whether the run has tasks that the lane could go on with.
     pub(super) has_more_tasks: bool,
-    /// The first turn in the queue that comes after this lane's; `None` if the lane's capacity went
-    /// to a waiting run.
+    /// The lane's rank in the queue: it is ahead of all waiters with this turn number or a higher
+    /// one. `None` if the lane's capacity was reserved for a waiting run.
     pub(super) kept_before: Option<usize>,
 }
 

@@ -28,17 +28,18 @@ use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
 use crate::sharing::{Allowances, Turns};
 
-/// Maximum number of demands remembered as not fitting, and of waiting runs for which other runs'
-/// replicas may be closed. Both lists are short because each item is compared with many others.
+/// Maximum length of two lists: the demands that are known not to fit, and the waiting runs for
+/// which other runs' replicas may be closed. Both are short because each item is compared with many
+/// others.
 const COMPARED_MAX: usize = 16;
 
 /// If a run's mean task time is below this, in microseconds, it does not matter which of its
 /// replicas makes room for a waiting run.
 const SHORT_TASK_MICROS: u64 = 300_000;
 
-/// At each turn, a run is granted one extra lane (a replica that runs tasks) for every this many
-/// lanes that it has been granted so far. Larger steps save searches, each of which passes over the
-/// run's nodes.
+/// Divisor for a run's step size. At each turn, the run gets extra lanes (replicas that run tasks):
+/// those granted so far, divided by this number. Larger steps save searches, each of which passes
+/// over the run's nodes.
 const LANES_PER_STEP: u32 = 16;
 
 /// The run or service that an account's next turn in the queue goes to.
@@ -70,8 +71,8 @@ struct Filling<'a> {
     turns: Turns<'a>,
     fleet: Fleet,
     quotas: Allowances,
-    /// The actual quota usage plus the reservations so far, without the job replicas that are
-    /// stopping, or that runs of the current priority can preempt.
+    /// The actual quota usage plus the reservations so far. A job replica is not counted if it is
+    /// stopping, or if runs of the current priority can preempt it.
     unused: Allowances,
     /// Entries that did not fit. A long queue mostly repeats the same demands.
     hopeless: Vec<&'a Queued>,
@@ -79,7 +80,8 @@ struct Filling<'a> {
     waiters: Vec<Waiter<'a>>,
     /// Runs that have the quota for their first replica, but do not fit beside the work ahead of them.
     blocked: Vec<Waiter<'a>>,
-    /// For each job replica that keeps its node, by job and slot: the next turn in the queue.
+    /// The rank of each job replica that keeps its node, by job and slot. The rank is the number of
+    /// the first turn in the queue behind that replica.
     kept_before: SortedMap<(ServiceId, u32), usize>,
     /// For each entry of `waiters` that waits for its first replica: its index, and what it lacks.
     newcomers: Vec<(usize, Lack)>,

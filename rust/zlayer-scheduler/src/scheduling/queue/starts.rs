@@ -1,7 +1,8 @@
 //! Gives reservations their expected starts, and moves them to the nodes that are free soonest.
 //!
-//! `reserve` knows no times: it gives a run only the capacity that the runs ahead of it leave. If
-//! the tasks of those runs have time limits, their capacity can be booked here too.
+//! `reserve` ignores time: it gives a run only the capacity that earlier runs in the queue leave
+//! unused. This module can also book the capacity of those earlier runs, if their tasks have time
+//! limits.
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
@@ -103,8 +104,9 @@ impl Timetable<'_> {
             && !self.round.view.planted.is(PlanBug::ReservationStays)
     }
 
-    /// Guess when a run without an expected start gets its nodes. A run should not leave an array
-    /// of quick tasks that have no time limit, only to wait for a limit of a week.
+    /// Estimate when a run without an expected start gets its nodes. Quick tasks without a time
+    /// limit may hold those nodes. The run should not then move to a node whose task has a limit of
+    /// a week.
     fn guess_start(&self, nodes: &[NodeId], waiter: &Waiter<'_>) -> UnixMs {
         let previous = self.round.view.reservations.claim(waiter.position);
         if previous.is_some_and(|claim| claim.expected_start.is_some()) {

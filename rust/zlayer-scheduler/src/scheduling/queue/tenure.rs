@@ -4,8 +4,8 @@ use zlayer_core::service::Spec;
 
 use crate::reconcile::QueuePosition;
 
-/// The ways in which a job's task is certain to give its resources back. Tasks that can backfill
-/// more easily sort first.
+/// The bounds on how long a task keeps its resources: its time limit, and which runs may preempt
+/// it. Tasks that can backfill more easily sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tenure {
     /// The job's priority if the job is preemptible; otherwise `i32::MAX`, which no run exceeds.

@@ -13,8 +13,8 @@ use crate::placement::NodeCopy;
 use crate::reconcile::{PlanBug, QueuePosition};
 use crate::scheduling::next_reconcile::PLACEMENT_RETRY_MS;
 
-/// Time by which a task may start later than the round that allows it, in milliseconds: until the
-/// next round, plus a second for that round's decision to reach the worker.
+/// Maximum delay between allowing a task and its start, in milliseconds. It covers the time until
+/// the next round, plus a second for that round's decision to reach the worker.
 const START_DELAY_MS: u64 = PLACEMENT_RETRY_MS + 1_000;
 
 /// A reservation on one node, with its expected start.
@@ -22,7 +22,8 @@ const START_DELAY_MS: u64 = PLACEMENT_RETRY_MS + 1_000;
 pub(super) struct Booking {
     pub(super) position: QueuePosition,
     pub(super) start: UnixMs,
-    /// What will be free at `start`, beside this booking and those ahead of it.
+    /// The resources that remain free at `start`, after subtracting this booking and earlier
+    /// bookings in the queue.
     pub(super) spare: NodeCopy,
 }
 
@@ -43,8 +44,9 @@ impl Booking {
 
     /// Whether a task that starts now is out of the way in time, or fits into the spare capacity.
     pub(super) fn could_admit(&self, demand: &Demand, tenure: Tenure, round: Round<'_>) -> bool {
-        // While a run waits only for tasks to stop, its spare capacity may be theirs. A stream of
-        // tasks that used the free capacity instead would keep that run waiting for ever.
+        // If a run waits only for tasks to stop, those tasks may still hold the capacity that
+        // counts as spare. New tasks would take the run's free capacity instead, and a stream of
+        // them would keep the run waiting for ever.
         let has_spare = self.start != UNKNOWN && self.start != any_moment(round.time);
         self.is_vacated_by(tenure, round) || has_spare && self.spare.fits(demand)
     }
@@ -136,8 +138,9 @@ impl<'a> Timetable<'a> {
         self.bookings.entry(node).or_default().push(Booking { position, start, spare });
     }
 
-    /// Set capacity aside for one replica of a waiter, beside all bookings of the node that are
-    /// ahead of the waiter and have an expected start. Return whether each of them could spare it.
+    /// Deduct one replica of a waiter from the spare capacity of the node's bookings. Only bookings
+    /// that are ahead of the waiter and have an expected start count. Return whether each had
+    /// enough spare capacity.
     pub(super) fn share(&mut self, node: NodeId, waiter: &Waiter<'_>) -> bool {
         let demand = &waiter.queued.demand;
         let now = self.round.time;

@@ -13,7 +13,8 @@ pub(super) const EMPTY: Content = 0;
 
 #[derive(Debug, Default)]
 pub(super) struct Truth {
-    /// The content that each slot last wrote, unless a command has given it up.
+    /// The content that each slot last wrote. A replica must start on this content, or on one in
+    /// `offered`.
     last: SortedMap<u32, Content>,
     /// The contents that an operator's commands have chosen for each slot since its last write.
     offered: SortedMap<u32, Vec<Content>>,
