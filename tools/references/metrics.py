@@ -13,7 +13,7 @@ from references.markdown import table
 from zlayer_native.api.messages.compat import DEPRECATED
 from zlayer_native.api.routes.usage import usage_families
 from zlayer_native.node.daemon.server_process import ServerProcess
-from zlayer_native.node.daemon.settings import resolved, single_server_defaults
+from zlayer_native.node.daemon.settings import resolve_config, single_server_defaults
 
 
 def page() -> str:
@@ -43,7 +43,7 @@ async def _answer(data_dir: Path) -> str:
         "http.bind": "127.0.0.1:0",
         "cluster.worker_grpc_addr": "127.0.0.1:0",
     }
-    config = resolved(None, flags, [], implied=single_server_defaults("127.0.0.1:0")).config
+    config = resolve_config(None, flags, [], implied=single_server_defaults("127.0.0.1:0")).config
     server = await ServerProcess.start(config)
     try:
         secret = (data_dir / "admin.token").read_text().strip()

@@ -10,7 +10,7 @@ import pytest
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.token_lookup import read_line
-from zlayer_native.node.daemon.settings import resolved
+from zlayer_native.node.daemon.settings import resolve_config
 from zlayer_native.node.daemon.worker_options import parse_options
 from zlayer_native.node.worker.token_source import TokenSource
 
@@ -40,7 +40,7 @@ def test_the_habits_of_other_tools_get_a_pointer(zlayerd: Zlayerd, words: str, t
 def test_a_daemon_warns_of_dropped_values(capsys: pytest.CaptureFixture[str]) -> None:
     given = parse_options(["-c", "a", "--config", "b", "--server", "x", "--server", "y"])
     assert (given.config, given.servers) == ("b", ["x", "y"])
-    assert resolved(None, {}, ["name=a", "name=b"], implied={}, env={}).config.name == "b"
+    assert resolve_config(None, {}, ["name=a", "name=b"], implied={}, env={}).config.name == "b"
     assert capsys.readouterr().err.splitlines() == [
         "warning: --config is given 2 times; only the last is used",
         "warning: --set name is given 2 times; only the last is used",

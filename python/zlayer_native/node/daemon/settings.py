@@ -37,7 +37,7 @@ def single_server_defaults(raft: str | None = None) -> dict[str, Any]:
     return implied
 
 
-def resolved(
+def resolve_config(
     path: Path | None,
     flags: Mapping[str, Any],
     settings: Sequence[str] | None = None,

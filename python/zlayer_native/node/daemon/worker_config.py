@@ -146,7 +146,7 @@ def main() -> NoReturn:
 def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespace:
     from zlayer_native.node.cluster.known_cluster import check_known_cluster
     from zlayer_native.node.config.display.plain import to_values
-    from zlayer_native.node.daemon.settings import resolved
+    from zlayer_native.node.daemon.settings import resolve_config
     from zlayer_native.node.identity.store import IdentityStore
     from zlayer_native.system.files import private_files as files
 
@@ -160,7 +160,7 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespa
         "cluster.labels": labels_of(options.labels or ()) or None,
     }
     file = Path(options.config) if options.config else None
-    config = resolved(file, flags, options.settings, implied=WORKER_DEFAULTS).config
+    config = resolve_config(file, flags, options.settings, implied=WORKER_DEFAULTS).config
     settings = settings_of(config)
     if not is_start:
         # Plain data, because the daemon may run an earlier release that lacks the current classes.

@@ -166,7 +166,7 @@ class Hub:
         if self._applied is None:
             return wanted
         before, after = self._applied["map"], wanted["map"]
-        self._stale_flows.note(before, after, gone=self._lingering.follow(before, after))
+        self._stale_flows.note_map_change(before, after, gone=self._lingering.follow(before, after))
         if after["node"] is None and self._lingering.addresses:
             return {**wanted, "map": {**after, "node": before["node"]}}
         return wanted

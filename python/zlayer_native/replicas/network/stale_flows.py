@@ -29,7 +29,9 @@ class StaleFlows:
         #: Whether the hub may still track connections that were reset.
         self._has_resets = True
 
-    def note(self, before: NetworkMap, after: NetworkMap, *, gone: Collection[str]) -> None:
+    def note_map_change(
+        self, before: NetworkMap, after: NetworkMap, *, gone: Collection[str]
+    ) -> None:
         """Note a change of the map. `gone` are addresses that have left it and do not linger."""
         dead = {*gone, *_rebooted(before, after)}
         self._clients |= dead

@@ -325,7 +325,7 @@ impl Rollout {
     }
 
     /// Whether a slot is down because its replica was stopped before its successor started.
-    pub fn has_interrupted(&self) -> bool {
+    pub fn has_interrupted_slots(&self) -> bool {
         !self.memory.interrupted.is_empty()
     }
 

@@ -276,7 +276,7 @@ impl Rollout {
     /// stopped it.
     fn replaces_serving(&self, slots: &[SlotView]) -> bool {
         let mut replicas = slots.iter().flat_map(|view| &view.replicas);
-        self.phase == Phase::RollingBack && self.has_interrupted()
+        self.phase == Phase::RollingBack && self.has_interrupted_slots()
             || replicas.any(|replica| replica.version != self.target() && replica.serves())
     }
 

@@ -175,7 +175,7 @@ impl PeerView {
         let heard = |id: &&NodeId| self.has_responded_within(**id, now, self.rules.threshold_ms);
         leader == self.rules.own
             && self.is_ready(now)
-            && !self.is_disputed()
+            && !self.is_leadership_disputed()
             && 1 + self.rules.others.iter().filter(heard).count() >= self.rules.act_with
     }
 
@@ -199,7 +199,7 @@ impl PeerView {
 
     /// Whether this node's leadership is disputed. It is if a healthy peer follows a leader with a
     /// lower id, or if another leader has more followers. This node counts as following itself.
-    fn is_disputed(&self) -> bool {
+    fn is_leadership_disputed(&self) -> bool {
         let own = self.rules.own;
         let mut followers = SortedMap::from([(own, 1)]);
         for leader in self.last.values().filter_map(|observation| observation.leader) {
@@ -258,15 +258,15 @@ mod tests {
     #[test]
     fn a_leader_with_fewer_followers_than_a_rival_does_not_act() {
         let mut view = view(2);
-        assert!(!view.is_disputed(), "nobody is heard");
+        assert!(!view.is_leadership_disputed(), "nobody is heard");
         view.record_success(3, MonoMs(0), 3);
-        assert!(!view.is_disputed(), "3 hears nobody, and is one");
+        assert!(!view.is_leadership_disputed(), "3 hears nobody, and is one");
         view.record_success(4, MonoMs(0), 3);
-        assert!(view.is_disputed());
+        assert!(view.is_leadership_disputed());
         view.record_success(4, MonoMs(0), 1);
-        assert!(view.is_disputed(), "4 still hears 1");
+        assert!(view.is_leadership_disputed(), "4 still hears 1");
         view.record_success(4, MonoMs(0), 2);
-        assert!(!view.is_disputed());
+        assert!(!view.is_leadership_disputed());
         let late = MonoMs(3_000);
         assert!(view.may_act(2, late) && !view.may_act(1, late));
         assert!(!view.may_act(2, SOON), "it does not know what the others know");

@@ -33,7 +33,7 @@ impl ServiceRecord {
 
     /// Whether applying a declaration would change nothing and retry nothing. `after` is this
     /// service with the declaration applied.
-    pub fn is_up_to_date(&self, after: &Self) -> bool {
+    pub fn is_no_op_apply(&self, after: &Self) -> bool {
         let outline = |service: &Self| {
             (
                 service.declared(),

@@ -43,7 +43,7 @@ pub enum Overdue {
 impl Retention {
     /// Decide whether to remove a node. Returns `None` if the node is within the retention, may
     /// have volume data, or the leader is in doubt.
-    pub fn judge(&self, state: &State, id: NodeId, moment: Moment) -> Option<Overdue> {
+    pub fn decide_removal(&self, state: &State, id: NodeId, moment: Moment) -> Option<Overdue> {
         let led_ms = moment.now.since(self.began.0);
         // A server's node is removed together with the server.
         if moment.is_in_doubt || led_ms < SETTLE_MS.min(self.keep_ms) || id < FIRST_WORKER_ID {

@@ -323,9 +323,9 @@ proptest! {
 }
 
 /// A small seeded generator (`SplitMix64`), so that the long run is the same everywhere.
-struct Seeded(u64);
+struct SeededRng(u64);
 
-impl Seeded {
+impl SeededRng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -370,7 +370,7 @@ impl Seeded {
 
 #[test]
 fn a_million_seeded_calls_agree_with_the_model() {
-    let mut seeded = Seeded(2_026);
+    let mut seeded = SeededRng(2_026);
     let mut pair = Pair::new(1_000);
     for step in 0..1_000_000 {
         let op = seeded.op();

@@ -13,9 +13,9 @@ use zlayer_lease::ttl::AdaptiveTtlConfig;
 const SECOND: u64 = 1_000;
 
 /// A small seeded generator (`SplitMix64`), so that every run is the same.
-struct Seeded(u64);
+struct SeededRng(u64);
 
-impl Seeded {
+impl SeededRng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -37,7 +37,7 @@ struct Fleet {
     /// Slots that were assigned and not released early.
     planned: Vec<Option<u64>>,
     arrived: Vec<u64>,
-    seeded: Seeded,
+    seeded: SeededRng,
 }
 
 impl Fleet {
@@ -50,7 +50,7 @@ impl Fleet {
             coming: BinaryHeap::new(),
             planned: Vec::new(),
             arrived: Vec::new(),
-            seeded: Seeded(7),
+            seeded: SeededRng(7),
         }
     }
 
@@ -119,7 +119,7 @@ impl Fleet {
     }
 
     /// Runs the fleet until `until`. `arrival` maps a slot to the time at which its heartbeat arrives.
-    fn run(&mut self, until: u64, mut arrival: impl FnMut(&mut Seeded, u64, u64) -> u64) {
+    fn run(&mut self, until: u64, mut arrival: impl FnMut(&mut SeededRng, u64, u64) -> u64) {
         while let Some(&Reverse((now, worker))) = self.coming.peek() {
             if now > until {
                 break;

@@ -165,11 +165,11 @@ fn measure(child: Command, used: fn() -> u64, bytes_max: u64) {
 /// Enrol this many nodes at once; return their certificates.
 fn enrol(cluster: &Cluster, nodes: usize) -> Vec<Leaf> {
     cluster.wait("grants", |cluster| cluster.metric("feature_level") >= 3);
-    let jti = format!("{:032x}", cluster.number());
+    let jti = format!("{:032x}", cluster.next_number());
     let grants = ["kv:rw:", "lock:"].map(|grant| grant.parse().unwrap());
     cluster.create_token(&jti, nodes as u32, TokenRole::Worker, grants.into());
     for _ in 0..nodes {
-        cluster.node.submit(cluster.number(), cluster.redeem(jti.clone()));
+        cluster.node.submit(cluster.next_number(), cluster.redeem(jti.clone()));
     }
     let mut leaves = Vec::new();
     while leaves.len() < nodes {

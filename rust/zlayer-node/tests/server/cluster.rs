@@ -101,7 +101,7 @@ impl Cluster {
         self.dir.path().join(name)
     }
 
-    pub(crate) fn number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.numbers.set(self.numbers.get() + 1);
         self.numbers.get()
     }
@@ -120,7 +120,7 @@ impl Cluster {
     }
 
     pub(crate) fn propose(&self, command: Command) -> Outcome {
-        let ticket = self.number();
+        let ticket = self.next_number();
         self.node.submit(ticket, command);
         let until = Instant::now() + PATIENCE;
         loop {
@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     pub(crate) fn token_of(&self, uses_max: u32) -> String {
-        let jti = format!("{:032x}", self.number());
+        let jti = format!("{:032x}", self.next_number());
         self.create_token(&jti, uses_max, TokenRole::Worker, Vec::new());
         jti
     }
@@ -170,7 +170,7 @@ impl Cluster {
     pub(crate) fn redeem(&self, jti: String) -> Command {
         let certificate = CertificateRecord {
             serial: "1".into(),
-            key_hash: format!("{:064x}", self.number()),
+            key_hash: format!("{:064x}", self.next_number()),
             not_after_ms: UnixMs(Clock::unix().0 + 24 * HOUR_MS),
         };
         let (name, labels, profile) = (String::new(), Labels::new(), Profile::default());

@@ -46,7 +46,7 @@ impl Cluster {
 
     /// Enrol a client with these grants.
     pub(crate) fn client(&self, grants: &[&str]) -> Asker {
-        let jti = format!("{:032x}", self.number());
+        let jti = format!("{:032x}", self.next_number());
         let grants = grants.iter().map(|grant| grant.parse().unwrap()).collect();
         self.create_token(&jti, 1, TokenRole::Client, grants);
         let Outcome::Redeemed { node_id, .. } = self.propose(self.redeem(jti)) else {

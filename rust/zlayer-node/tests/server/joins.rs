@@ -53,7 +53,7 @@ fn s21_the_join_name_is_served_only_while_enrolment_or_renewal_is_possible() {
     });
     assert!(!is_open(&cluster), "neither token nor node");
     // A token that expires.
-    let jti = format!("{:032x}", cluster.number());
+    let jti = format!("{:032x}", cluster.next_number());
     let brief = Command::CreateToken {
         jti: jti.clone(),
         name: String::new(),
@@ -170,7 +170,7 @@ fn s21_the_total_join_rate_limit_applies_across_sources() {
     let cluster = Cluster::limited(|limits| limits.splices_per_second = 3);
     cluster.token();
     cluster.wait("the rate is reached", |cluster| {
-        let last = (cluster.number() % 250 + 1) as u8;
+        let last = (cluster.next_number() % 250 + 1) as u8;
         let mut stream = connect_from([127, 0, 0, last], cluster.address());
         stream.write_all(&hello(cluster)).unwrap();
         answer(&mut stream);

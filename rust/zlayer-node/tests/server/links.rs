@@ -33,7 +33,7 @@ over_both!(
 /// Enrol a worker that may write values.
 fn writer(cluster: &Cluster) -> Leaf {
     cluster.wait_metric("feature_level", 3);
-    let jti = format!("{:032x}", cluster.number());
+    let jti = format!("{:032x}", cluster.next_number());
     cluster.create_token(&jti, 1, TokenRole::Worker, vec!["kv:rw:".parse().unwrap()]);
     let Outcome::Redeemed { node_id, .. } = cluster.propose(cluster.redeem(jti)) else {
         panic!("the token does not admit")

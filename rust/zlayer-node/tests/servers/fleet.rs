@@ -302,7 +302,7 @@ impl Fleet {
         self.up().find(|at| *at != leader).unwrap()
     }
 
-    pub(crate) fn number(&mut self) -> u64 {
+    pub(crate) fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
@@ -312,7 +312,7 @@ impl Fleet {
         at: usize,
         request: AdminRequest,
     ) -> Result<Outcome, AdminError> {
-        let ticket = self.number();
+        let ticket = self.next_number();
         self.server(at).admin_request(ticket, request);
         answer(self.server(at), ticket).map(outcome)
     }
@@ -322,7 +322,7 @@ impl Fleet {
         at: usize,
         request: AdminRequest,
     ) -> Result<Value, AdminError> {
-        let ticket = self.number();
+        let ticket = self.next_number();
         self.server(at).admin_request(ticket, request);
         answer(self.server(at), ticket).map(|answered| match answered {
             AdminResponse::Document(document) => document,
@@ -360,7 +360,7 @@ impl Fleet {
 
     /// Submit a command at one server, without waiting for its answer.
     pub(crate) fn submit(&mut self, at: usize, command: Command) -> u64 {
-        let ticket = self.number();
+        let ticket = self.next_number();
         self.server(at).submit(ticket, command);
         ticket
     }
@@ -391,7 +391,7 @@ impl Fleet {
     pub(crate) fn propose(&mut self, command: &Command) -> Outcome {
         let end = Instant::now() + PATIENCE;
         loop {
-            let (at, ticket) = (self.leader(), self.number());
+            let (at, ticket) = (self.leader(), self.next_number());
             self.server(at).submit(ticket, command.clone());
             match answer(self.server(at), ticket) {
                 Ok(answered) => return outcome(answered),
@@ -401,7 +401,7 @@ impl Fleet {
     }
 
     pub(crate) fn token(&mut self) -> String {
-        let jti = format!("{:032x}", self.number());
+        let jti = format!("{:032x}", self.next_number());
         let token = Command::CreateToken {
             jti: jti.clone(),
             name: String::new(),
@@ -419,7 +419,7 @@ impl Fleet {
     pub(crate) fn enrol(&mut self, jti: &str) -> (NodeId, Leaf) {
         let certificate = CertificateRecord {
             serial: "1".into(),
-            key_hash: format!("{:064x}", self.number()),
+            key_hash: format!("{:064x}", self.next_number()),
             not_after_ms: UnixMs(Clock::unix().0 + 24 * HOUR_MS),
         };
         let (name, labels, profile) = (String::new(), Labels::new(), Profile::default());

@@ -30,7 +30,7 @@ pub(crate) fn replace(fleet: &mut Fleet, at: usize, feature_level_max: u32) {
 
 /// Writes a value under a new key.
 fn write(fleet: &mut Fleet) {
-    let key = format!("key-{:04}", fleet.number());
+    let key = format!("key-{:04}", fleet.next_number());
     let put = Command::Put { key, value: Bytes(vec![1]), if_revision: None };
     assert!(matches!(fleet.propose(&put), Outcome::Written { .. }));
 }

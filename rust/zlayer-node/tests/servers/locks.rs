@@ -20,7 +20,7 @@ fn lock_request(name: &str, holder: u64, wait_ms: Option<u64>) -> LockRequest {
 
 /// Request a lock; return the tickets of its two answers.
 fn acquire(fleet: &mut Fleet, at: usize, request: LockRequest) -> (u64, u64) {
-    let tickets = (fleet.number(), fleet.number());
+    let tickets = (fleet.next_number(), fleet.next_number());
     fleet.server(at).acquire_lock(tickets.0, tickets.1, request);
     tickets
 }
@@ -46,7 +46,7 @@ fn release(
     name: &str,
     fence: u64,
 ) -> Result<AdminResponse, AdminError> {
-    let ticket = fleet.number();
+    let ticket = fleet.next_number();
     fleet.server(at).release_lock(ticket, HeldLock { name: name.into(), fence });
     fleet.answered(at, ticket)
 }

@@ -110,7 +110,12 @@ fn command() -> Command {
 
 /// Measures commits from `clients` concurrent clients, each of which proposes one command at a
 /// time.
-fn commits(runtime: &Runtime, log: &Arc<dyn ControlLog>, time: Duration, clients: usize) -> Rate {
+fn measure_commit_rate(
+    runtime: &Runtime,
+    log: &Arc<dyn ControlLog>,
+    time: Duration,
+    clients: usize,
+) -> Rate {
     let work = || {
         let began = Instant::now();
         let client = || {
@@ -230,7 +235,7 @@ fn single_voter(runtime: &Runtime, dir: PathBuf, time: Duration) -> Vec<Rate> {
     let options =
         LogOptions { dir, cluster_id: "zl-bench".into(), node_id: 1, snapshot_bytes: 16 << 20 };
     let log: Arc<dyn ControlLog> = Arc::new(SingleVoter::open(options).unwrap());
-    DEPTHS.iter().map(|depth| commits(runtime, &log, time, *depth)).collect()
+    DEPTHS.iter().map(|depth| measure_commit_rate(runtime, &log, time, *depth)).collect()
 }
 
 /// Measures commits and failovers; `sync_us` is the median time of one write and one fdatasync.
@@ -241,7 +246,7 @@ fn measure_commits(dir: &Path, time: Duration, kills: usize, sync_us: u64) -> Co
     let (_, leader) = cluster.leader();
     let log: Arc<dyn ControlLog> = leader;
     let three_servers: Vec<_> =
-        DEPTHS.iter().map(|depth| commits(&runtime, &log, time, *depth)).collect();
+        DEPTHS.iter().map(|depth| measure_commit_rate(&runtime, &log, time, *depth)).collect();
     let elections_under_load = log.health().elections - 1;
     drop(log);
     let failover = (kills > 0).then(|| failover(&runtime, &mut cluster, kills));

@@ -9,7 +9,7 @@ use crate::rng::SimRng;
 
 impl Worker {
     /// Handle a failed dial or the end of a link.
-    pub(super) fn ended(
+    pub(super) fn handle_link_end(
         &mut self,
         now: Ms,
         link: LinkId,

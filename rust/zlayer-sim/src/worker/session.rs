@@ -62,7 +62,7 @@ impl Worker {
         match input {
             Input::Tick => {}
             Input::Opened(link) => self.send_hello(now, link, out),
-            Input::Ended(link, reason) => self.ended(now, link, reason, rng, out),
+            Input::Ended(link, reason) => self.handle_link_end(now, link, reason, rng, out),
             Input::Acked(link, answer) => self.acked(now, link, &answer, out),
             Input::NewIdentity => self.new_identity(now, out),
             Input::Leave => self.leave(now, out),

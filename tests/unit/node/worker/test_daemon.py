@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from zlayer_native.errors import ConfigError, NotSupported
-from zlayer_native.node.daemon.settings import resolved
+from zlayer_native.node.daemon.settings import resolve_config
 from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS, labels_of, settings_of
 
 
@@ -19,7 +19,9 @@ def config(tmp_path: Path, document: dict[str, Any] | None = None, **flags: Any)
         path = tmp_path / "config.json"
         path.write_text(json.dumps(document))
     dotted = {key.replace("__", "."): value for key, value in flags.items()}
-    return resolved(path, {"data_dir": str(tmp_path), **dotted}, implied=WORKER_DEFAULTS).config
+    return resolve_config(
+        path, {"data_dir": str(tmp_path), **dotted}, implied=WORKER_DEFAULTS
+    ).config
 
 
 def test_flags_alone_are_a_whole_configuration(tmp_path: Path):

@@ -52,7 +52,7 @@ def init(
     from zlayer_native.client.http.target import ADMIN_FILE
     from zlayer_native.node.daemon.admin_token import api_tokens
     from zlayer_native.node.daemon.server_process import require_server_config
-    from zlayer_native.node.daemon.settings import resolved, single_server_defaults
+    from zlayer_native.node.daemon.settings import resolve_config, single_server_defaults
     from zlayer_native.node.identity.authority import Authority
     from zlayer_native.node.identity.authority_files import has_authority
     from zlayer_native.node.identity.key_file import export_key_file, install_key_file
@@ -70,7 +70,7 @@ def init(
         )
     content = b"" if keys is None else _read_keys(keys)
     flags = {"data_dir": None if data_dir is None else str(data_dir)}
-    loaded = resolved(config, flags, implied=single_server_defaults()).config
+    loaded = resolve_config(config, flags, implied=single_server_defaults()).config
     cluster = require_server_config(loaded)
     files.make_private_dir(loaded.data_dir)
     folder: Path = getattr(cluster, "worker_ca_dir", loaded.data_dir / "cluster")

@@ -110,7 +110,7 @@ def server(
     from zlayer_native.node.config.display.plain import to_values
     from zlayer_native.node.daemon.live_config import LiveConfig
     from zlayer_native.node.daemon.server_process import require_server_config
-    from zlayer_native.node.daemon.settings import is_chosen, resolved
+    from zlayer_native.node.daemon.settings import is_chosen, resolve_config
 
     flags: dict[str, Any] = {
         "name": name,
@@ -123,7 +123,7 @@ def server(
     }
 
     def read() -> Resolved:
-        return resolved(config, flags, settings, implied=single_server_defaults(raft))
+        return resolve_config(config, flags, settings, implied=single_server_defaults(raft))
 
     check_join(servers, is_joining=join is not None)
     loaded = read()

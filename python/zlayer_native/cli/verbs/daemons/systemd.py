@@ -137,7 +137,7 @@ class _Daemon:
         flags: Mapping[str, Any],
         implied: Mapping[str, Any],
     ) -> None:
-        from zlayer_native.node.daemon.settings import is_chosen, resolved
+        from zlayer_native.node.daemon.settings import is_chosen, resolve_config
         from zlayer_native.node.setup.units import program
 
         self.role = role
@@ -148,7 +148,7 @@ class _Daemon:
         if data_dir is not None:
             data_dir = data_dir.absolute()
             flags = {**flags, "data_dir": str(data_dir)}
-        configuration = resolved(config, flags, settings, implied=implied, env={})
+        configuration = resolve_config(config, flags, settings, implied=implied, env={})
         self.found, self.config = configuration, configuration.config
         self.knows_id = is_chosen(configuration, "cluster", "node_id")
         if not is_chosen(configuration, "data_dir"):

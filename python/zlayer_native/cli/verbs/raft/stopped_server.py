@@ -30,9 +30,15 @@ class StoppedServer:
         Raises:
             ConfigError: the configuration can't be used.
         """
-        from zlayer_native.node.daemon.settings import is_chosen, resolved, single_server_defaults
+        from zlayer_native.node.daemon.settings import (
+            is_chosen,
+            resolve_config,
+            single_server_defaults,
+        )
 
-        settings = resolved(config, {"data_dir": str(data_dir)}, implied=single_server_defaults())
+        settings = resolve_config(
+            config, {"data_dir": str(data_dir)}, implied=single_server_defaults()
+        )
         cluster = settings.config.cluster
         if node_id is None and is_chosen(settings, "cluster", "node_id"):
             node_id = getattr(cluster, "node_id", None)

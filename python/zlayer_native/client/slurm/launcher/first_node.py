@@ -28,7 +28,7 @@ class FirstNode:
         self._limits = limits
         self._links: dict[int, Channel] = {}
         self._hosts = [node.host()]
-        self._steps = Steps(self._hosts, node.slurm, self._order)
+        self._steps = Steps(self._hosts, node.slurm, self._send_order)
         node.report = self._steps.report
         #: The script's exit code.
         self._code = -int(signal.SIGTERM)
@@ -102,7 +102,7 @@ class FirstNode:
         node.script = [node.children.start(program, self._on_script_exit, self._on_start_failure)]
         if plan["signal"] and (delay := plan["signal"][1]):
             seconds = max(1, delay - processes.own_age())
-            node.loop.after(seconds, lambda: self._order_all({"kind": "warn"}))
+            node.loop.after(seconds, lambda: self._send_order_to_all({"kind": "warn"}))
 
     def _open_files(self, *, appends: bool) -> None:
         """Open the script's input, output and error files, and name the output in the log."""
@@ -131,15 +131,15 @@ class FirstNode:
         with contextlib.suppress(OSError):  # A full disk must not keep the job from stopping.
             os.write(self._streams[2] if self._streams else self._log, os.fsencode(f"{line}\n"))
 
-    def _order(self, rank: int, order: Message) -> None:
+    def _send_order(self, rank: int, order: Message) -> None:
         if rank:
             self._links[rank].send(order)
         else:
             self._node.obey(order)
 
-    def _order_all(self, order: Message) -> None:
+    def _send_order_to_all(self, order: Message) -> None:
         for rank in (0, *self._links):
-            self._order(rank, order)
+            self._send_order(rank, order)
 
     def _from_node(self, link: Channel, message: Message) -> None:
         if "step" in message:
@@ -208,7 +208,7 @@ class FirstNode:
 
     def _stop_nodes(self, *, only_steps: bool) -> None:
         self._steps.announce_end()
-        self._order_all({"kind": "stop", "reason": self._reason, "only_steps": only_steps})
+        self._send_order_to_all({"kind": "stop", "reason": self._reason, "only_steps": only_steps})
 
     def _kill_later(self) -> None:
         """Schedule SIGKILL, early enough that the job ends before its time limit.
@@ -221,4 +221,4 @@ class FirstNode:
 
     def _kill(self) -> None:
         self._has_killed = True
-        self._order_all({"kind": "kill"})
+        self._send_order_to_all({"kind": "kill"})

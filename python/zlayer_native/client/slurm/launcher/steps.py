@@ -30,7 +30,7 @@ class Steps:
     ) -> None:
         self._hosts = hosts
         self._slurm = slurm
-        self._order = order
+        self._send_order = order
         self._numbers = itertools.count()
         self._waiting: dict[Channel, Demand] = {}
         self.running: dict[int, _Step] = {}
@@ -51,7 +51,7 @@ class Steps:
     def signal(self, number: int, only: int | None = None) -> None:
         """Signal the tasks of all steps, or of one."""
         for step in [*self.running] if only is None else [only]:
-            self._to_nodes(step, {"kind": "signal", "number": number})
+            self._send_to_nodes(step, {"kind": "signal", "number": number})
 
     def announce_end(self) -> None:
         """Tell each `srun` that the job ends."""
@@ -95,12 +95,12 @@ class Steps:
         elif message["kind"] == "ping":
             srun.send({"kind": "pong"})
         else:
-            self._order(message["node"], message)
+            self._send_order(message["node"], message)
 
     def _remove(self, srun: Channel) -> None:
         self._waiting.pop(srun, None)
         for number in [number for number, step in self.running.items() if step.srun is srun]:
-            self._to_nodes(number, {"kind": "abandon"})
+            self._send_to_nodes(number, {"kind": "abandon"})
             del self.running[number]
         blocked = None
         for waiting, demand in [*self._waiting.items()]:
@@ -109,6 +109,6 @@ class Steps:
             else:
                 blocked = demand
 
-    def _to_nodes(self, number: int, message: Message) -> None:
+    def _send_to_nodes(self, number: int, message: Message) -> None:
         for share in self.running[number].shares if number in self.running else ():
-            self._order(share.node, {**message, "step": number})
+            self._send_order(share.node, {**message, "step": number})

@@ -63,7 +63,7 @@ impl NodeRetention {
         // One at a time: a removal takes a commit, during which the next node may come back.
         while let Some((node_id, name, overdue)) = common.state.with_state(|state| {
             state.nodes_after(after).find_map(|node| {
-                let overdue = retention.judge(state, node.id, moment)?;
+                let overdue = retention.decide_removal(state, node.id, moment)?;
                 Some((node.id, node.name.clone(), overdue))
             })
         }) {

@@ -261,7 +261,7 @@ impl SharedPlanner {
             if request.dry_run && matches!(request.verb, ServiceVerb::Apply { .. }) {
                 let current = state.with_state(|state| state.service(&request.name).cloned());
                 document.up_to_date =
-                    current.is_some_and(|existing| existing.is_up_to_date(&decision.service));
+                    current.is_some_and(|existing| existing.is_no_op_apply(&decision.service));
             }
             if let Some(job) = JobDocument::new(planner, &decision.service, now) {
                 state.with_state(|state| {

@@ -161,7 +161,10 @@ pub(crate) fn get_transfer(
     Ok(request)
 }
 
-pub(crate) fn put_transferred(writer: &mut ByteWriter, answer: &TransferLeaderResponse<Types>) {
+pub(crate) fn put_transfer_response(
+    writer: &mut ByteWriter,
+    answer: &TransferLeaderResponse<Types>,
+) {
     match answer {
         Ok(()) => writer.u8(0),
         Err(TransferLeaderError::VoteChanged { expected, actual }) => {
@@ -177,7 +180,7 @@ pub(crate) fn put_transferred(writer: &mut ByteWriter, answer: &TransferLeaderRe
     }
 }
 
-pub(crate) fn get_transferred(
+pub(crate) fn get_transfer_response(
     reader: &mut ByteReader<'_>,
 ) -> Result<TransferLeaderResponse<Types>, CodecError> {
     match reader.u8()? {

@@ -283,7 +283,13 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         let to = (self.to, &self.peer);
         let response = self
             .peer_client
-            .request(to, RequestKind::TransferLeader, put, messages::get_transferred, deadline)
+            .request(
+                to,
+                RequestKind::TransferLeader,
+                put,
+                messages::get_transfer_response,
+                deadline,
+            )
             .await;
         response.map_err(|error| self.failure(&error, RPCTypes::TransferLeader, deadline))
     }

@@ -190,7 +190,7 @@ impl RpcServer {
                 let request = messages::get_transfer(&mut get).map_err(unreadable)?;
                 let answer = self.raft.handle_transfer_leader(request).await;
                 let answer = answer.map_err(|error| stopped(&error))?;
-                Ok(envelope::answer(|put| messages::put_transferred(put, &answer)))
+                Ok(envelope::answer(|put| messages::put_transfer_response(put, &answer)))
             }
             RequestKind::ReadIndex => {
                 self.check_member(envelope.from)?;

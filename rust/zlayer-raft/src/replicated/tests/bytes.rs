@@ -120,7 +120,7 @@ fn read_as_anything(bytes: &[u8]) {
     let _ = messages::get_piece(&shared);
     let _ = envelope::read_answer(bytes, messages::get_appended);
     let _ = envelope::read_answer(bytes, messages::get_voted);
-    let _ = envelope::read_answer(bytes, messages::get_transferred);
+    let _ = envelope::read_answer(bytes, messages::get_transfer_response);
     let _ = envelope::read_answer(bytes, messages::get_piece_answer);
     let _ = envelope::read_answer(bytes, messages::get_read_index);
 }

@@ -30,7 +30,7 @@ fn fleet() -> Rig {
 fn overdue(began: u64, moment: Moment) -> Vec<(NodeId, Overdue)> {
     let rig = fleet();
     let retention = Retention { keep_ms: 30 * DAY, began: (MonoMs(0), UnixMs(began)) };
-    let judge = |id| Some((id, retention.judge(&rig.state, id, moment)?));
+    let judge = |id| Some((id, retention.decide_removal(&rig.state, id, moment)?));
     rig.state.nodes().filter_map(|node| judge(node.id)).collect()
 }
 

@@ -157,11 +157,11 @@ impl Rig {
     }
 
     pub(super) fn set_liveness(&mut self, node_id: NodeId, to: Liveness, reason: Reason) {
-        self.set_liveness_as(node_id, to, reason, 1);
+        self.set_liveness_with_incarnation(node_id, to, reason, 1);
     }
 
     /// Change a node's liveness, as reported by the worker process with this incarnation.
-    pub(super) fn set_liveness_as(
+    pub(super) fn set_liveness_with_incarnation(
         &mut self,
         node_id: NodeId,
         to: Liveness,

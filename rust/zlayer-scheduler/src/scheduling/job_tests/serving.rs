@@ -108,7 +108,7 @@ fn a_new_leader_tells_a_first_start_from_a_start_after_a_reboot() {
         rig.fail_over(true);
         rig.follow();
         if has_rebooted {
-            rig.set_liveness_as(1_000, Liveness::Ready, Reason::SessionOpened, 2);
+            rig.set_liveness_with_incarnation(1_000, Liveness::Ready, Reason::SessionOpened, 2);
         }
         let fence = rig.state.last_fence();
         let status =

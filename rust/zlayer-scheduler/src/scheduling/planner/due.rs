@@ -96,7 +96,7 @@ impl Planner {
         drafts.sort_by_cached_key(|Draft { service, .. }| {
             let rollout =
                 self.services.get(&service.name).and_then(|memory| memory.rollout.as_ref());
-            !rollout.is_some_and(Rollout::has_interrupted)
+            !rollout.is_some_and(Rollout::has_interrupted_slots)
         });
         drafts.sort_by_cached_key(|Draft { service, .. }| {
             let (run, _) = service.job.as_ref()?.unfinished().next()?;

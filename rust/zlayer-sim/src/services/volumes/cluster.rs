@@ -201,7 +201,7 @@ impl Cluster {
                     && machine.copies(*slot).any(|(_, content)| Some(content) == last)
             };
             if self.record(*slot).is_none() && !self.machines.iter().any(reveals_data) {
-                self.truth.offer(*slot, EMPTY);
+                self.truth.allow_start_on(*slot, EMPTY);
                 // The documentation tells the operator to delete the old data. Otherwise two copies
                 // would both be the latest.
                 for machine in &mut self.machines {

@@ -191,7 +191,7 @@ impl<'a> Operation<'a> {
             self.hold()?;
             self.pause()?;
             self.switch(target, self.id)?;
-            self.cluster.truth.offer(self.slot, content);
+            self.cluster.truth.allow_start_on(self.slot, content);
             self.delete_copies(Some(target));
             self.pause()
         };
@@ -235,7 +235,7 @@ impl<'a> Operation<'a> {
             self.cluster
                 .journal
                 .apply(self.cluster.now, Command::RemoveVolume { service, slot, name });
-            self.cluster.truth.offer(slot, super::truth::EMPTY);
+            self.cluster.truth.allow_start_on(slot, super::truth::EMPTY);
             self.delete_copies(None);
             self.cluster.log(format!("volume rm --force of slot {slot}"));
         }

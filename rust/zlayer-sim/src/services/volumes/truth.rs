@@ -40,7 +40,7 @@ impl Truth {
     }
 
     /// Record that a command has named the volume and chosen this content for it.
-    pub(super) fn offer(&mut self, slot: u32, content: Content) {
+    pub(super) fn allow_start_on(&mut self, slot: u32, content: Content) {
         self.offered.entry(slot).or_default().push(content);
     }
 
