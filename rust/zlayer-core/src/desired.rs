@@ -14,8 +14,8 @@ use crate::record::{DrainRecord, NodeId};
 use crate::service::{ServiceRecord, ServiceVolumes, Spec};
 use crate::time::UnixMs;
 
-/// The number of ordinary changes that one decisive change (see `Lineage::make_decisive`) counts
-/// as. It exceeds the number of changes that an item sees during a network partition.
+/// The weight of a decisive change (see `Lineage::make_decisive`), counted in ordinary changes. It
+/// exceeds the number of changes that an item sees during a network partition.
 const DECISIVE_WEIGHT: u64 = 1 << 20;
 
 /// A change of an item. In a conflict, the greater value wins.

@@ -30,9 +30,9 @@ const FAILED_RANGES_MAX: usize = 10_000;
 /// Maximum number of replicas that a run remembers in `traces`, so that their output can be found.
 const TRACES_MAX: usize = 1_000;
 
-/// Limits on the number of task ranges in a run's attempt history, beyond which permanently failed
-/// tasks are no longer recorded there. The first limit applies to tasks whose node may still be
-/// blamed for the failure, and the second to all other tasks.
+/// Limits on the number of task ranges in a run's attempt history. Beyond a limit, permanently
+/// failed tasks are no longer recorded there. The first limit applies to tasks whose node may still
+/// be blamed for the failure, and the second to all other tasks.
 const PASTS_MAX: (usize, usize) = (5_000, 100);
 
 /// One run of a job.
@@ -80,16 +80,16 @@ pub struct RunRecord {
     /// State of the run's dependencies; none if its version declares none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needs: Option<Box<Needs>>,
-    /// The outputs of the needed runs that have succeeded, by job and task, while tasks may still
-    /// read them.
+    /// The outputs of this run's successful dependencies, by job and task. They are kept while this
+    /// run's tasks may still read them.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     pub needed_outputs: SortedMap<String, Arc<SortedMap<u32, Arc<Output>>>>,
     /// The files that tasks left on their nodes, and whether the outputs were fetched; none if
     /// nothing is known, or below [`super::RESULTS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Box<Results>>,
-    /// Whether the run was retried, so that the runs that were cancelled because they depend on it
-    /// are reopened (revived) too. This field needs [`crate::workload::needs::REVIVAL_LEVEL`].
+    /// Whether the run was retried. If so, the dependants that its failure cancelled are reopened
+    /// (revived) too. This field needs [`crate::workload::needs::REVIVAL_LEVEL`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revives: bool,
     /// Whether the run was reopened because a run that it depends on was retried, and has not been
@@ -444,8 +444,8 @@ impl RunRecord {
         failures::tidy(&mut self.failures, pasts);
     }
 
-    /// Count a failure of tasks that have `excused` earlier failures that cost no retry. Returns
-    /// when they may start again; `None` if they have failed permanently.
+    /// Count a failure of these tasks. `excused` is the number of their earlier failures that cost
+    /// no retry. Returns when the tasks may start again; `None` if they have failed permanently.
     fn fail(
         &mut self,
         tasks: Tasks,

@@ -503,8 +503,8 @@ pub struct TokenRecord {
     pub role: TokenRole,
     /// Maximum number of distinct keys that the token admits, at least 1.
     pub uses_max: u32,
-    /// Labels that every worker of this token gets; a worker that asks for another value of a key,
-    /// or for a key outside these and `labels_allowed`, is refused.
+    /// Labels that every worker of this token gets. A worker is refused if it asks for a different
+    /// value, or for a key that is neither here nor in `labels_allowed`.
     pub labels: Labels,
     /// Label keys that the worker may set itself, to any valid value.
     pub labels_allowed: Vec<String>,

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
 
-/// Maximum length in characters of a message (a long subject line), and of a commit (a SHA-256
-/// with a suffix).
+/// Maximum lengths of a message and of a commit id, in characters. They allow for a long subject
+/// line, and for a SHA-256 with a suffix.
 const CHARS_MAX: (usize, usize) = (200, 80);
 
 /// The message and git commit of a version. Changing only the note does not create a new version.

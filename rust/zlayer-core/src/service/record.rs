@@ -25,8 +25,8 @@ pub const VERSIONS_KEPT: usize = 10;
 /// Maximum number of replicas of one service. Placement is benchmarked at this size.
 pub const REPLICAS_MAX: u32 = 100_000;
 
-/// Number of former replicas that are retained, which is also the number whose logs are read at a
-/// time.
+/// Number of former replicas that are retained. Logs are read from at most this many replicas at a
+/// time, too.
 pub const FORMER_KEPT: usize = 100;
 
 /// Maximum number of replicas in one slot: the old one and the new one, during an update or a move.

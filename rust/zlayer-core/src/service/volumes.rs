@@ -1,5 +1,5 @@
-//! Volumes, the directories that outlive replicas: their declarations, and the node that has those
-//! of each slot.
+//! Volumes are directories that outlive replicas. This module has their declarations, and records
+//! which node holds each slot's volumes.
 
 use std::sync::Arc;
 

@@ -109,8 +109,9 @@ impl<'a> Group<'a> {
 }
 
 impl FleetState {
-    /// Check that the members of a group can run on the same node. It is not an error if a member
-    /// has no suitable node at all: that member waits for one, like any other service or job.
+    /// Check that the members of a group can run on the same node. A member that has no suitable
+    /// node yet may wait for one, like any other service or job. Selectors that contradict each
+    /// other are an error even then.
     ///
     /// # Errors
     /// The reason, and a remedy.

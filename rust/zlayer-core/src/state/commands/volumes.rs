@@ -1,4 +1,5 @@
-//! Rules of named volumes: the first replica that gets one records it, and only an operator removes it.
+//! Rules of named volumes. A volume is recorded when its first replica gets it, and only an
+//! operator removes it.
 
 use std::sync::Arc;
 
@@ -244,8 +245,8 @@ impl State {
     pub(super) fn record_volumes(&mut self, service: &ServiceRecord, step: &ServiceStep) {
         let mut changed = None;
         for new in &step.start {
-            // The leader starts a replica in a slot that was held for a volume copy only after the
-            // hold has expired, so end the hold.
+            // End any hold for a volume copy on this slot. The hold must have expired, or the
+            // leader would not have started a replica here.
             if self
                 .volumes
                 .of_slot(&service.name, new.slot)
