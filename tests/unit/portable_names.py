@@ -29,7 +29,7 @@ EVERYWHERE = {
     "signal": """
         SIGALRM SIGCHLD SIGCONT SIGHUP SIGINT SIGKILL SIGPIPE SIGQUIT SIGSTOP SIGTERM SIGUSR1
         SIGUSR2 SIGWINCH SIGXFSZ SIG_BLOCK SIG_DFL SIG_IGN SIG_SETMASK Signals default_int_handler
-        getsignal pthread_sigmask set_wakeup_fd signal strsignal valid_signals
+        SIGTTIN getsignal pthread_sigmask set_wakeup_fd signal strsignal valid_signals
     """,
     "socket": """
         AF_INET AF_INET6 AF_UNIX AI_PASSIVE CMSG_LEN IPPROTO_IPV6 IPPROTO_TCP IPV6_V6ONLY
@@ -39,6 +39,7 @@ EVERYWHERE = {
         create_connection create_server gaierror getaddrinfo gethostname getnameinfo recv_fds
         send_fds socket socketpair
         IPPROTO_ICMP MSG_DONTWAIT SOCK_RAW SO_BINDTODEVICE if_nameindex if_nametoindex inet_ntoa
+        IPPROTO_IP IPPROTO_RAW IPPROTO_UDP inet_aton
     """,
     "time": """
         CLOCK_BOOTTIME clock_gettime clock_gettime_ns gmtime localtime monotonic monotonic_ns
