@@ -262,20 +262,19 @@ def _address(replica: ReplicaView) -> str:
 
 def _watch_plain(views: Iterator[_View]) -> None:
     """Print a line for each change of a state, for logs and pipes."""
-    seen: dict[str, str] = {}
-
-    def tell(name: str, state: str, details: str) -> None:
-        if seen.get(name) != state:
-            seen[name] = state
-            print(f"{name}: {state} {details}", flush=True)
-
+    node_states: dict[str, str] = {}
+    # Keyed by fence, because a replica's successor has the same name, and may have the same state.
+    replica_states: dict[int, str] = {}
     for view in views:
         for replica in view.replicas:
-            tell(
-                replica["name"], replica["state"], f"on {replica['node_name']}, {_address(replica)}"
-            )
+            if replica_states.get(replica["fence"]) != replica["state"]:
+                place = f"on {replica['node_name']}, {_address(replica)}"
+                print(f"{replica['name']}: {replica['state']} {place}", flush=True)
         for node in view.nodes:
-            tell(node["name"], _state(node), f"({node['reason']})")
+            if node_states.get(node["name"]) != _state(node):
+                print(f"{node['name']}: {_state(node)} ({node['reason']})", flush=True)
+        replica_states = {replica["fence"]: replica["state"] for replica in view.replicas}
+        node_states = {node["name"]: _state(node) for node in view.nodes}
     print(_summary(view.status), flush=True)
 
 
