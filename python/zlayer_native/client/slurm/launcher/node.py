@@ -73,13 +73,13 @@ class Node:
         limit = self.plan.get("time_limit") or float("inf")
         return limit - _LIMIT_MARGIN_SECS - processes.own_age()
 
-    def stop_reason(self) -> str:
-        """Return why the worker stops the job, in Slurm's words; empty if that is not known."""
+    def stop_reason(self, unknown: str = "") -> str:
+        """Return why the worker stops the job, in Slurm's words; `unknown` if it gave no cause."""
         try:
             with open(f"{self.task['REPLICA_FILES']}/.stop-cause", encoding="utf-8") as file:
                 cause = file.read().strip()
         except OSError:
-            return TIME_LIMIT if self.seconds_left() <= 0 else ""
+            return TIME_LIMIT if self.seconds_left() <= 0 else unknown
         return _REASONS.get(cause, cause.upper().replace("_", " "))
 
     def obey(self, order: Message) -> None:

@@ -6,7 +6,7 @@ import signal
 
 from zlayer_native.client.slurm.launcher import gang, processes, requests
 from zlayer_native.client.slurm.launcher.channel import Channel, Message
-from zlayer_native.client.slurm.launcher.node import CHECK_SECS, Node
+from zlayer_native.client.slurm.launcher.node import CHECK_SECS, NODE_FAILURE, Node
 from zlayer_native.client.slurm.launcher.plan import Refusal
 
 
@@ -38,7 +38,7 @@ class OtherNode:
         self._code = -number
         # Report the stop before stopping the tasks. Otherwise the script would see its tasks exit,
         # and treat that as their failure.
-        reason = self._node.stop_reason()
+        reason = self._node.stop_reason(unknown=NODE_FAILURE)
         self._link.send({"kind": "stopping", "reason": reason})
         self._node.stop(reason)
 

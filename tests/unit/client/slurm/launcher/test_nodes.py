@@ -87,6 +87,7 @@ def test_the_end_of_one_node_ends_the_other(job: Job, rank, number, requeue, cod
     job.nodes[rank].send_signal(number)
     assert job.codes() == codes
     assert job.text(f"saved-{1 - rank}") == "TERM\n"
+    assert ("DUE TO NODE FAILURE" in job.text("err")) == (rank == 1)
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])
