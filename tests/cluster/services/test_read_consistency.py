@@ -133,6 +133,9 @@ def test_every_read_is_as_consistent_as_the_table_says(cluster: Servers) -> None
         fresh = {path: threads.submit(get, path, **_FRESH) for path in selectable}
         outcomes = {path: _outcome(response.result()) for path, response in plain.items()}
         assert {_outcome(response.result()) for response in fresh.values()} == {"503"}
+        # Readiness is the exception that the manual states below the table.
+        del outcomes["/readyz"]
+        eventually(lambda: get("/readyz").status_code == 503, within=PATIENCE, what="not ready")
 
     # No server has this artifact, and the other servers can't be asked for it.
     del outcomes["/api/v1/artifacts/{sha256}"]
