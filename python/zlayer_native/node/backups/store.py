@@ -25,6 +25,7 @@ from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.saved_artifacts import ARTIFACT_NAMES, verify_artifact
 from zlayer_native.model.text import text
 from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
+from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.files.new_file import create_private
 from zlayer_native.system.files.private_files import sync_dir
 
@@ -157,6 +158,8 @@ def check_room(folder: Path, size: int = 0) -> None:
 
 def _delete(backup: Backup) -> None:
     """Delete a backup's own files. Files that somebody has added to its folder stay."""
+    if mounts := mounts_within(backup.path.resolve()):
+        raise OSError(errno.EBUSY, f"unmount {mounts[0]} first")
     artifacts = backup.path / _ARTIFACTS
     for file in () if artifacts.is_symlink() else artifacts.glob(ARTIFACT_NAMES):
         file.unlink()
