@@ -182,7 +182,7 @@ def read_file_parts(paths: Sequence[str], model: type[Workload]) -> list[Part]:
 def of_one(
     given: Workload | Mapping[str, Any] | str | os.PathLike[str], model: type[Workload]
 ) -> Part:
-    """Return the part for a workload given in Python; raises like `read_application_parts`."""
+    """Prepare a service or job object for an apply; raises like `read_application_parts`."""
     if isinstance(given, model):
         return Part(Shipment(given))
     if isinstance(given, Workload):

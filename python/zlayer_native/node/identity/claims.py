@@ -27,9 +27,9 @@ ROLES = ("worker", "server", "client")
 _TIME_MAX = 253_402_300_799
 
 
-def invalid_token_error(why: str) -> InvalidRequest:
+def invalid_token_error(reason: str) -> InvalidRequest:
     """Return the error for a faulty token, for its holder or for the server's log."""
-    return InvalidRequest(why, code="token_invalid")
+    return InvalidRequest(reason, code="token_invalid")
 
 
 class Claims(Protocol):

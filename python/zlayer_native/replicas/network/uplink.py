@@ -88,7 +88,8 @@ class Uplink:
             self._generation = generation
         if is_check:
             self._let_through("legacy", firewalls.legacy_chains())
-            # Without an obstacle, an administrator has denied these connections on purpose.
+            # Report blocked connections only if a default denial could not be overridden. An
+            # explicit denial is deliberate, and raises no alarm.
             has_obstacle = any(self._obstacles.values())
             self._blocked = firewalls.blocked_directions(self._link) if has_obstacle else []
         if self._has_stale_flows:

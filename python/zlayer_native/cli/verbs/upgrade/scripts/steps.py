@@ -58,7 +58,7 @@ class Installation:
     def check(
         self, wheel: dict[str, str], probe: str, cluster_id: str, node_id: int
     ) -> dict[str, Any]:
-        """Install the wheel into a temporary folder, and run `probe` with the code in there."""
+        """Install the wheel into a temporary folder, and run `probe` against that installation."""
         if not wheel["name"].endswith(f"_{platform.machine()}.whl"):
             raise NotApplicable(f"the machine needs a wheel for {platform.machine()}")
         with self._received(wheel) as file:
