@@ -126,7 +126,7 @@ impl Calls {
         client: &Client,
         attempt: Attempt<'_>,
     ) -> Result<(), Failed> {
-        let unknown = |why: String| Err(ProposeError::Unknown { why }.into());
+        let unknown = |reason: String| Err(ProposeError::Unknown { why: reason }.into());
         // A write can't be repeated, so its answer is awaited for as long as the server may take.
         let end = if repeat == Repeat::Never { Instant::now() + WRITE_TIMEOUT } else { give_up };
         let status = match timeout_at(end, self.wait(number, client, repeat, attempt)).await {
@@ -142,16 +142,16 @@ impl Calls {
             Err(_) => return Err(Err(ProposeError::NoLeader.into())),
         };
         if is_from_server(&status) {
-            let why = match call_refusal::read(&status) {
-                Ok(Err(AdminError::Log(ProposeError::Unknown { why })))
+            let reason = match call_refusal::read(&status) {
+                Ok(Err(AdminError::Log(ProposeError::Unknown { why: reason })))
                     if repeat != Repeat::Never =>
                 {
-                    why
+                    reason
                 }
                 Ok(answer) => return Err(answer),
-                Err(why) => why,
+                Err(reason) => reason,
             };
-            tracing::debug!(why, "a call is made again");
+            tracing::debug!(why = reason, "a call is made again");
             self.channel.report_unusable(number);
         } else if repeat == Repeat::Never {
             // The connection ended before the answer.
