@@ -61,11 +61,30 @@ def test_a_service_does_not_get_the_secret_of_the_one_that_it_replaces(zlayerd: 
     assert "hush" not in Path("zlayer-import.lock").read_text()
 
 
-@pytest.mark.parametrize("text", ["", "<<<<<<< HEAD\na: {b: [c]}", "a: [b]", "a: {b: [1]}"])
-def test_a_damaged_lock_file_is_refused(zlayerd: Zlayerd, text: str):
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_lock_file_that_was_saved_on_windows_still_protects(zlayerd: Zlayerd, encoding: str):
+    import_with_key(zlayerd, "mail")
+    lock = Path("zlayer-import.lock")
+    lock.write_text(lock.read_text(), encoding=encoding, newline="\r\n")
+    assert "API_KEY: shop-billing-api-key" in import_with_key(zlayerd, "billing").out
+
+
+DAMAGED = "expected the services of each secret"
+BAD_LOCKS = {
+    "empty": ("", DAMAGED),
+    "conflict": ("<<<<<<< HEAD\nversion: 1\nsecrets: {a: {b: [c]}}", DAMAGED),
+    "no services": ("version: 1\nsecrets: {a: [b]}", DAMAGED),
+    "no text": ("version: 1\nsecrets: {a: {b: [1]}}", DAMAGED),
+    "newer": ("version: 2\nsecrets: {}", "has format 2"),
+    "large": ("version: 1\nsecrets: {}\n" + "#" * 2**20, "larger than 1 MiB"),
+}
+
+
+@pytest.mark.parametrize(("text", "problem"), BAD_LOCKS.values(), ids=BAD_LOCKS)
+def test_a_bad_lock_file_is_refused(zlayerd: Zlayerd, text: str, problem: str):
     Path("zlayer-import.lock").write_text(text)
     done = import_with_key(zlayerd, "mail", code=1)
-    assert "zlayer-import.lock: expected the services of each secret" in done.err
+    assert f"zlayer-import.lock: {problem}" in done.err
     assert (done.out, Path("zlayer-import.lock").read_text()) == ("", text)
 
 

@@ -19,6 +19,11 @@ from zlayer_native.system.files.whole_file import whole_file
 Holders: TypeAlias = dict[str, dict[str, list[str]]]
 
 LOCK_NAME = "zlayer-import.lock"
+_VERSION = 1
+_BYTES_MAX = 1 << 20
+_REPAIR = (
+    "restore the file, or delete it and import the Compose file as it was when you last applied it"
+)
 _HEADER = """\
 # Written by `zlayerd import`, so that a later import gives no service the secret of another.
 # It has no passwords. Keep it next to the Compose file, also in version control.
@@ -76,22 +81,30 @@ def read_lock(path: Path) -> Holders:
     """Return what a lock file records; nothing if it does not exist.
 
     Raises:
-        ConfigError: it can't be read, or is damaged.
+        ConfigError: it can't be read, is damaged, or has a newer format.
     """
     try:
-        holders = yaml.safe_load(path.read_bytes())
+        with path.open("rb") as file:
+            content = file.read(_BYTES_MAX + 1)
     except FileNotFoundError:
         return {}
     except OSError as error:
         raise ConfigError(f"{path}: can't be read: {error.strerror}") from None
+    if len(content) > _BYTES_MAX:
+        raise ConfigError(f"{path}: larger than {_BYTES_MAX >> 20} MiB; {_REPAIR}")
+    try:
+        lock = yaml.safe_load(content)
     except (yaml.YAMLError, ValueError, RecursionError):
-        holders = None
-    if not isinstance(holders, dict) or not all(map(_is_entry, holders.items())):
-        raise ConfigError(
-            f"{path}: expected the services of each secret; restore the file, or delete it and"
-            " import the Compose file as it was when you last applied it"
-        )
-    return holders
+        lock = None
+    match lock:
+        case {"version": int(version)} if version > _VERSION:
+            raise ConfigError(
+                f"{path}: has format {version}, and this release reads format {_VERSION};"
+                " upgrade zlayer-native"
+            )
+        case {"version": int(), "secrets": dict(holders)} if all(map(_is_entry, holders.items())):
+            return holders
+    raise ConfigError(f"{path}: expected the services of each secret; {_REPAIR}")
 
 
 def _is_entry(entry: tuple[object, object]) -> bool:
@@ -108,7 +121,8 @@ def _is_entry(entry: tuple[object, object]) -> bool:
 
 def write_lock(path: Path, holders: Holders) -> None:
     """Replace a lock file. Raises `OSError` if it can't be written."""
-    text = yaml.safe_dump(holders, default_flow_style=None, width=1000)
+    lock = {"version": _VERSION, "secrets": holders}
+    text = yaml.safe_dump(lock, default_flow_style=None, width=1000)
     with whole_file(path) as file:
         file.write((_HEADER + text).encode())
     path.chmod(0o644)  # Other users of the folder need it for their imports.
