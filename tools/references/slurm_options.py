@@ -9,7 +9,7 @@ _BEGIN = (
 )
 _END = "<!-- End of the generated part. -->\n"
 _HEADINGS = {
-    "honoured": "| honoured | effect |",
+    "honoured": "| supported option | effect |",
     "ignored": "| ignored, with a warning | why |",
     "refused": "| refused | why, or what to use |",
 }

@@ -8,7 +8,7 @@ from typing import Any
 #: Keys that are carried over, and what they become.
 CARRIED = {
     "image pull_policy": "`image`, with `pull: once` unless the policy is `always`",
-    "build": "`image`, which you build and push; each `apply` looks its tag up",
+    "build": "`image`. Build and push the image yourself; each `apply` resolves its tag again",
     "entrypoint command": "`exec`, or `args` if there is no entrypoint",
     "environment env_file": "`env`, and `env_from_secret` for [passwords](#passwords)",
     "user working_dir platform": "`user`, `workdir` and `arch`",
@@ -22,12 +22,15 @@ CARRIED = {
     "hostname": "`hostname`, and one of the `aliases`",
     "ports expose": "`ports`, with the container's numbers, and `publish` for the published ones",
     "volumes volumes_from": "[`volumes` and `files`](#volumes-and-files)",
-    "secrets configs": "`files`, each with its path in `at`",
+    "secrets configs": "entries of `files`, whose `at` is the path in the container",
     "labels": "`route`, from Traefik's rules with `Host` and `PathPrefix`",
     "scale deploy.replicas deploy.mode": "`replicas`, or `kind: per_node`",
     "deploy.placement": "`select` for labels of nodes, and `place.max_per_node`",
     "deploy.update_config": "`update`",
-    "cpus mem_limit mem_reservation gpus deploy.resources": "`resources`. A limit is also reserved",
+    "cpus mem_limit mem_reservation gpus deploy.resources": (
+        "`resources`. A CPU or memory limit becomes `limit: hard`, and the scheduler also reserves"
+        " that amount. Compose's reservations of CPU and memory apply only without such a limit"
+    ),
     "pids_limit": "`resources.pids`",
     "logging": "`logs`, from `max-size` and `max-file`",
     "extends profiles": "Compose resolves them; choose profiles with `--profile`",
@@ -37,7 +40,7 @@ CARRIED = {
 LEFT_OUT = {
     "domainname external_links": "a service is known in its networks by its name and its `aliases`",
     "mac_address": "the cluster gives out the addresses",
-    "dns dns_opt dns_search extra_hosts": "set it on the nodes, whose name resolution is used",
+    "dns dns_opt dns_search extra_hosts": "containers use their node's resolver; set it there",
     "privileged cap_add cap_drop security_opt userns_mode credential_spec group_add": (
         "privileges can't be changed; run a program that needs more without `image`"
     ),
@@ -47,18 +50,18 @@ LEFT_OUT = {
     "pid ipc uts cgroup cgroup_parent isolation": (
         "namespaces can't be shared; run the program without `image`"
     ),
-    "sysctls": "set them on the nodes; those of a private network can't be set",
-    "ulimits": "replicas inherit the limits of the worker's unit, such as `LimitNOFILE=`",
+    "sysctls": "set them on the nodes; network sysctls can't be set inside a private network",
+    "ulimits": "replicas inherit the limits of the worker's systemd unit, such as `LimitNOFILE=`",
     "shm_size": "`/dev/shm` has the size of `resources.memory`, or half of the node's memory",
     "tmpfs": "the path exists only if the image has it; `/dev/shm` is in memory",
-    "read_only storage_opt": "the container's files are writable, and new at each start",
+    "read_only storage_opt": "the container's files are writable, and are reset at each start",
     "tty stdin_open attach": "a replica has no terminal or input; `exec -it` gives you one",
     "cpu_count cpu_percent cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime cpuset"
     " memswap_limit mem_swappiness oom_kill_disable oom_score_adj blkio_config": (
         "only `resources.cpu`, `resources.memory` and `resources.pids` can be set"
     ),
-    "logging.driver logging.options": "workers keep the logs in files, which a shipper can read",
-    "healthcheck.start_interval": "a starting replica is probed ten times as often",
+    "logging.driver logging.options": "workers keep the logs in files that a log shipper can read",
+    "healthcheck.start_interval": "a starting replica is probed up to ten times as often anyway",
     "deploy.rollback_config": "a rollback uses the settings of `update`",
     "post_start pre_stop": "put the command into the entrypoint, or into a job",
     "develop": "nothing watches your files: push a new image, and apply again",

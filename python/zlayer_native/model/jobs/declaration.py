@@ -72,7 +72,8 @@ class JobSchedule(Block):
     """A job's schedule. A string is shorthand for `cron`; the servers validate it and the zone.
 
     Attributes:
-        cron: five fields as in a crontab, six with the second first, or a name such as `@daily`.
+        cron: five fields as in a crontab, six fields of which the first is the seconds, or a name
+            such as `@daily`.
         zone: IANA time zone, such as `Europe/Berlin`.
         overlap: if the previous run has not ended: `skip` the new one, `queue` it, `replace` the
             old one, or `allow` both.
@@ -117,39 +118,41 @@ class Job(Workload):
         count: number of tasks in a run; each gets a `TASK_INDEX`, starting at 0.
         each: in place of `count`, a file with one line for each task, or a list; a task gets its
             line as `TASK_INPUT`.
-        parallel: maximum number of tasks that run at once. 0 means as many as fit, or one for each
-            core of the cluster if the job asks for no resources.
+        parallel: maximum number of tasks that run at once. 0 means as many as fit; if the job asks
+            for no resources, that is one task for each core of the cluster.
         retries: how many times a failed task is retried. Losing a node does not use up a retry.
         requeue: whether a task that is interrupted, as by preemption or a lost node, starts again
             without using up a retry. If false, the interruption counts as a failed attempt.
         requeue_on: exit codes with which a task asks to be started again, after its `backoff` and
             without using up a retry.
-        timeout: time limit of one attempt. The task then gets `stop.signal`, is killed after
-            `stop.timeout`, and counts as failed.
+        timeout: time limit of one attempt. At the limit, the task gets `stop.signal`, is killed
+            after `stop.timeout`, and counts as failed.
         priority: runs with a higher priority are scheduled first; can be negative.
-        preemptible: its tasks may be stopped for a higher priority, and start again later.
+        preemptible: the job's tasks may be stopped to make room for work with a higher priority,
+            and start again later.
         gang: all tasks start together or not at all, and if one fails, all start again.
         schedule: when runs start automatically; a string is short for `schedule.cron`.
-        needs_end: for jobs in `needs`, the end to wait for in place of success: `any`, `failure`
-            or `own_failure`, as in `{train: any}`. A run that was cancelled because of its own
-            needs counts as `failure`, but not as `own_failure`.
+        needs_end: how a job in `needs` must end, if it does not have to succeed: `any`, `failure`
+            or `own_failure`, as in `{train: any}`. A run that was cancelled because one of its own
+            needs failed counts as `failure`, but not as `own_failure`.
         needs_tasks: for jobs in `needs`, the only tasks to wait for, as in `{shards: "3,5-7"}`.
-        serial_group: a name. Your runs with the same group execute one at a time, oldest first,
-            across all jobs of the project.
-        keep_runs: number of finished runs that are kept. The same number of failed runs is kept,
-            however many others follow them.
+        serial_group: the name of a group. Your runs in the same group execute one at a time, oldest
+            first, even if they belong to different jobs of the project.
+        keep_runs: number of finished runs that are kept. Up to the same number of failed runs is
+            kept too, so that later successful runs don't displace them.
         keep_for: how long a finished run is kept; the newest is kept regardless.
-        temporary: the job removes itself `keep_for` after its last run has ended.
+        temporary: the job is removed automatically once the time `keep_for` has passed since its
+            last run ended.
         keep_results_for: with `temporary`, how long a run is kept while it has files on nodes, or
             outputs that nobody has fetched. `zlayerd run --keep-for` sets it.
-        outputs: files and folders that are kept of each task: paths or patterns, relative to where
-            it starts.
+        outputs: files and folders to keep from each task: paths or patterns, relative to the folder
+            in which the task starts.
         checkpoint: files and folders, written like `outputs`, that are stored when an attempt fails
             or is interrupted. The task's next attempt starts with them, on any node.
-        interactive: the one task waits up to 30 s for a caller, and has its input and output.
-            `zlayerd run -i` sets it.
-        wait_for_reader: tasks wait while the caller that holds their output is behind. `zlayerd
-            run` sets it.
+        interactive: the job has a single task, whose input and output are connected to a client.
+            The task waits up to 30 s for that client to connect. `zlayerd run -i` sets this key.
+        wait_for_reader: if the client that follows a task's output reads too slowly, the task's
+            writes block, as in a pipe. `zlayerd run` sets this key.
     """
 
     noun: ClassVar[str] = "job"

@@ -65,21 +65,25 @@ class Service(Workload):
             and stops it when the node no longer matches.
         replicas: number of replicas; if omitted, an existing service keeps its number and a new one
             gets 1.
-        singleton: two replicas never run at the same time, except during a partition in mode
-            `static`.
-        attached: programs that embed a `Worker` run the replicas, in place of `exec`.
+        singleton: two replicas never run at the same time, except during a network partition in
+            mode `static`.
+        attached: the cluster starts no process, and assigns the replicas to your own programs that
+            embed a `Worker`. Use it in place of `exec`.
         aliases: up to 16 more names of the service in its networks.
-        hostname: the host name of its replicas in a network. By default each slot has a name of
-            its own, but a service with a volume has its node's.
+        hostname: the host name of all the service's replicas; only with `network`. By default each
+            slot gets its own host name, such as `web-0-d9bc91`. If the service has a volume, the
+            default is the node's host name instead.
         publish: with `network`, up to 64 ports that are open on the nodes that run the service, as
             `[[ADDRESS:]NODE_PORT:]PORT[/udp]`: `"8080:80"`, `"127.0.0.1:9000:9000"`, `"53/udp"`,
             `"7000-7009"`. A single number is both the node's port and the replica's.
         health: the health probe, one of `http`, `https`, `tcp` and `exec`; without a probe, a
             replica is healthy as long as it runs.
-        route: the requests that the ingress sends to the replicas. With it, `stop.unready_first` is
-            5s by default, and probes send its first host.
-        certificates: those `files` that are certificates in PEM, each with the file of its key:
-            `{tls.crt: tls.key}`. If a pair does not fit, the update fails, and no replica stops.
+        route: the hosts and the path for which the ingress sends requests to this service. With a
+            route, `stop.unready_first` is 5s by default, and health probes send the route's first
+            host in their `Host` header.
+        certificates: certificates to check before an update. Each entry names two of the `files`, a
+            PEM certificate and its private key: `{tls.crt: tls.key}`. If a key does not match its
+            certificate, the update fails before any replica stops.
     """
 
     noun: ClassVar[str] = "service"

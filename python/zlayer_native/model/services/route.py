@@ -73,7 +73,8 @@ class Route(Block):
 
     Attributes:
         host: a host name, or a list of them.
-        path: this path and all below it; the longest matching path of a host wins.
+        path: the route matches this path and all paths below it. If several routes of a host match
+            a request, the longest path wins.
         port: name of the port; can be omitted if the service has only one, or one named `http`.
         middlewares: the middlewares that requests pass through, in order, such as a password or a
             redirect: `NAME` or `NAME@PROVIDER`, as the ingress's operator has defined them in

@@ -73,21 +73,23 @@ class Place(Block):
     """Placement preferences for replicas.
 
     Attributes:
-        affinity: `spread` over many nodes, `pack` onto few, or `pin`: a slot stays on its node and
-            waits for that node, even after a drain or a failure, until the node is removed. Jobs
-            can't be pinned. Their default is `auto`: tasks with GPUs fill the fullest node that
-            fits, and other tasks prefer nodes without GPUs. With `over` it is `spread`.
+        affinity: how replicas are distributed over nodes. `spread` uses many nodes, and `pack` uses
+            few. `pin` keeps each slot on its node: after a drain or a failure, the slot waits until
+            that node returns or is removed. Jobs can't use `pin`. The default for jobs is `auto`,
+            or `spread` if the job sets `over`. With `auto`, a task with GPUs goes to the fullest
+            node that has room, and other tasks prefer nodes without GPUs.
         over: node label that defines the zones to spread over, such as `zone`.
         max_per_node: maximum number of replicas on a node; 0 means no limit.
         max_per_zone: maximum number of replicas in a zone; 0 means no limit.
-        node: id of the only node that it may run on.
-        nodes: ids of the only nodes that it may run on; at most 1,000.
-        exclude: ids of nodes that it never runs on; at most 1,000.
-        partitions: the node must be in one of these partitions. Its label `partition` lists them,
-            as in `gpu.long`.
+        node: id of the only node that replicas may run on.
+        nodes: ids of the only nodes that replicas may run on; at most 1,000.
+        exclude: ids of nodes that replicas never run on; at most 1,000.
+        partitions: the node must be in one of these partitions. A node's label `partition` lists
+            its partitions, separated by dots: `gpu.long` means `gpu` and `long`.
         features: the node must have each of these as the key or the value of a label; `a|b` accepts
             either.
-        gpu_type: words of the node's GPU model, such as `a100` or `a100_80gb`.
+        gpu_type: words that the name of the node's GPU model must contain, such as `a100` or
+            `a100_80gb`.
     """
 
     affinity: Annotated[
@@ -108,18 +110,19 @@ class Resources(Block):
     """The resources that one replica needs.
 
     Attributes:
-        cpu: cores, such as `2`, `0.5` or `500m`.
-        memory: memory, as a size.
-        devices: whole devices by kind, or a share of one: `{gpu: 0.25}`.
-        limit: `hard`: the kernel limits a replica to its `cpu` and `memory`, without swap. This
-            needs cgroup v2 controllers; `apply --wait` and `ps` report replicas and runs whose
+        cpu: cores to reserve for each replica, such as `2`, `0.5` or `500m`.
+        memory: memory to reserve for each replica, such as `512MiB`.
+        devices: devices to reserve for each replica, by kind: a whole number as in `{gpu: 2}`, or a
+            share of one device as in `{gpu: 0.25}`.
+        limit: with `hard`, the kernel limits a replica to its `cpu` and `memory`, without swap.
+            This needs cgroup v2 controllers; `apply --wait` and `ps` report replicas and runs whose
             limits are not enforced.
         pids: maximum number of processes and threads of a replica; further ones fail to start. It
-            is enforced on the same nodes as `limit: hard`, and does not need that key.
-        exclusive: a task has its node to itself, with all cores and GPUs that services leave. `cpu`
-            and `devices` are then minimums. Only for jobs.
-        all_memory: a task gets all memory that services leave on its node. `memory` is then a
-            minimum. Only for jobs.
+            works without `limit: hard`, but is enforced only on nodes that can enforce hard limits.
+        exclusive: a task shares its node with no other task, and gets all cores and GPUs that
+            services have not reserved. `cpu` and `devices` are then minimums. Only for jobs.
+        all_memory: a task gets all of its node's memory that services have not reserved. `memory`
+            is then a minimum. Only for jobs.
     """
 
     cpu: Cores = 0
@@ -136,7 +139,7 @@ class Health(Block):
 
     Attributes:
         http: path that must answer with a status from 200 to 399.
-        https: the same over TLS; the certificate is not checked.
+        https: like `http`, but over TLS; the certificate is not checked.
         tcp: the port must accept connections.
         exec: command that must exit with code 0.
         port: name of the port to probe; can be omitted if the service has only one.
@@ -215,11 +218,12 @@ class Update(Block):
             time, or there is no room for both, the old one stops first regardless, and `apply`
             reports this.
         healthy_for: how long a new replica must stay healthy.
-        healthy_within: deadline for a new replica to become healthy; one that keeps exiting fails
-            sooner.
+        healthy_within: deadline for a new replica to become healthy; a replica that keeps exiting
+            fails sooner.
         max_failures: number of failures of the new version to tolerate; faults of a node do not
             count.
-        on_failure: `rollback` returns to the previous version; `hold` waits for an operator.
+        on_failure: what happens when an update fails: `rollback` returns to the previous version,
+            and `hold` waits for an operator.
     """
 
     parallel: Count = default("update.parallel")
@@ -237,10 +241,11 @@ class Stop(Block):
 
     Attributes:
         signal: signal that asks a replica to stop.
-        timeout: time after which all of the replica's remaining processes are killed.
-        unready_first: time between a replica's removal from the endpoints and its signal; it is not
-            part of `stop.timeout`. By default 5s with `route`, and otherwise 2s with `network`.
-            Not for jobs.
+        timeout: time between the stop signal and the kill of all of the replica's remaining
+            processes.
+        unready_first: time between a replica's removal from the endpoints and its stop signal; it
+            is not part of `stop.timeout`. The default is 5s for a service with `route`, and 2s for
+            a service with `network` but no `route`. Not for jobs.
     """
 
     signal: Signal = "SIGTERM"
@@ -253,8 +258,9 @@ class Disconnect(Block):
 
     Attributes:
         lost_after: how long after a node's lease expires its replicas count as lost.
-        stop_on_worker_after: how long after its lease expires, by its own clock, a worker stops the
-            replicas; a lease expires one TTL after the last contact.
+        stop_on_worker_after: a worker that can't reach the servers stops the replicas by itself
+            this long after its lease has expired, by its own clock. The lease lasts for the TTL
+            plus `cluster.heartbeat_grace`, counted from the last heartbeat that a server answered.
         replace: start lost replicas on other nodes.
     """
 

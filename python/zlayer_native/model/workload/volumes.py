@@ -45,14 +45,15 @@ class Volume(Block):
     """A folder that outlives replicas.
 
     Attributes:
-        host: an existing path on the node; without it, each slot gets a folder of its own, and
-            stays on that folder's node.
-        shared: one folder of the project, for all services and jobs that name it. They all run on
-            its node.
-        read_only: the replica can't write to it; enforced only with `image` or `sandbox`.
-        at: where the replica sees it; only with `image` or `sandbox`.
-        seed: a new named volume gets the files that the image has at `at`, as in Docker, without
-            devices and setuid bits. Otherwise it starts empty.
+        host: an existing path on the node. Without `host` or `shared`, each slot gets a folder of
+            its own, and stays on that folder's node.
+        shared: all services and jobs of the project that name this volume use the same folder. They
+            all run on the node that has the folder.
+        read_only: the replica can't write to the volume; enforced only with `image` or `sandbox`.
+        at: the path at which the replica sees the volume; only with `image` or `sandbox`.
+        seed: a new named volume starts with a copy of the image's files at the path `at`, as in
+            Docker. Device files and setuid bits are not copied. With `false`, the volume starts
+            empty.
     """
 
     host: Annotated[AbsolutePath, AfterValidator(_normalized_path)] | None = None

@@ -58,10 +58,11 @@ class Workload(Block):
             replicas start in it. A string is short for `artifact.path`.
         requirements: Python packages that each worker installs: a requirements file or
             `pyproject.toml` in the artifact, or a list.
-        build: a command that each worker runs once in the artifact, after the requirements;
-            replicas get the result. Of the declared variables it gets `PATH` and those that it
-            names. Without an artifact, it runs among the `files` that are not secrets, to check
-            them.
+        build: a command that each worker runs once in the artifact, after it has installed the
+            requirements. Each replica gets a copy of the built folder. Of the declared variables,
+            the command gets only `PATH` and those that it mentions. Without an artifact, the
+            command serves as a check: it runs in a folder with the non-secret `files`, and what it
+            writes is discarded.
         exec: the program and its arguments; they are not passed through a shell.
         python: `module:function` in place of `exec`; it runs in a separate process with the
             worker's interpreter.
@@ -71,36 +72,45 @@ class Workload(Block):
         image_secret: name of the secret with the registry's login: `USER:PASSWORD`, or Docker's
             `config.json`.
         image_digests: the digests that the image's tag resolved to, by architecture; the cluster
-            fills it in.
-        init: with `false`, the image's program is process 1, as s6-overlay requires. It then
-            ignores a stop signal that it does not handle, so `stop.timeout` is 10s by default. Its
-            end kills all other processes.
-        pull: `always` looks the image's tag up at each `apply`. `once` keeps the digests while
-            `image` is unchanged, until `apply --pull`.
-        sandbox: replicas see only the host's system folders, read-only, and their own.
+            sets this key.
+        init: whether an init process runs as the container's process 1. With `false`, the image's
+            program is process 1, as s6-overlay requires, and all other processes are killed when it
+            exits. Process 1 ignores a stop signal for which it has no handler, so `false` lowers
+            the default of `stop.timeout` to 10s.
+        pull: when the image's tag is resolved to digests. `always` resolves it at each `apply`.
+            `once` keeps the digests until you change `image` or run `apply --pull`.
+        sandbox: run the host's programs, but hide most of the host's files. A replica sees system
+            folders such as `/usr` and `/etc` read-only, and can write to its own folder, artifact,
+            volumes and `/tmp`.
         user: the account that replicas run as, with its groups and home folder; by default the
-            worker's own. In an image also `USER:GROUP`.
+            worker's account. With `image`, you can also write `USER:GROUP`.
         workdir: working directory, as an absolute path; by default a folder for each slot.
-        umask: octal digits such as `027`.
-        needs: services that must be healthy, and jobs that must have succeeded, before it starts.
+        umask: the replicas' umask, in octal digits such as `027`.
+        needs: services that must be healthy, and jobs that must have succeeded, before this service
+            or job starts.
         env: environment variables: `{GREETING: hello, WORKERS: "4"}`.
-        env_from_secret: variables whose values are secrets: `{DB_PASSWORD: db}`.
-        files: files in `$REPLICA_FILES`, by name: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or
-            `{base64: …}`. With `at: /etc/app.conf` beside that, an image or a sandbox also has the
-            file there, read-only.
-        volumes: folders that outlive replicas, each in `$VOLUME_<NAME>`:
-            `{data: {}, models: {host: /data/models}}`. A job can only have shared ones, and
-            those of the host.
-        allow: grants of each replica's own identity: `[services:read, "kv:rw:api/"]`.
-        select: selector of node labels, as in `zlayerd node ls --selector`.
+        env_from_secret: environment variables whose values come from secrets. `{DB_PASSWORD: db}`
+            sets `DB_PASSWORD` to the value of the secret `db`.
+        files: files that each replica gets in the folder `$REPLICA_FILES`. Each entry maps a file
+            name to its source: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or `{base64: …}`. With
+            `image` or `sandbox`, add `at` to also mount the file read-only at that path:
+            `{app.conf: {from: app.conf, at: /etc/app.conf}}`.
+        volumes: folders that outlive replicas, by name: `{data: {}, models: {host: /data/models}}`.
+            A replica finds each folder's path in `$VOLUME_<NAME>`. A job's volumes must set
+            `shared` or `host`.
+        allow: what each replica may do in the cluster with its own identity, as a list of grants:
+            `[services:read, "kv:rw:api/"]`.
+        select: run only on nodes whose labels match this selector, written as for `zlayerd node ls
+            --selector`.
         os: operating system of the node, such as `linux`.
         arch: architecture of the node, such as `x86_64` or `aarch64`; `amd64` and `arm64` mean the
             same.
-        ports: ports by name: a number, or `auto` for a port from the worker's range. With
-            `network` they are ports of the replica, not of its node.
+        ports: the ports that a replica listens on, by name. Each is a number, or `auto` for a free
+            port from the worker's setting `services.ports`, by default 20000 to 29999. With
+            `network`, the ports are open on the replica's own address, not on its node's.
         network: a private network of the project, or a list of up to 8; only with `image` or
-            `sandbox`. A replica reaches the services of its networks by name, and the world
-            outside. Without it, replicas use their node's network.
+            `sandbox`. A replica reaches the services of its networks by name, and can also connect
+            to outside addresses. Without this key, replicas use their node's network.
     """
 
     #: `service` or `job`, for messages.

@@ -51,47 +51,69 @@ def _group(treatment: Treatment, forms: str, text: str) -> list[Option]:
 
 
 _HONOURED = {
-    "job-name,J=JOB_NAME": "`SLURM_JOB_NAME` and `%x`; by default the script's name",
-    "output,o=OUTPUT error,e=ERROR input,i=INPUT": (
-        "files, with `%A`, `%a`, `%J`, `%j`, `%N`, `%n`, `%s`, `%t`, `%u`, `%x` and widths such as"
-        " `%3a`; missing folders are created"
+    "job-name,J=JOB_NAME": (
+        "the job's name, for `SLURM_JOB_NAME` and for `%x` in file names; by default the script's"
+        " name"
     ),
-    "open-mode=OPEN_MODE": "`append` or `truncate`",
+    "output,o=OUTPUT error,e=ERROR input,i=INPUT": (
+        "the script's output, error and input files. Their names may contain `%A`, `%a`, `%J`,"
+        " `%j`, `%N`, `%n`, `%s`, `%t`, `%u`, `%x` and widths such as `%3a`. Missing folders are"
+        " created"
+    ),
+    "open-mode=OPEN_MODE": "whether to `append` to existing output files or `truncate` them",
     "chdir,D=": "the folder in which the script starts; by default the current one",
-    "export=EXPORT": "`ALL`, `NONE`, or a list of `NAME` and `NAME=VALUE`, which may have `ALL`",
-    "get-user-env?GET_USER_ENV": "the script also gets the variables of a login on its node",
+    "export=EXPORT": (
+        "which of your [variables](#variables) the script gets: `ALL` (the default), `NONE`, or a"
+        " list such as `HOME,MODE=fast`. `ALL,MODE=fast` passes all of them, and also sets `MODE`"
+    ),
+    "get-user-env?GET_USER_ENV": "the script also gets the variables of a login shell on its node",
     "propagate?": "which of your `ulimit` values the script gets; by default all",
     "time,t=TIMELIMIT": "the time limit, rounded up to minutes",
     "signal=SIGNAL": (
-        "`SIGNAL@SECONDS` signals the steps before the time limit, and at a preemption; with `B:`,"
-        " the script instead"
+        "`USR1@90` sends SIGUSR1 to the tasks of all steps 90 s before the time limit, or when the"
+        " job is preempted. `B:USR1@90` sends it to the script instead"
     ),
     "ntasks,n= ntasks-per-node= tasks-per-node= ntasks-per-gpu=": (
-        "the tasks that `srun` starts; the script itself runs once"
+        "the number of tasks that `srun` starts; the script itself runs once"
     ),
     "cpus-per-task,c= cpus-per-gpu=CPUS_PER_GPU mincpus=": "cores; by default one for each task",
-    "nodes,N= use-min-nodes!USE_MIN_NODES": "a number, or the least of a range that holds the job",
+    "nodes,N= use-min-nodes!USE_MIN_NODES": (
+        "the number of nodes. With a range such as `2-4`, the job gets the smallest number in the"
+        " range that can hold it, even without `--use-min-nodes`"
+    ),
     "mem=MEM_PER_NODE mem-per-cpu=MEM_PER_CPU mem-per-gpu=MEM_PER_GPU": (
-        "memory on each node, in MiB unless `K`, `G` or `T` follows; 0 is [all](#whole-nodes)"
+        "memory for each node, core or GPU, in MiB unless the number ends in `K`, `G` or `T`."
+        " `--mem=0` reserves [all of a node's memory](#whole-nodes)"
     ),
-    "exclusive?EXCLUSIVE": "the cores and GPUs of [whole nodes](#whole-nodes)",
+    "exclusive?EXCLUSIVE": "reserves all cores and GPUs of [the job's nodes](#whole-nodes)",
     "gres=GRES gpus,G=GPUS gpus-per-node=GPUS_PER_NODE gpus-per-task=GPUS_PER_TASK": (
-        "GPUs; a type such as `a100` is looked for in the labels `zlayer.io/gpu-model` and `gpu`"
+        "the GPUs to reserve. A type such as `a100` is matched against the node labels"
+        " `zlayer.io/gpu-model` and `gpu`"
     ),
-    "distribution,m=DISTRIBUTION gpu-bind=GPU_BIND": "defaults of `srun`",
-    "array,a=ARRAY_INX": "ranges, steps, lists and a limit, as in `1-9:2,20%4`",
+    "distribution,m=DISTRIBUTION gpu-bind=GPU_BIND": (
+        "the defaults for the same options of [`srun`](srun.md#options) in the script"
+    ),
+    "array,a=ARRAY_INX": (
+        "the array's indices: `1-9:2,20%4` means every second index from 1 to 9, and 20, with at"
+        " most 4 tasks running at once"
+    ),
     "dependency,d=": (
-        "`afterok`, `afterany` and `afternotok` of jobs or of tasks such as `41_3`, and"
-        " `singleton`; the others are refused"
+        "`afterok`, `afterany` and `afternotok`, each with jobs or array tasks such as `41_3`; and"
+        " `singleton`. Other kinds of dependency are refused"
     ),
-    "partition,p=PARTITION": "selects by the label `partition`; ignored if no node has that label",
-    "constraint,C=CONSTRAINT": "features, which are keys or values of labels",
+    "partition,p=PARTITION": (
+        "selects nodes by their label `partition`; ignored if no node has that label"
+    ),
+    "constraint,C=CONSTRAINT": (
+        "features that the nodes must have; a feature is the key or the value of a node's label"
+    ),
     "nodelist,w= exclude,x=": "the nodes to choose from, or to avoid, as in `gpu[01-03],cpu7`",
     "nice? priority=": "the job's priority; `--nice=100` is the priority -100",
     "requeue!REQUEUE no-requeue!NO_REQUEUE": (
-        "whether a script starts again after a lost node or the like; by default it does"
+        "whether the script starts again after an interruption, such as a preemption or the loss"
+        " of a node; by default it does"
     ),
-    "comment=": "shown by `squeue` and `sacct`",
+    "comment=": "a text that `squeue` and `sacct` show",
     "wrap=": "runs this command with `/bin/sh`, in place of a script",
     "parsable": "prints only the job's number",
     "quiet,Q": "prints only errors and warnings",
@@ -119,18 +141,24 @@ _IGNORED = {
     ),
     "kill-on-invalid-dep=": "a job whose dependency can't be met is always cancelled",
     "verbose,v!DEBUG profile=PROFILE acctg-freq=ACCTG_FREQ ignore-pbs!IGNORE_PBS"
-    " delay-boot=DELAY_BOOT power=POWER mcs-label=": "it has no use here",
+    " delay-boot=DELAY_BOOT power=POWER mcs-label=": "there is no equivalent here",
 }
 _REFUSED = {
     "nodefile,F= batch=BATCH": "choose nodes with --constraint, --partition or --nodelist",
-    "begin,b= deadline= hold,H": "a job starts when there is room; a job file can have a schedule",
+    "begin,b= deadline= hold,H": (
+        "a job starts when there is room; for a set time, use a job file with `schedule`"
+    ),
     "gpus-per-socket=GPUS_PER_SOCKET tres-per-task=TRES_PER_TASK": (
         "use --ntasks, --cpus-per-task and --gpus"
     ),
     "export-file=": "use --export",
     "uid= gid=": "the token or its project decides the account",
-    "container=CONTAINER container-image= container-mounts=": "a job file can have an image",
-    "bb=BURST_BUFFER bbf= reboot": "nodes are not prepared for a job",
+    "container=CONTAINER container-image= container-mounts=": (
+        "to run in a container, use a job file with `image`"
+    ),
+    "bb=BURST_BUFFER bbf= reboot": (
+        "there are no burst buffers, and nodes are not rebooted for a job"
+    ),
 }
 
 #: The options that share a text, in the manual's order.
@@ -176,7 +204,7 @@ _OF_SRUN = [
     *_group(
         "ignored",
         "disable-status,X quit-on-interrupt msg-timeout= slurmd-debug= threads,T=",
-        "it has no use here",
+        "there is no equivalent here",
     ),
     *_group("refused", "multi-prog het-group=", "call srun once for each program"),
     *_group("refused", "prolog= epilog= task-prolog= task-epilog=", "run it from a script"),
