@@ -344,7 +344,7 @@ test-kernel: test-kernel-setup $(if $(WHEEL)$(filter dev,$(PROFILE)),test-setup,
 .PHONY: bench
 bench: build-release ## pytest-benchmark and criterion suites
 	$(BIN)/pytest -q --pyargs zlayer_native.bench --benchmark-only
-	$(CARGO) bench --locked -p zlayer-lease
+	$(CARGO) bench --locked -p zlayer-lease-bench
 
 .PHONY: bench-instructions
 bench-instructions: build-release ## Instructions per operation, against the last release; fails on a regression (needs valgrind)

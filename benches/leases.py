@@ -41,8 +41,8 @@ def python_ms(report: dict[str, Any]) -> dict[str, float]:
 
 def main() -> None:
     """Run both benchmarks."""
-    rust = ["cargo", "bench", "--quiet", "--locked", "-p", "zlayer-lease", "--bench", "lease"]
-    rust += ["--", "lease_renew/"]
+    rust = ["cargo", "bench", "--quiet", "--locked", "-p", "zlayer-lease-bench"]
+    rust += ["--bench", "lease", "--", "lease_renew/"]
     python = [sys.executable, "-m", "pytest", "-q"]
     python += ["--pyargs", "zlayer_native.bench.suites.test_lease_table"]
     python += ["-k", "renew_many", "--benchmark-only"]

@@ -31,6 +31,7 @@ ARROWS: dict[str, set[str]] = {
     },
     "zlayer-sim": {"zlayer-raft", "zlayer-scheduler", "zlayer-core", "zlayer-lease", "zlayer-wal"},
     "zlayer-load": {"zlayer-node", "zlayer-wire", "zlayer-scheduler", "zlayer-core"},
+    "zlayer-lease-bench": set(),
     "zlayer-peer-load": {"zlayer-load", "zlayer-node", "zlayer-wire"},
     "zlayer-py": {"zlayer-node", "zlayer-load", "zlayer-core", "zlayer-lease", "zlayer-raft"},
     "zlayer-guard": set(),

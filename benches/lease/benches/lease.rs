@@ -1,6 +1,6 @@
 //! Benchmarks of the lease table with a million leases, compared with the standard library's collections.
 //!
-//! Run with `cargo bench -p zlayer-lease --bench lease`. Quote only ratios within one run.
+//! Run with `cargo bench -p zlayer-lease-bench --bench lease`. Quote only ratios within one run.
 
 #![allow(missing_docs)] // `criterion_group!` makes a function without one.
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed benchmark.

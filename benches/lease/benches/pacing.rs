@@ -1,6 +1,6 @@
 //! Benchmarks of the pacer: one heartbeat, and a whole fleet that reconnects at once.
 //!
-//! `cargo bench -p zlayer-lease --bench pacing`.
+//! `cargo bench -p zlayer-lease-bench --bench pacing`.
 
 #![allow(missing_docs)] // `criterion_group!` makes a function without one.
 
