@@ -57,7 +57,8 @@ def test_a_project_is_isolated_under_a_leader_of_either_release(tmp_path: Path):
 
         admin = person(new, (new.data / "admin.token").read_text().strip())
         (token := tmp_path / "join.token").write_text(admin.ask("POST", "cluster/tokens")["token"])
-        running.start_worker("a", token)
+        # The new server has to leave out what the old leader can't record of this worker.
+        running.start_worker("a", token, [new])
         for name in ("red", "blue"):
             admin.ask("POST", "projects", {"name": name})
         red, blue = admin.invite("ada", "red"), admin.invite("bob", "blue")

@@ -13,6 +13,7 @@ use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::network_report::NETWORK_REPORTS_LEVEL;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::service::VOLUME_IDENTITY_LEVEL;
+use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::PACKED_LEVEL;
 
 use super::forward::Forwarder;
@@ -61,16 +62,10 @@ impl ReportRelay {
             if stripped_at.take_if(|level| self.level_of_leader() > *level).is_some() {
                 reports.reset();
             }
-            if self.is_level_raised() {
-                reports.release_deferred();
-            }
+            reports.release_deferred(self.services.common.state.with_state(State::feature_level));
             self.send_inventories().await;
             while self.send_reports(&mut stripped_at).await {}
         }
-    }
-
-    fn is_level_raised(&self) -> bool {
-        self.services.common.state.with_state(|state| state.feature_level() >= ANNOUNCED_FROM)
     }
 
     fn level_of_leader(&self) -> FeatureLevel {

@@ -93,11 +93,12 @@ impl Addresses {
             }
             // Compare even after it was recorded: the inventory from the worker's hello may reach
             // the log later.
+            let recordable = worker.inventory.at_level(state.feature_level());
             if state
                 .node(*node)
-                .is_some_and(|record| record.inventory.as_ref() != Some(&worker.inventory))
+                .is_some_and(|record| record.inventory.as_ref() != Some(&recordable))
             {
-                changed.push((*node, worker.inventory.clone()));
+                changed.push((*node, recordable));
             }
             true
         });

@@ -324,7 +324,6 @@ impl<I> ReportStream<I> {
         let node = connection.node_id;
         let inventory = announced.as_ref().map(|announced| announced.at_level(level));
         let deferred = announced.filter(|announced| Some(announced) != inventory.as_ref());
-        self.sessions.worker_reports.defer_inventory(node, self.session, deferred);
         let (is_known, is_assigned) = self.sessions.common.state.with_state(|state| {
             let is_known = state.node(node).is_some_and(|record| record.inventory == inventory);
             (is_known, state.assignments(node).is_some())
@@ -338,6 +337,8 @@ impl<I> ReportStream<I> {
         if !is_known {
             self.sessions.worker_reports.queue_inventory(node, inventory);
         }
+        // Last, so that the partial inventory can't replace a released one.
+        self.sessions.worker_reports.defer_inventory(node, self.session, deferred, level);
     }
 
     /// Grant the session its first lease, or a new lease after an expiry. If another server leads,

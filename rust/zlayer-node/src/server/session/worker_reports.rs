@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 use zlayer_collections::{SortedMap, SortedSet};
+use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::liveness::SessionId;
 use zlayer_core::record::{Inventory, NodeId};
 
@@ -50,7 +51,15 @@ struct Inner {
     /// Inventories that the log rejected, until they are retried.
     refused: SortedMap<NodeId, Option<Inventory>>,
     /// Inventories that the log can record in full only at a higher feature level.
-    deferred: SortedMap<NodeId, (SessionId, Inventory)>,
+    deferred: SortedMap<NodeId, Deferred>,
+}
+
+#[derive(Debug)]
+struct Deferred {
+    session: SessionId,
+    full: Inventory,
+    /// The fields of this feature level are already queued or recorded.
+    queued_level: FeatureLevel,
 }
 
 impl WorkerReports {
@@ -73,16 +82,17 @@ impl WorkerReports {
         self.notify.notify_one();
     }
 
-    /// Hold a new session's full inventory until the feature level has risen. `full` is `None` if
-    /// the log can record it now.
+    /// Hold a new session's full inventory until the feature level has risen above `level`. `full`
+    /// is `None` if the log can record it now.
     pub(crate) fn defer_inventory(
         &self,
         node: NodeId,
         session: SessionId,
         full: Option<Inventory>,
+        level: FeatureLevel,
     ) {
         let Some(full) = full else { return drop(self.inner().deferred.remove(&node)) };
-        self.inner().deferred.insert(node, (session, full));
+        self.inner().deferred.insert(node, Deferred { session, full, queued_level: level });
         self.notify.notify_one();
     }
 
@@ -91,11 +101,22 @@ impl WorkerReports {
         !self.inner().deferred.is_empty()
     }
 
-    /// Queue the deferred inventories for the log, after the feature level has risen.
-    pub(crate) fn release_deferred(&self) {
-        let mut inner = self.inner();
-        let deferred = std::mem::take(&mut inner.deferred).into_iter();
-        inner.inventories.extend(deferred.map(|(node, (_, full))| (node, Some(full))));
+    /// Queue the deferred inventories that gain fields at the active feature level. Fields of higher
+    /// levels stay deferred, because an older leader rejects an inventory that has them.
+    pub(crate) fn release_deferred(&self, level: FeatureLevel) {
+        let Inner { deferred, inventories, .. } = &mut *self.inner();
+        deferred.retain(|node, waiting| {
+            if level <= waiting.queued_level {
+                return true;
+            }
+            let recordable = waiting.full.at_level(level);
+            let is_partial = recordable != waiting.full;
+            if recordable != waiting.full.at_level(waiting.queued_level) {
+                inventories.insert(*node, Some(recordable));
+            }
+            waiting.queued_level = level;
+            is_partial
+        });
     }
 
     /// Forget the report of a session that has ended.
@@ -104,7 +125,7 @@ impl WorkerReports {
         if inner.newest.get(&node).is_some_and(|(owner, _)| *owner == session) {
             inner.newest.remove(&node);
         }
-        if inner.deferred.get(&node).is_some_and(|(owner, _)| *owner == session) {
+        if inner.deferred.get(&node).is_some_and(|waiting| waiting.session == session) {
             inner.deferred.remove(&node);
         }
     }
@@ -219,15 +240,32 @@ mod tests {
     fn a_deferred_inventory_is_recorded_only_while_its_session_lasts() {
         let full = || Some(Inventory { feature_level: Some(4), ..Inventory::default() });
         let reports = WorkerReports::default();
-        (1..=3).for_each(|node| reports.defer_inventory(node, SessionId(node), full()));
+        (1..=3).for_each(|node| reports.defer_inventory(node, SessionId(node), full(), 3));
         reports.forget(2, SessionId(2));
-        reports.defer_inventory(3, SessionId(9), None);
+        reports.defer_inventory(3, SessionId(9), None, 3);
         assert!(reports.has_deferred() && reports.take_inventories().is_empty());
-        reports.release_deferred();
+        reports.release_deferred(4);
         assert_eq!(
             (reports.take_inventories(), reports.has_deferred()),
             (vec![(1, full())], false)
         );
+    }
+
+    #[test]
+    fn each_feature_level_releases_only_its_own_fields() {
+        let announced = Inventory { feature_level: Some(8), ..Inventory::default() };
+        let full = Inventory { gpu_model: "A100".into(), ..announced.clone() };
+        let reports = WorkerReports::default();
+        reports.defer_inventory(1, SessionId(1), Some(full.clone()), 3);
+        let released_at = |level| {
+            reports.release_deferred(level);
+            reports.take_inventories()
+        };
+        assert_eq!(released_at(3), []);
+        assert_eq!(released_at(4), [(1, Some(announced))]);
+        assert_eq!(released_at(5), []);
+        assert_eq!(released_at(6), [(1, Some(full))]);
+        assert!(!reports.has_deferred());
     }
 
     #[test]
