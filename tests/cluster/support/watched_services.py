@@ -30,9 +30,11 @@ def check_views(running: DnsServers, server: OneServer, names: list[str]) -> Non
     def get(path: str, **query: str) -> Any:
         return server.get(f"/api/v1/{path}", **query)
 
-    (node,) = (
-        node for node in get("dashboard/nodes", sort="replicas")["items"] if node["replicas"]
-    )
+    def busy_nodes() -> list[dict[str, Any]]:
+        nodes = get("dashboard/nodes", sort="replicas")["items"]
+        return [node for node in nodes if node["replicas"]]
+
+    (node,) = eventually(busy_nodes, within=PATIENCE, what="the list of nodes")
     views = {
         "DNS": lambda: [name for name in names if running.records(server, name) == 1],
         "endpoints": lambda: [name for name in names if get(f"services/{name}/endpoints")["items"]],
