@@ -155,3 +155,44 @@ fn source_address_towards(to: IpAddr) -> Option<IpAddr> {
     socket.connect((to, 9)).ok()?;
     Some(socket.local_addr().ok()?.ip()).filter(|source| *source != to && !source.is_loopback())
 }
+
+#[cfg(test)]
+mod tests {
+    use zlayer_core::command::{Command, Entry, Outcome};
+    use zlayer_core::record::Labels;
+    use zlayer_core::time::UnixMs;
+
+    use super::*;
+    use crate::peer_identity::WorkerIdentity;
+
+    const NODE: NodeId = 1;
+
+    fn commit(state: &mut State, command: Command) {
+        let index = state.applied_index() + 1;
+        let outcome = state.apply(index, &Entry { stamp_ms: UnixMs(1), command });
+        assert!(!matches!(outcome, Outcome::Refused { .. }), "{outcome:?}");
+    }
+
+    #[test]
+    fn a_reassigned_inventory_has_only_the_fields_of_the_active_feature_level() {
+        let mut state = State::new("zl-test".into());
+        commit(&mut state, Command::JoinPeer { id: NODE, name: "a".into(), labels: Labels::new() });
+        let source = (Ipv4Addr::LOCALHOST, 9).into();
+        let identity = WorkerIdentity { node_id: NODE, replica: None, not_after: UnixMs(u64::MAX) };
+        let connection = Arc::new(Connection::new(1, identity, source, Arc::default()));
+        // A loopback address has no outward route, so the test does not depend on the host's routes.
+        let other_machine = IpAddr::V4(Ipv4Addr::LOCALHOST).into();
+        let addresses = Addresses { other_machine, ..Addresses::default() };
+        let mut offered = Inventory { gpu_model: "A100".into(), ..Inventory::default() };
+        let origin = Origin { own: Some(source), source };
+        addresses.assign(&state, &connection, origin, Some(&mut offered));
+
+        for (level, gpu_model) in [(4, ""), (6, "A100")] {
+            commit(&mut state, Command::RaiseFeatureLevel { to: level });
+            let expected = Inventory { gpu_model: gpu_model.into(), ..offered.clone() };
+            assert_eq!(addresses.reassign(&state), [(NODE, expected.clone())]);
+            commit(&mut state, Command::NoteInventory { node_id: NODE, inventory: Some(expected) });
+            assert_eq!(addresses.reassign(&state), []);
+        }
+    }
+}
