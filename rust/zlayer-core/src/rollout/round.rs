@@ -20,6 +20,10 @@ use super::wait::{Wait, WaitFor};
 /// milliseconds, unless the process hangs in a driver.
 pub const KILLED_WITHIN_MS: u64 = 30_000;
 
+/// Minimum age at which an ended replica is replaced while the rollout is paused or held,
+/// milliseconds. No failure is counted then, so only this delay slows a version that ends at once.
+const REPLACED_AFTER_MS: u64 = 30_000;
+
 /// Callback that says where the successor of a slot's replica would fit, given the slot, the
 /// replica's node and the successor's version.
 pub(super) type RoomFor<'a> = dyn FnMut(u32, NodeId, u64) -> Room + 'a;
@@ -289,7 +293,7 @@ impl<'a> Round<'a> {
         // Move only with `start_first`. With `stop_first` the slot would be empty for a moment, and
         // could be refilled with a version that no operator has chosen.
         let leaver = parts.leaver().filter(|_| self.policy.order == Order::StartFirst);
-        let Some(leaver) = leaver else { return };
+        let Some(leaver) = leaver else { return self.replace_ended(parts) };
         let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
             if self.relocating < self.policy.parallel.max(1) {
                 self.relocating += 1;
@@ -311,6 +315,25 @@ impl<'a> Round<'a> {
                 self.stops.request(slot, next, StopReason::Failed);
             }
             _ => self.wait(WaitFor::Health { slot, node }, next.placed, deadline),
+        }
+    }
+
+    /// Stop the ended replicas of the former version while the rollout is paused or held, so that
+    /// [`Self::fill_empty`] starts that version again. An example is a singleton whose worker was
+    /// without a lease.
+    fn replace_ended(&mut self, parts: &Parts<'_>) {
+        let slot = parts.slot;
+        for old in &parts.others {
+            let is_former = Some(old.version) == self.rollout.from;
+            if !(is_former && old.stage == Stage::Failed && old.node_ready) {
+                continue;
+            }
+            let deadline = old.placed.plus(REPLACED_AFTER_MS);
+            if self.now >= deadline {
+                self.stops.request(slot, old, StopReason::Failed);
+            } else {
+                self.wait(WaitFor::Health { slot, node: old.node }, old.placed, deadline);
+            }
         }
     }
 

@@ -259,6 +259,28 @@ fn a_paused_rollout_finishes_started_slots_and_starts_no_others() {
 }
 
 #[test]
+fn an_old_replica_that_ends_is_replaced_while_the_update_is_paused_or_held() {
+    let stalls = [Rollout::pause, |rollout: &mut Rollout| {
+        rollout.phase = Phase::Held(HoldReason::StopOverdue);
+    }];
+    for stall in stalls {
+        for order in [Order::StartFirst, Order::StopFirst] {
+            let mut rollout = Rollout::new(Some(1), 2);
+            stall(&mut rollout);
+            let policy = policy(order);
+            let ended = ReplicaView { stage: Stage::Failed, placed: NOW, ..old(1) };
+            let view = slots(vec![vec![ended], vec![old(2)]]);
+            let step = rollout.advance(NOW, &policy, &view);
+            assert_eq!(step.actions, [], "a version that ends at once must not loop quickly");
+            let deadline = step.waits[0].deadline.unwrap();
+            assert_eq!(rollout.advance(deadline, &policy, &view).actions, [stop(0, 1)]);
+            let view = slots(vec![vec![], vec![old(2)]]);
+            assert_eq!(rollout.advance(deadline, &policy, &view).actions, [start(0, 1)]);
+        }
+    }
+}
+
+#[test]
 fn a_slot_that_is_not_placed_by_its_deadline_fails_the_update() {
     let mut rollout = Rollout::new(Some(1), 2);
     let policy = policy(Order::StartFirst);
