@@ -59,6 +59,8 @@ pub(crate) struct Claim {
     /// The entries of `nodes` that the run can't use yet. On these nodes, another job's replica
     /// still holds the reserved capacity, and the free capacity is reserved for a larger run.
     pub(crate) occupied: Vec<NodeId>,
+    /// The entries of `occupied` that no preemption would free.
+    pub(crate) blocked: Vec<NodeId>,
     /// When the run's next task will start, according to the time limits of the running tasks.
     pub(crate) expected_start: Option<UnixMs>,
     /// Number of the entries of `nodes` whose expected start is now.
@@ -127,8 +129,21 @@ impl Reservations {
     /// Return the part of [`Self::shares`] that is free now, without waiting for another job
     /// replica to exit.
     pub(crate) fn free_shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
+        self.shares_without(position, |claim| &claim.occupied)
+    }
+
+    /// Return the part of [`Self::shares`] that is free, or can be freed by preemption.
+    pub(crate) fn obtainable_shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
+        self.shares_without(position, |claim| &claim.blocked)
+    }
+
+    fn shares_without(
+        &self,
+        position: QueuePosition,
+        unusable: fn(&Claim) -> &Vec<NodeId>,
+    ) -> SortedMap<NodeId, u32> {
         let mut shares = self.shares(position);
-        for node in self.claim(position).into_iter().flat_map(|claim| &claim.occupied) {
+        for node in self.claim(position).into_iter().flat_map(unusable) {
             shares.entry(*node).and_modify(|share| *share = share.saturating_sub(1));
         }
         shares

@@ -7,7 +7,8 @@ use zlayer_sim::SharedWorld;
 fn every_invariant_holds_on_shared_clusters() {
     let run = |seed| SharedWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
     assert!(
-        (1..=40).chain([50, 255, 1_677]).map(run).map(|world| world.preempted).sum::<u64>() > 100
+        (1..=40).chain([50, 255, 423, 1_677]).map(run).map(|world| world.preempted).sum::<u64>()
+            > 100
     );
 }
 

@@ -90,6 +90,20 @@ fn without_an_expected_start_only_tasks_that_the_run_may_preempt_backfill() {
 }
 
 #[test]
+fn no_task_is_preempted_for_a_run_that_may_not_use_the_freed_capacity() {
+    let mut rig = cluster(&[4]);
+    submit(&mut rig, "older", limited(2, 100, array(1)));
+    submit(&mut rig, "first-50", limited(1, 50, array(1)));
+    submit(&mut rig, "large", job(3, urgent()));
+    assert_eq!(submit(&mut rig, "lower", job(1, JobSpec { preemptible: true, ..array(1) })), 1);
+    // `next` gets the core of `first-50`, because the core of `lower` is reserved for `large`.
+    submit(&mut rig, "next", job(1, urgent()));
+    rig.pass(40_000);
+    assert_eq!(rig.started("lower"), [0]);
+    assert!(rig.started("next").is_empty());
+}
+
+#[test]
 fn array_backfills_in_the_same_replicas_until_its_next_task_would_not_fit() {
     let mut rig = with_gap(20);
     submit(&mut rig, "sweep-1", limited(3, 2, array(100)));

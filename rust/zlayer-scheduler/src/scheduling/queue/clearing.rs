@@ -26,11 +26,12 @@ pub(super) struct Place<'a> {
 
 impl Round<'_> {
     /// Mark the reservations whose capacity is still in use by the job replicas in `leaving`.
-    /// `fleet` must hold all reservations, and the replicas that stay.
+    /// `fleet` must hold all reservations, and the replicas that are `kept`.
     pub(super) fn mark_occupied<'a>(
         self,
         mut fleet: Fleet,
         leaving: impl Iterator<Item = &'a HeldLane<'a>>,
+        kept: impl Iterator<Item = &'a HeldLane<'a>>,
         waiters: &[Waiter<'_>],
         mut places: Vec<Place<'_>>,
         Reservations { holders, claims, .. }: &mut Reservations,
@@ -52,16 +53,30 @@ impl Round<'_> {
         for Place { position, demand, grant } in &places {
             fleet.release(position.service, demand, grant);
         }
+        if places.is_empty() {
+            return;
+        }
+        let mut after_preemption = fleet.clone();
+        for HeldLane { service, spec, grant, .. } in kept.filter(|lane| {
+            lane.priority_if_preemptible().is_some() && nodes.contains(&lane.grant.node)
+        }) {
+            after_preemption.release(service.id, &spec.place, grant);
+        }
         // Count only the leaving replicas that fit next to the large run's reservation. The large
         // run has to wait for the others anyway.
-        for HeldLane { service, spec, grant, .. } in leaving {
-            fleet.hold_if_free(service.id, &spec.place.as_granted(grant), grant.node);
+        for HeldLane { service, spec, grant, stopping, .. } in leaving {
+            let demand = spec.place.as_granted(grant);
+            if fleet.hold_if_free(service.id, &demand, grant.node) && !stopping {
+                after_preemption.hold_if_free(service.id, &demand, grant.node);
+            }
         }
-        for Place { position, demand, grant } in places {
-            if !fleet.hold_if_free(position.service, demand, grant.node)
+        for Place { position, demand, grant: Allocation { node, .. } } in places {
+            let is_obtainable = after_preemption.hold_if_free(position.service, demand, node);
+            if !fleet.hold_if_free(position.service, demand, node)
                 && let Some(claim) = claims.get_mut(&(position.service, position.run))
             {
-                claim.occupied.push(grant.node);
+                claim.occupied.push(node);
+                claim.blocked.extend((!is_obtainable).then_some(node));
             }
         }
     }

@@ -192,7 +192,7 @@ impl Trial {
 impl<'a> Attempt<'a> {
     fn new(waiter: &'a Waiter<'a>, reservations: &Reservations) -> Self {
         let wanted = reservations.claim(waiter.position).map_or(0, |claim| claim.lanes as usize);
-        let shares = reservations.shares(waiter.position);
+        let shares = reservations.obtainable_shares(waiter.position);
         let mut avoid = waiter.avoid.clone();
         let closed = shares.iter().filter(|(_, share)| **share == 0);
         avoid.extend(closed.map(|(node, _)| (*node, Avoid::FOR_THE_RUN)));

@@ -131,15 +131,14 @@ impl<'a> Filling<'a> {
     fn finish(self, lanes: &'a [HeldLane<'a>]) -> (Reservations, SortedSet<String>) {
         let Self { round, waiters, mut reservations, mut concerned, .. } = self;
         let leaving = self.displaced.iter().chain(lanes.iter().filter(|lane| lane.stopping));
-        round.mark_occupied(self.fleet, leaving, &waiters, self.places, &mut reservations);
+        let rank = |lane: &HeldLane<'_>| self.kept_before.get(&(lane.service.id, lane.slot));
+        let kept = lanes.iter().filter(|lane| rank(lane).is_some());
+        round.mark_occupied(self.fleet, leaving, kept, &waiters, self.places, &mut reservations);
         if !round.queue.allows_backfill() {
             round.preempt(lanes, &waiters, &mut reservations, &mut concerned);
             return (reservations, concerned);
         }
-        let occupants = lanes.iter().map(|lane| {
-            let kept_before = self.kept_before.get(&(lane.service.id, lane.slot));
-            Occupant::new(round, lane, kept_before.copied())
-        });
+        let occupants = lanes.iter().map(|lane| Occupant::new(round, lane, rank(lane).copied()));
         let mut timetable = Timetable::new(round, occupants);
         timetable.book_all(waiters.iter().chain(&self.blocked).collect(), &mut reservations);
         concerned.extend(timetable.close_lanes(&mut reservations));
