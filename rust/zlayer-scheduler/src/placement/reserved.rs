@@ -37,6 +37,12 @@ impl Fleet {
             .flat_map(|(id, reservations)| reservations.iter().map(|reserved| (*id, reserved)))
     }
 
+    /// Return the resources that are reserved on a node, each with its service.
+    pub fn reserved_on(&self, node: NodeId) -> impl Iterator<Item = (ServiceId, &Demand)> {
+        let on_node = self.reservations().filter(move |(_, reserved)| reserved.grant.node == node);
+        on_node.map(|(service, reserved)| (service, &reserved.demand))
+    }
+
     /// Whether a service has a reservation on a node.
     pub(crate) fn has_reserved(&self, service: ServiceId, node: NodeId) -> bool {
         self.reserved

@@ -8,7 +8,7 @@ fn run(seed: u64) -> ServiceSummary {
 
 /// Seeds that have found bugs. Any change to the planner's decisions changes these worlds, so they
 /// do not replace the core's regression tests.
-const HARD_SEEDS: [u64; 7] = [30, 80, 523, 616, 624, 791, 818];
+const HARD_SEEDS: [u64; 9] = [30, 80, 134, 214, 523, 616, 624, 791, 818];
 
 #[test]
 fn every_invariant_holds_in_every_world() {

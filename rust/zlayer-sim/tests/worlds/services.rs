@@ -9,7 +9,7 @@ fn run(seed: u64) -> ServiceSummary {
 
 #[test]
 fn every_invariant_holds_in_every_world() {
-    let summaries: Vec<_> = (1..=120).chain([824, 2_204, 3_663]).map(run).collect();
+    let summaries: Vec<_> = (1..=120).chain([476, 824, 1_299, 2_204, 3_663]).map(run).collect();
     let mean = |metric: fn(&ServiceSummary) -> u64| {
         summaries.iter().map(metric).sum::<u64>() / summaries.len() as u64
     };

@@ -7,8 +7,8 @@ use zlayer_sim::UnevenWorld;
 #[test]
 fn every_invariant_holds_on_uneven_fleets() {
     let run = |seed| UnevenWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
-    // In the last world, a new leader reserves another node for a large run.
-    let summaries: Vec<_> = (1..=600).chain([2164]).map(run).collect();
+    // In the last two worlds, the reservation of a large run moves to another node.
+    let summaries: Vec<_> = (1..=600).chain([2_164, 3_778]).map(run).collect();
     assert!(summaries.iter().filter(|world| world.rollback_ms > 0).count() > 100);
     assert!(summaries.iter().map(|world| world.reasons).sum::<u64>() > 5_000);
     assert!(summaries.iter().map(|world| world.failed_releases).sum::<u64>() > 100);

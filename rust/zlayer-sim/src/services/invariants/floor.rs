@@ -25,6 +25,9 @@ const LAG_MS: Ms = 15_000;
 pub(super) struct Floor {
     /// Last time at which each node had each amount of CPU allocated, by node and millicores.
     allocated_at: SortedMap<(NodeId, u32), Ms>,
+    /// Last time at which each service had each amount of CPU reserved, by node, service and
+    /// millicores.
+    reserved_at: SortedMap<(NodeId, ServiceId, u32), Ms>,
     /// Last time at which each node was being drained by force, which stops its replicas
     /// immediately.
     forced_at: SortedMap<NodeId, Ms>,
@@ -48,6 +51,9 @@ impl Invariant for Floor {
             let starting = starts.filter(|new| new.grant.node == *node).count() as u32;
             self.allocated_at
                 .insert((*node, context.allocated_cpu(*node) + starting * LARGE), context.now);
+            for (service, millicores) in context.reserved_cpu(*node) {
+                self.reserved_at.insert((*node, service, millicores), context.now);
+            }
             if context.state.node(*node).is_some_and(is_forced) {
                 self.forced_at.insert(*node, context.now);
             }
@@ -86,6 +92,20 @@ impl Invariant for Floor {
 }
 
 impl Floor {
+    /// Return the millicores that other services may have had reserved on a node when a decision
+    /// was made that is committed `now`.
+    fn reserved_by_others(&self, node: NodeId, except: ServiceId, now: Ms) -> u32 {
+        let mut largest = SortedMap::new();
+        for (&(_, service, millicores), at) in
+            self.reserved_at.range((node, 0, 0)..(node + 1, 0, 0))
+        {
+            if service != except && now <= at + COMMIT_MS_MAX {
+                largest.insert(service, millicores);
+            }
+        }
+        largest.values().sum()
+    }
+
     fn check(
         &self,
         context: &Context<'_>,
@@ -103,8 +123,9 @@ impl Floor {
         let may_all_stop = before.min(replica_count(service)) <= spec.update.parallel;
         let had_room = |replica: &ReplicaRecord| {
             let node = replica.grant.node;
-            let claimed = started_on(step, node) + displaced_slots(context, service.id);
-            let full_threshold = (CPU_MILLICORES + 1).saturating_sub((claimed + 1) * LARGE);
+            let needed = (started_on(step, node) + 1) * LARGE
+                + self.reserved_by_others(node, service.id, context.now);
+            let full_threshold = (CPU_MILLICORES + 1).saturating_sub(needed);
             let mut full = self.allocated_at.range((node, full_threshold)..=(node, u32::MAX));
             full.all(|(_, at)| context.now > at + LAG_MS)
         };
@@ -142,23 +163,6 @@ impl Floor {
         }
         Ok(())
     }
-}
-
-/// Return the number of slots of other services that may reserve capacity on any node: an
-/// unfinished update has reached them, and their own node is lost.
-fn displaced_slots(context: &Context<'_>, except: ServiceId) -> u32 {
-    let mut count = 0;
-    for service in context.state.services_after("").filter(|service| service.id != except) {
-        let is_finished = matches!(service.rollout.phase, Phase::Done | Phase::RolledBack);
-        let Some(former) = service.rollout.from.filter(|_| !is_finished) else { continue };
-        let is_displaced = |replica: &ReplicaRecord| {
-            let node = context.state.node(replica.grant.node);
-            replica.version != former && node.is_none_or(|node| node.liveness != Liveness::Ready)
-        };
-        let movable = service.slots.iter().filter(|(slot, _)| **slot < service.wanted);
-        count += movable.filter(|(_, slot)| slot.replicas.iter().all(is_displaced)).count();
-    }
-    count as u32
 }
 
 /// Return the number of replicas that a service is meant to have. A `per_node` service declares

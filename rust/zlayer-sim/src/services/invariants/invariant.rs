@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use zlayer_collections::SortedMap;
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
+use zlayer_core::resources::ServiceId;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
 use zlayer_core::state::{RESUME_MARGIN, State};
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -62,6 +63,17 @@ impl<'a> Context<'a> {
             self.state.service_by_id(assignment.service)?.spec(assignment.version).ok()
         });
         specs.map(|spec| spec.place.cpu_millicores).sum()
+    }
+
+    /// Millicores that each service has reserved on a node for its update or rollback.
+    pub(in crate::services) fn reserved_cpu(&self, node: NodeId) -> SortedMap<ServiceId, u32> {
+        let mut reserved = SortedMap::new();
+        let planner = self.planner.into_iter();
+        for (service, demand) in planner.flat_map(|planner| planner.fleet().fleet.reserved_on(node))
+        {
+            *reserved.entry(service).or_default() += demand.cpu_millicores;
+        }
+        reserved
     }
 
     /// Whether a node has only just reconnected.

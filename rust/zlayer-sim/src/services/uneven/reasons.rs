@@ -46,15 +46,17 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
         let submitted = nearest(cluster, &decision.service);
         cluster.commit(&decision)?;
         let starts = cluster.starts;
+        let others_before = replicas_of_others(cluster.journal.state(), &name);
         let is_elected = cluster.rng.once_in(2);
         if is_elected {
             cluster.elect();
         }
         (0..5).try_for_each(|_| cluster.step())?;
-        // A new leader may reserve other nodes for a large run, and start work that was waiting for
-        // the previously reserved nodes.
-        let has_changed = is_elected && cluster.starts > starts;
         let state = cluster.journal.state();
+        // The nodes that are reserved for a large run can change under a new leader, or after a
+        // service has taken their capacity. Work that was waiting for those nodes then starts.
+        let has_changed = is_elected && cluster.starts > starts
+            || replicas_of_others(state, &name) > others_before;
         for service in state.services_after("") {
             if service.slots.len() < service.wanted.max(1) as usize {
                 let obstacle = nearest(cluster, service);
@@ -67,6 +69,11 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
         }
     }
     Ok(checked)
+}
+
+fn replicas_of_others(state: &State, except: &str) -> usize {
+    let others = state.services_after("").filter(|service| service.name != except);
+    others.map(|service| service.replicas().count()).sum()
 }
 
 fn draw(rng: &mut SimRng) -> Spec {

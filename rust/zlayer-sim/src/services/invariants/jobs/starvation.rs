@@ -108,6 +108,7 @@ fn queue<'a>(context: &Context<'a>) -> Vec<Queued<'a>> {
     queue
 }
 
+/// Return the millicores of a node that services neither use nor have reserved.
 fn room_beside_services(context: &Context<'_>, node: NodeId) -> u32 {
     let assignments =
         context.state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
@@ -115,5 +116,6 @@ fn room_beside_services(context: &Context<'_>, node: NodeId) -> u32 {
         assignments.filter(|assignment| assignment.lane.is_none()).filter_map(|assignment| {
             context.state.service_by_id(assignment.service)?.spec(assignment.version).ok()
         });
-    CPU_MILLICORES.saturating_sub(specs.map(|spec| spec.place.cpu_millicores).sum())
+    let allocated: u32 = specs.map(|spec| spec.place.cpu_millicores).sum();
+    CPU_MILLICORES.saturating_sub(allocated + context.reserved_cpu(node).values().sum::<u32>())
 }
