@@ -12,7 +12,7 @@ use super::parts::Parts;
 use super::policy::{Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
 use super::serving::{Serving, Stage};
-use super::slot::{Eviction, ReplicaView, SlotView};
+use super::slot::{ReplicaView, SlotView};
 use super::stops::{HeldStop, Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
 
@@ -93,7 +93,10 @@ impl<'a> Round<'a> {
             let is_unfinished = parts.target.is_some_and(|target| {
                 target.node_ready && (!self.is_settled(target) || !parts.others.is_empty())
             });
-            let is_changed = is_begun || is_unfinished || self.undecided_trial(parts).is_some();
+            let is_changed = is_begun
+                || is_unfinished
+                || self.awaits_another_try(parts)
+                || self.undecided_trial(parts).is_some();
             self.in_flight += u32::from(is_changed && !is_uninvolved);
             let is_empty = parts.target.is_none() && parts.others.is_empty();
             let is_down = parts.serving() != Serving::Yes && !parts.is_away(self.policy.order);
@@ -103,6 +106,18 @@ impl<'a> Round<'a> {
             self.relocating += u32::from(parts.leaver().is_some() && has_two);
         }
         self.parts = parts;
+    }
+
+    /// Whether a slot's new replica is stopping, and has to exit before the update can try the slot
+    /// again. The slot keeps its place among the `parallel` ones meanwhile.
+    fn awaits_another_try(&self, parts: &Parts<'_>) -> bool {
+        let is_new =
+            |ending: &&ReplicaView| ending.version == self.rollout.target() && ending.node_ready;
+        self.rollout.is_updating()
+            && self.policy.order == Order::StopFirst
+            && parts.target.is_none()
+            && parts.others.is_empty()
+            && parts.ending.iter().any(is_new)
     }
 
     /// Whether a slot is not involved in the moves in progress, so that they do not wait for it.
@@ -337,9 +352,9 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// If a slot serves with two outdated versions and neither replica is steady, return since when
-    /// and where the steadier one has been healthy. Either may be about to exit, so the slot keeps
-    /// both until one is steady or fails.
+    /// If a slot may serve with two outdated versions and neither replica is known to be steady,
+    /// return since when and where the steadier one has been healthy. That replica may be about to
+    /// exit, so the slot keeps both until one is steady or fails.
     fn undecided_trial(&self, parts: &Parts<'_>) -> Option<(MonoMs, NodeId)> {
         let [first, second] = parts.others[..] else { return None };
         let is_contested = parts.target.is_none()
@@ -351,7 +366,10 @@ impl<'a> Round<'a> {
             }
             _ => None,
         };
-        is_contested.then_some(trial(first)?.min(trial(second)?))
+        let is_undecided =
+            |replica| trial(replica).is_some() || replica.serving() == Serving::Unknown;
+        let steadier = trial(first).into_iter().chain(trial(second)).min();
+        steadier.filter(|_| is_contested && is_undecided(first) && is_undecided(second))
     }
 
     /// In a slot without a replica of the target, stop all but the best replica, and return that
@@ -375,7 +393,8 @@ impl<'a> Round<'a> {
             (
                 other.serving(),
                 !is_unreached_successor(other),
-                self.is_steady(other) && other.eviction != Eviction::Shutdown,
+                !other.is_shutting_down(),
+                self.is_steady(other),
                 other.leaves == keeps_leaver,
                 matches!(other.stage, Stage::Healthy { .. }) && other.exits.is_none(),
                 Some(other.version) == former,

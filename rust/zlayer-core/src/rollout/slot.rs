@@ -110,6 +110,11 @@ pub enum Cause {
 }
 
 impl ReplicaView {
+    /// Whether the replica's worker is shutting down, and so will stop the replica within seconds.
+    pub fn is_shutting_down(&self) -> bool {
+        self.eviction == Eviction::Shutdown
+    }
+
     /// Return whether the replica serves, does not serve, or is in an unknown state.
     pub fn serving(&self) -> Serving {
         Serving::judge(self.stage, self.is_in_doubt || !self.node_ready, self.is_crash_looping)

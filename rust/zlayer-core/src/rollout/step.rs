@@ -12,7 +12,7 @@ use super::blame::{Blame, Evidence};
 use super::policy::{OnFailure, Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
 use super::round::{RoomFor, Round};
-use super::serving::Stage;
+use super::serving::{Serving, Stage};
 use super::slot::{Cause, Preparation, ReplicaView, SlotView};
 use super::stops::{Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
@@ -62,7 +62,8 @@ impl Rollout {
             self.give_up(if failed.is_stuck { OnFailure::Hold } else { policy.on_failure }, slots);
             self.memory.phase_since.get_or_insert(now);
         }
-        self.memory.is_rollback_checked = self.goes_back && self.replaces_serving(slots);
+        self.memory.is_rollback_checked =
+            self.goes_back && self.replaces_serving(slots, Serving::Unknown);
         let (step, is_complete) =
             Round::new(self, now, policy, slots, &failed.fences, stops, step).run(room_for);
         self.finish_phase(is_complete);
@@ -273,16 +274,17 @@ impl Rollout {
     }
 
     /// Whether a replica of another version than the target serves, or served until this rollout
-    /// stopped it.
-    fn replaces_serving(&self, slots: &[SlotView]) -> bool {
+    /// stopped it. With `at_least` set to [`Serving::Unknown`], it is enough that it may serve.
+    fn replaces_serving(&self, slots: &[SlotView], at_least: Serving) -> bool {
         let mut replicas = slots.iter().flat_map(|view| &view.replicas);
         self.phase == Phase::RollingBack && self.has_interrupted_slots()
-            || replicas.any(|replica| replica.version != self.target() && replica.serves())
+            || replicas
+                .any(|replica| replica.version != self.target() && replica.serving() >= at_least)
     }
 
     fn give_up(&mut self, on_failure: OnFailure, slots: &[SlotView]) {
         let has_working_fallback =
-            self.memory.reverses_completed_update && self.replaces_serving(slots);
+            self.memory.reverses_completed_update && self.replaces_serving(slots, Serving::Yes);
         match self.phase {
             Phase::Held(_) => {}
             Phase::RollingBack if has_working_fallback && on_failure == OnFailure::Rollback => {

@@ -6,7 +6,8 @@
 //! * A replica that is known not to serve may stop. So may any replica if the user has asked for
 //!   the gap.
 //! * Any other replica stops only if another one serves. A replica whose state is unknown is
-//!   protected as if it served, and never counts as that other one.
+//!   protected as if it served, and never counts as that other one. A replica whose worker is
+//!   shutting down counts only for other such replicas.
 //! * A replica stops ahead of its successor only if the successor has a place and is prepared, and
 //!   fewer than `update.parallel` slots are down. If `parallel` covers all replicas, as it does for
 //!   a single one, no other replica has to serve.
@@ -124,6 +125,8 @@ pub struct Stops {
     serving: u32,
     /// The `serving` count by slot, for the few slots that have two replicas.
     serving_in_pair: SortedMap<u32, u32>,
+    /// The slots of the `serving` replicas whose workers are shutting down, by fence.
+    shutting_down: SortedMap<u64, u32>,
     /// The nodes in the service's private networks.
     pub(super) reach: Reach,
     /// The replicas that served when the step began, in order of slots; empty without a network.
@@ -158,8 +161,13 @@ impl Stops {
             slot.replicas.iter().filter(|replica| replica.serves()).count() as u32
         };
         let pairs = slots.iter().filter(|slot| slot.replicas.len() > 1);
+        let shutting_down = slots.iter().flat_map(|SlotView { slot, replicas }| {
+            let affected = replicas.iter().filter(|replica| replica.is_shutting_down());
+            affected.filter(|replica| replica.serves()).map(|replica| (replica.fence, *slot))
+        });
         Self {
             policy,
+            shutting_down: shutting_down.collect(),
             serving: slots.iter().map(serving).sum(),
             serving_in_pair: pairs.map(|slot| (slot.slot, serving(slot))).collect(),
             reach: Reach::default(),
@@ -206,9 +214,11 @@ impl Stops {
     ) -> Result<(), HeldStop> {
         let require = |is_met: bool, held: HeldStop| if is_met { Ok(()) } else { Err(held) };
         let own_count = u32::from(self.counts_as_serving(replica));
-        let others_serving = self.serving - own_count;
+        let discounted = (!replica.is_shutting_down()).then_some(&self.shutting_down);
+        let others_serving = self.serving - own_count - discounted.map_or(0, SortedMap::len) as u32;
         let slot_keeps_serving =
-            self.serving_in_pair.get(&slot).is_some_and(|count| *count > own_count);
+            self.serving_in_pair.get(&slot).is_some_and(|count| *count > own_count)
+                && discounted.is_none_or(|slots| slots.values().all(|other| *other != slot));
         if replica.serving() == Serving::No {
             return Ok(());
         }
@@ -337,6 +347,7 @@ impl Stops {
         let is_given_up = matches!(decision, Ok(()) | Err(HeldStop::Targeted(_)));
         if is_given_up && self.counts_as_serving(replica) {
             self.serving -= 1;
+            self.shutting_down.remove(&replica.fence);
             self.serving_in_pair.entry(slot).and_modify(|count| *count -= 1);
         }
         if let Err(held) = decision {

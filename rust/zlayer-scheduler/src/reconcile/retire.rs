@@ -136,7 +136,7 @@ impl Plan<'_> {
             let is_new = matches!(replica.stage, Stage::Healthy { since }
                 if self.now.since(since) < self.spec.update.healthy_for_ms);
             let is_unproven = is_on_trial && replica.version == target || replica.exits.is_some();
-            replica.serves() && !(is_unproven && is_new)
+            replica.serves() && !replica.is_shutting_down() && !(is_unproven && is_new)
         };
         let stops_first = |replica: &ReplicaView| {
             order == Order::StopFirst

@@ -2,7 +2,8 @@
 //!
 //! A cordon or a drain keeps new slots off a node. A stopped slot may still return to the node if
 //! it has no other place. That applies if the slot went down with its node, or if the cluster
-//! stopped it for a new version, a new secret or a volume copy.
+//! stopped it for a new version, a new secret or a volume copy. A node that is only cordoned also
+//! takes back a slot that failed or was being moved.
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
@@ -114,7 +115,16 @@ impl Plan<'_> {
         if service.slots.contains_key(&slot) {
             return None;
         }
-        let former = self.returning().find(|former| former.slot == slot)?;
+        let is_only_cordoned = |former: &&FormerReplica| {
+            let has_successor = match former.stop_cause {
+                Some(StopCause::Failed) => true,
+                Some(StopCause::Drain | StopCause::Rebalance) => spec.kind == Kind::Service,
+                _ => false,
+            };
+            has_successor && fleet.availability(former.node) == Some(Availability::Cordoned)
+        };
+        let on_cordoned = service.former.iter().filter(is_only_cordoned);
+        let former = self.returning().chain(on_cordoned).find(|former| former.slot == slot)?;
         // A rollback also finds the node that the slot left to try the new version elsewhere.
         let first_node = service.rollout.home(slot, service.rollout.target());
         let node = bound_node(service, slot, spec, fleet, view)

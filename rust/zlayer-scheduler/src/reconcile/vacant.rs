@@ -1,5 +1,5 @@
-//! Sets aside empty slots that can't be filled now. They block no update and no move, unless a
-//! drain has just emptied them.
+//! Sets aside empty slots that can't be filled now. They block no update and no move, unless that
+//! change has emptied them itself.
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
@@ -84,7 +84,8 @@ pub(super) fn set_aside_vacant(
         }
         slots.retain(|view| !vacant.contains(&view.slot));
         let emptied = service.former.iter().filter(|former| vacant.contains(&former.slot));
-        stops.slots_down += emptied.filter(|former| is_stranded(plan, former)).count() as u32;
+        let down = emptied.filter(|former| is_stranded(plan, former) || awaits_copy(plan, former));
+        stops.slots_down += down.count() as u32;
     }
     let since = change.rollout.record_shortage(!vacant.is_empty(), plan.now);
     change.pending.extend(&vacant);
@@ -99,4 +100,12 @@ fn is_stranded(plan: &Plan<'_>, former: &FormerReplica) -> bool {
         && plan.view.draining.contains(&former.node)
         && plan.is_exclusive()
         && !plan.spec.is_pinned()
+}
+
+/// Whether an update stopped this replica, and a copy of its volume has since delayed the successor.
+/// Its slot counts against `update.parallel` until the copy ends.
+fn awaits_copy(plan: &Plan<'_>, former: &FormerReplica) -> bool {
+    use StopCause::{Restart, Rollback, Secret, Update};
+    matches!(former.stop_cause, Some(Update | Rollback | Restart | Secret))
+        && plan.view.held.contains(&former.slot)
 }

@@ -312,3 +312,33 @@ fn a_drain_stops_a_replica_in_a_crash_loop_and_keeps_its_slot_off_the_node() {
     let (while_drained, _) = trace.split_once(" reopen\n").unwrap_or((&trace, ""));
     assert!(while_drained.contains("(Drain)") && !while_drained.contains("v4 on a"), "{trace}");
 }
+
+#[test]
+fn no_stop_relies_on_a_replica_whose_worker_is_shutting_down() {
+    assert_holds("start-first/1on2", "shut-down:a,wait,heal,drain:b");
+    assert_holds("start-first/2on2", "shut-down:a,heal,scale:1");
+    assert_holds("port/1on2", "shut-down:a,wait,heal,good");
+    assert_holds("port/2on2", "shut-down:a,heal,secret");
+}
+
+#[test]
+fn a_replica_that_is_out_of_contact_outlasts_an_untried_one() {
+    assert_holds("start-first/1on2", "cut:a,flaky,wait,good");
+}
+
+#[test]
+fn a_slot_that_an_update_has_emptied_counts_against_parallel_until_it_serves() {
+    assert_holds("volume/3on1", "secret,export,wait");
+    assert_holds("parallel/3on3", "flaky,wait,wait,wait,wait,wait,wait,shut-down:a,wait,wait");
+}
+
+#[test]
+fn a_cordoned_node_takes_back_a_slot_that_has_no_other_place() {
+    assert_holds("stop-first/1on1", "drain:a,reopen,cordon:a,wait,wait");
+    assert_holds("stop-first/1on2", "drain:a,wait,wait,unhealthy:b,wait,cordon:b,wait,wait");
+}
+
+#[test]
+fn a_rollback_is_checked_while_the_current_replica_is_out_of_contact() {
+    assert_holds("start-first/1on2", "migrating,wait,wait,wait,cut:a,rollback,wait");
+}
