@@ -103,6 +103,12 @@ impl Leader {
         self.service().ok()?.replicas_among([&fence]).next()?.1.stop_cause
     }
 
+    /// Whether a replica belongs to a job and has no task, so that its stop interrupts nothing.
+    pub(super) fn is_idle_lane(&self, job: &str, fence: u64) -> bool {
+        let lane = || self.state.service(job)?.replica(fence)?.1.lane.as_ref();
+        lane().is_some_and(|lane| lane.task_count() == 0)
+    }
+
     /// Whether a slot's replica could run on a node if its volume moved there.
     pub(super) fn has_place_for_volume(&self, slot: u32, node: NodeId) -> bool {
         let fleet = self.planner.fleet();

@@ -197,7 +197,8 @@ impl World {
         self.declared = declared;
         let mut stopped = Vec::new();
         for (index, machine) in self.machines.iter_mut().enumerate() {
-            let rivals_before = machine.rivals.clone();
+            let mut rivals_before = machine.rivals.clone();
+            rivals_before.retain(|fence, rival| !self.leader.is_idle_lane(rival.name(), *fence));
             let positions = machine.read_assignments(&self.leader.state);
             stopped.extend(positions.into_iter().map(|position| (index, position)));
             promises::check_capacity(machine, &rivals_before, &self.requests)?;
@@ -221,7 +222,7 @@ impl World {
                     self.observations.cut_off_at_stop.insert(process.slot, cut_off);
                     self.observations.open_gap(process.slot, machine.node, gap);
                 }
-            } else if process.is_evidently_looping()
+            } else if (process.is_evidently_looping() || self.scene().drain_accepts_gap(machine))
                 && self.leader.stop_cause(process.fence) == Some(StopCause::Drain)
             {
                 // A drain may stop a replica that does not serve. From then on, the drain is what

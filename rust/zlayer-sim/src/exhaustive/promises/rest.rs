@@ -75,8 +75,13 @@ fn can_return(scene: Scene<'_>, slot: u32, observed: ObservedSlot, home: &Machin
     let others_gib: u64 = others().map(|process| process.release.memory_gib).sum();
     let is_full = rivals_gib + others_gib + scene.declared.release.memory_gib > MACHINE_GIB
         || scene.shape.is_one_per_machine() && others().next().is_some();
-    // After a fault, clients do not care which slot of the service gets the free memory.
-    let is_promised_room = observed.is_reserved && observed.gap == Some(Gap::Update);
+    // After a fault or a drain, clients do not care which slot of the service gets the free memory.
+    let has_displaced_slot = others().next().is_some()
+        && scene.machines.iter().any(|other| {
+            other.node != home.node && (other.is_out_of_order() || other.admission.is_drain())
+        });
+    let is_promised_room =
+        observed.is_reserved && observed.gap == Some(Gap::Update) && !has_displaced_slot;
     !home.is_out_of_order() && observed.is_admitted(scene, home) && (is_promised_room || !is_full)
 }
 

@@ -10,7 +10,7 @@ use crate::exhaustive::release::{LARGE_GIB, MACHINE_GIB};
 use crate::exhaustive::status::Status;
 use crate::exhaustive::step::Rival;
 
-/// Check a machine's new assignments. `rivals_before` holds the rivals that were assigned to it
+/// Check a machine's new assignments. `rivals_before` holds the rivals that were working on it
 /// until now.
 pub(crate) fn check_capacity(
     machine: &Machine,

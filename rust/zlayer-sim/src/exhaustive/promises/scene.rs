@@ -115,7 +115,7 @@ impl<'a> Scene<'a> {
 
     /// Whether this machine has a plain drain that stops its replicas even if they can run nowhere
     /// else.
-    pub(super) fn drain_accepts_gap(self, machine: &Machine) -> bool {
+    pub(crate) fn drain_accepts_gap(self, machine: &Machine) -> bool {
         let is_single = self.shape.moves_stop_first() && self.replicas() == 1;
         machine.admission == Admission::Drained
             && !self.shape.has(Setting::Volume)

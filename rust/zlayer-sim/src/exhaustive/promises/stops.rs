@@ -61,8 +61,12 @@ fn classify_stop(
         .ok_or_else(|| Breach("stops a replica before its successor serves".to_owned()))?;
 
     // A slot that a fault or a drain keeps down must not block the update of the others forever.
+    // Neither must a slot that has just been removed, unless its replica takes over for now.
+    let counts =
+        |slot| scene.wants_slot(slot) || scene.seemingly_serving().any(|other| other.slot == slot);
     let other_gaps = observations.slots.iter().filter(|&(&slot, observed)| {
         slot != process.slot
+            && counts(slot)
             && matches!(observed.gap, Some(Gap::Update | Gap::Move))
             && could_serve(scene, slot, *observed)
             && scene.machine(observed.home).is_some_and(|home| !home.is_out_of_order())
