@@ -83,7 +83,8 @@ pub(super) struct Memory {
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
     pub(super) moves: SortedMap<u32, (NodeId, u32)>,
-    /// The original node of each slot in `moves`. A rollback returns the slot there.
+    /// The original node of each slot that has left it after a failure or a cordon, to try a new
+    /// version. A rollback returns the slot there.
     pub(super) homes: SortedMap<u32, NodeId>,
 }
 
@@ -194,9 +195,10 @@ impl Rollout {
         true
     }
 
-    /// Record whether this rollout reverses the completed rollout `previous`. Only an operator can
-    /// request such a rollback.
-    pub fn record_reversal(&mut self, previous: &Self) {
+    /// Take over from `previous`, which an operator's request has replaced with this rollout. Keep
+    /// the slots' original nodes, and record whether this rollout reverses a completed one.
+    pub fn take_over_from(&mut self, previous: &Self) {
+        self.memory.homes.clone_from(&previous.memory.homes);
         self.memory.reverses_completed_update = self.phase == Phase::RollingBack
             && previous.phase == Phase::Done
             && (self.from, self.to) == (previous.from, previous.to);
@@ -296,10 +298,21 @@ impl Rollout {
         self.phase == Phase::Held(HoldReason::NoFormerVersion) && self.failures > 0
     }
 
-    /// Return the node that a slot was on before it tried this update on other nodes. Returns
-    /// `None` if `version` is the new version.
-    pub fn home(&self, slot: u32, version: u64) -> Option<NodeId> {
-        self.memory.homes.get(&slot).copied().filter(|_| version != self.to)
+    /// Return the node that a slot was on before it tried a new version on other nodes.
+    pub fn home(&self, slot: u32) -> Option<NodeId> {
+        self.memory.homes.get(&slot).copied()
+    }
+
+    /// Record the node that a slot leaves to try this update on another node.
+    pub fn record_home(&mut self, slot: u32, node: NodeId) {
+        if self.is_updating() {
+            self.memory.homes.entry(slot).or_insert(node);
+        }
+    }
+
+    /// Whether some slot's last replica has failed through no fault of the version.
+    pub fn blames_a_node(&self) -> bool {
+        !self.memory.unlucky.is_empty()
     }
 
     /// Whether a slot's update has started, and the slot has no replica of the target yet.

@@ -88,7 +88,7 @@ impl<'a> Round<'a> {
         for parts in &parts {
             let is_uninvolved = self.is_uninvolved(parts);
             // A move that has found no capacity must not block an update.
-            let is_stuck = self.rollout.is_updating() && parts.leaver().is_some();
+            let is_stuck = !self.is_move && parts.leaver().is_some();
             let is_begun = self.rollout.is_begun(parts.slot) && !is_stuck;
             let is_unfinished = parts.target.is_some_and(|target| {
                 target.node_ready && (!self.is_settled(target) || !parts.others.is_empty())
@@ -99,13 +99,24 @@ impl<'a> Round<'a> {
                 || self.undecided_trial(parts).is_some();
             self.in_flight += u32::from(is_changed && !is_uninvolved);
             let is_empty = parts.target.is_none() && parts.others.is_empty();
-            let is_down = parts.serving() != Serving::Yes && !parts.is_away(self.policy.order);
+            let is_down = parts.serving() != Serving::Yes && !parts.is_away(self.policy.order)
+                || self.relies_on_trial(parts);
             let is_down_independently = is_uninvolved && !is_empty && !self.is_starting_up(parts);
             self.stops.slots_down += u32::from(is_down && !is_down_independently);
+            if self.only_seems_to_serve(parts) {
+                self.stops.doubtful.insert(parts.slot);
+            }
             let has_two = parts.target.is_some() || parts.others.len() > 1;
             self.relocating += u32::from(parts.leaver().is_some() && has_two);
         }
         self.parts = parts;
+    }
+
+    /// Whether a slot serves only with a new replica that has yet to be healthy for `healthy_for`.
+    fn relies_on_trial(&self, parts: &Parts<'_>) -> bool {
+        self.rollout.is_updating()
+            && parts.target.is_some_and(|target| target.serves() && !self.is_settled(target))
+            && !parts.others.iter().any(|other| other.serves())
     }
 
     /// Whether a slot's new replica is stopping, and has to exit before the update can try the slot
@@ -147,28 +158,18 @@ impl<'a> Round<'a> {
         // nothing to lose. Slots whose replica failed because of its node go last, so that they
         // block no others. Slots that may only seem to serve go before those that do serve.
         let unlucky = &self.rollout.memory.unlucky;
+        let doubtful = &self.stops.doubtful;
         parts.sort_by_key(|parts| {
             let may_serve = parts.serving() != Serving::No;
-            (may_serve, unlucky.contains(&parts.slot), !self.only_seems_to_serve(parts), parts.slot)
+            (may_serve, unlucky.contains(&parts.slot), !doubtful.contains(&parts.slot), parts.slot)
         });
-        // Count such slots as down before a steady replica stops, even if their own stops have to
-        // wait. An update that starts first does not: it requests its stops after this pass, so
-        // such a slot would hold back its own stop.
-        let counts_doubtful = self.rollout.goes_back || self.policy.order == Order::StopFirst;
-        let mut doubtful_slots = 0;
         for parts in &parts {
-            let is_doubtful = counts_doubtful && self.only_seems_to_serve(parts);
-            if !is_doubtful {
-                self.stops.slots_down += std::mem::take(&mut doubtful_slots);
-            }
-            let down_before = self.stops.slots_down;
             self.await_stopping(parts);
             match parts.target {
                 Some(target) => self.finish_update(parts, target),
                 None if parts.others.is_empty() => self.fill_empty(parts),
                 None => self.begin_update(parts, room_for),
             }
-            doubtful_slots += u32::from(is_doubtful && self.stops.slots_down == down_before);
         }
         // The rollout must not end before some replica of the new version has proven healthy.
         // Otherwise a version that fails when it first runs would not be rolled back.
@@ -222,6 +223,9 @@ impl<'a> Round<'a> {
     fn finish_update(&mut self, parts: &Parts<'_>, target: &ReplicaView) {
         if !target.node_ready {
             return;
+        }
+        if !self.rollout.is_active() {
+            self.replace_broken(parts);
         }
         let slot = parts.slot;
         let node = target.node;
@@ -308,7 +312,7 @@ impl<'a> Round<'a> {
         // Move only with `start_first`. With `stop_first` the slot would be empty for a moment, and
         // could be refilled with a version that no operator has chosen.
         let leaver = parts.leaver().filter(|_| self.policy.order == Order::StartFirst);
-        let Some(leaver) = leaver else { return self.replace_ended(parts) };
+        let Some(leaver) = leaver else { return self.replace_broken(parts) };
         let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
             if self.relocating < self.policy.parallel.max(1) {
                 self.relocating += 1;
@@ -333,14 +337,22 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Stop the ended replicas of the former version while the rollout is paused or held, so that
-    /// [`Self::fill_empty`] starts that version again. An example is a singleton whose worker was
-    /// without a lease.
-    fn replace_ended(&mut self, parts: &Parts<'_>) {
+    /// Stop broken replicas while the rollout is paused or held, so that [`Self::fill_empty`] starts
+    /// the former version. This applies to an ended replica of that version, such as a singleton
+    /// whose worker was without a lease. In a rollback, it also applies to a replica of another
+    /// version that has ended or keeps exiting.
+    fn replace_broken(&mut self, parts: &Parts<'_>) {
         let slot = parts.slot;
-        for old in &parts.others {
-            let is_former = Some(old.version) == self.rollout.from;
-            if !(is_former && old.stage == Stage::Failed && old.node_ready) {
+        for old in parts.target.iter().chain(&parts.others) {
+            let has_ended = old.stage == Stage::Failed;
+            let keeps_exiting =
+                old.serving() == Serving::No && old.exits.is_some_and(|exits| exits.is_loop());
+            let is_broken = if Some(old.version) == self.rollout.from {
+                has_ended
+            } else {
+                self.rollout.goes_back && (has_ended || keeps_exiting)
+            };
+            if !(is_broken && old.node_ready) {
                 continue;
             }
             let deadline = old.placed.plus(REPLACED_AFTER_MS);
@@ -352,14 +364,12 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// If a slot may serve with two outdated versions and neither replica is known to be steady,
+    /// If a slot may serve with two outdated replicas and neither is known to be steady,
     /// return since when and where the steadier one has been healthy. That replica may be about to
     /// exit, so the slot keeps both until one is steady or fails.
     fn undecided_trial(&self, parts: &Parts<'_>) -> Option<(MonoMs, NodeId)> {
         let [first, second] = parts.others[..] else { return None };
-        let is_contested = parts.target.is_none()
-            && !self.stops.policy.is_exclusive
-            && first.version != second.version;
+        let is_contested = parts.target.is_none() && !self.stops.policy.is_exclusive;
         let trial = |replica: &ReplicaView| match replica.stage {
             Stage::Healthy { since } if replica.serves() && !self.is_steady(replica) => {
                 Some((since, replica.node))

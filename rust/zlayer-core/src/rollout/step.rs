@@ -62,8 +62,8 @@ impl Rollout {
             self.give_up(if failed.is_stuck { OnFailure::Hold } else { policy.on_failure }, slots);
             self.memory.phase_since.get_or_insert(now);
         }
-        self.memory.is_rollback_checked =
-            self.goes_back && self.replaces_serving(slots, Serving::Unknown);
+        self.memory.is_rollback_checked = self.goes_back
+            && (self.replaces_serving(slots, Serving::Unknown) || self.moves_serving(slots));
         let (step, is_complete) =
             Round::new(self, now, policy, slots, &failed.fences, stops, step).run(room_for);
         self.finish_phase(is_complete);
@@ -85,7 +85,8 @@ impl Rollout {
         now: MonoMs,
         policy: &UpdatePolicy,
     ) -> Vec<Wait> {
-        let can_fail = self.phase == Phase::Rolling && self.from.is_some() && stops.slots_down == 0;
+        let are_all_up = stops.slots_down == 0 && stops.doubtful.is_empty();
+        let can_fail = self.phase == Phase::Rolling && self.from.is_some() && are_all_up;
         let is_blocked =
             |wait_for: &WaitFor| can_fail && matches!(wait_for, WaitFor::OtherReplicas { .. });
         let held_since = self.memory.held_since.unwrap_or(now);
@@ -280,6 +281,16 @@ impl Rollout {
         self.phase == Phase::RollingBack && self.has_interrupted_slots()
             || replicas
                 .any(|replica| replica.version != self.target() && replica.serving() >= at_least)
+    }
+
+    /// Whether a replica that may serve has to give way to another one, whatever their versions: it
+    /// leaves its node, shares its slot, or was already stopped for a move.
+    fn moves_serving(&self, slots: &[SlotView]) -> bool {
+        let has_move = |view: &SlotView| {
+            let mut serving = view.replicas.iter().filter(|other| other.serving() != Serving::No);
+            serving.next().is_some_and(|first| first.leaves || serving.next().is_some())
+        };
+        self.has_interrupted_slots() || slots.iter().any(has_move)
     }
 
     fn give_up(&mut self, on_failure: OnFailure, slots: &[SlotView]) {

@@ -140,6 +140,9 @@ pub struct Stops {
     pub untested: SortedSet<NodeId>,
     /// Slots that count against `update.parallel`.
     pub slots_down: u32,
+    /// Slots that serve only with replicas that may be about to exit. They count against
+    /// `update.parallel` for the stops in all steady slots.
+    pub(super) doubtful: SortedSet<u32>,
     /// Whether a slot that remains after a scale-down serves, and will keep serving once the
     /// surplus slots are gone.
     pub remaining_stay_up: bool,
@@ -176,6 +179,7 @@ impl Stops {
             withdrawing: SortedSet::new(),
             untested: SortedSet::new(),
             slots_down: 0,
+            doubtful: SortedSet::new(),
             remaining_stay_up: false,
             has_new_target: false,
             granted: SortedMap::new(),
@@ -229,7 +233,8 @@ impl Stops {
                 _ => self.check_handover(member, slot..=slot),
             };
         }
-        let has_budget = self.slots_down < self.policy.parallel;
+        let doubtful = if self.doubtful.contains(&slot) { 0 } else { self.doubtful.len() as u32 };
+        let has_budget = self.slots_down + doubtful < self.policy.parallel;
         match reason {
             StopReason::Ordered | StopReason::Duplicate => Ok(()),
             StopReason::Pinned => require(replica.eviction != Eviction::Waits, HeldStop::NoPlace),
@@ -363,7 +368,10 @@ impl Stops {
         self.withdrawing.remove(&replica.fence);
         self.granted.insert(replica.fence, reason);
         let is_paced = matches!(reason, StopReason::BeforeSuccessor | StopReason::NodeUnsuited);
-        self.slots_down += u32::from(is_paced && replica.serves());
+        if is_paced && replica.serves() {
+            self.slots_down += 1;
+            self.doubtful.remove(&slot);
+        }
         Ok(())
     }
 

@@ -117,6 +117,11 @@ impl Fleet {
         }
     }
 
+    /// Whether a node's worker is stalled.
+    pub(crate) fn is_stalled(&self, id: NodeId) -> bool {
+        self.stalled.contains(&id)
+    }
+
     /// Exclude the stalled nodes from a search, even if no other node suits.
     pub(crate) fn exclude_stalled(&self, avoid: &mut SortedMap<NodeId, Avoid>) {
         avoid.extend(self.stalled.iter().map(|id| (*id, Avoid { failures: 0, retry_in_ms: 1 })));

@@ -17,10 +17,12 @@ use super::slots::Plan;
 
 /// Finds nodes for the replicas that one change starts.
 pub(super) struct Places<'a> {
-    pub(super) plan: &'a Plan<'a>,
-    pub(super) fleet: &'a mut Fleet,
-    pub(super) stops: &'a mut Stops,
-    pub(super) change: &'a mut Change,
+    plan: &'a Plan<'a>,
+    fleet: &'a mut Fleet,
+    stops: &'a mut Stops,
+    change: &'a mut Change,
+    /// Nodes of the replicas that this change forgets. Their resources are free once it is committed.
+    freed_nodes: SortedSet<NodeId>,
 }
 
 /// A slot that needs a node for its next replica.
@@ -32,6 +34,17 @@ struct Unplaced<'a> {
 }
 
 impl<'a> Places<'a> {
+    pub(super) fn new(
+        plan: &'a Plan<'a>,
+        fleet: &'a mut Fleet,
+        stops: &'a mut Stops,
+        change: &'a mut Change,
+    ) -> Self {
+        let forgotten = plan.service.replicas_among(&change.give_up);
+        let freed_nodes = forgotten.map(|(_, replica)| replica.grant.node).collect();
+        Self { plan, fleet, stops, change, freed_nodes }
+    }
+
     /// Find places for new replicas of one version.
     pub(super) fn find(&mut self, version: u64, slots: &[u32]) {
         let service = self.plan.service;
@@ -50,7 +63,10 @@ impl<'a> Places<'a> {
             Departures::find(self.plan, self.change, &slots);
         let demand = self.plan.view.demand(service, spec);
         let mut candidates = Vec::new();
-        let avoid = self.avoided(version);
+        let mut avoid = self.avoided(version);
+        if self.retries_on_failed_node(&demand, &avoid, &predecessors, &outgoing) {
+            avoid.retain(|_, avoid| avoid.retry_in_ms > 0 || avoid.failures == 0);
+        }
         for slot in self.within_quota(slots, (version, &demand), &predecessors, &outgoing) {
             let predecessor = predecessors.get(&slot).copied();
             let home = self.home_node(slot, version);
@@ -213,6 +229,31 @@ impl<'a> Places<'a> {
         avoid
     }
 
+    /// Whether the target version is tried again where it has failed. That is so if it serves
+    /// nowhere, no node is to blame, and any other node has room only once a replica is stopped.
+    fn retries_on_failed_node(
+        &mut self,
+        demand: &Demand,
+        avoid: &SortedMap<NodeId, Avoid>,
+        predecessors: &SortedMap<u32, &ReplicaRecord>,
+        outgoing: &SortedMap<u32, Vec<Outgoing<'_>>>,
+    ) -> bool {
+        let service = self.plan.service;
+        let rollout = &self.change.rollout;
+        if avoid.is_empty() || predecessors.is_empty() || rollout.blames_a_node() {
+            return false;
+        }
+        let is_proof = |(_, replica): (u32, &ReplicaRecord)| {
+            replica.version == rollout.target() && self.plan.replica(replica, self.fleet).serves()
+        };
+        if service.replicas().any(is_proof) {
+            return false;
+        }
+        let closed = avoid.keys().map(|node| (*node, Avoid::FOR_THE_RUN)).collect();
+        let outgoing: Vec<Outgoing<'_>> = outgoing.values().flatten().copied().collect();
+        self.fleet.room_after(service.id, demand, 1, &closed, &outgoing) == 0
+    }
+
     /// Whether a slot should wait for the next decision, in which its node has capacity again: its
     /// replica there has exited, and this change frees the resources. Starting on another node
     /// instead would gain nothing.
@@ -348,6 +389,10 @@ impl<'a> Places<'a> {
         let Some(replica) = candidate.predecessor else { return };
         let slot = candidate.slot;
         let replica = self.plan.replica(replica, self.fleet);
+        // The next decision may find room without this stop.
+        if replica.serves() && self.freed_nodes.contains(&replica.node) {
+            return;
+        }
         // The caller has found the place that this stop frees.
         let room = || Room::SameNode;
         match self.stops.request_with_room(slot, &replica, StopReason::BeforeSuccessor, room) {
@@ -393,8 +438,9 @@ impl<'a> Places<'a> {
                     || service.rollout.is_updating() && service.rollout.from.is_some()
             }
         };
-        let home = || self.change.rollout.home(slot, version).or_else(|| service.last_node(slot));
-        is_wanted.then(home).flatten()
+        let rollout = &self.change.rollout;
+        let first_node = rollout.home(slot).filter(|_| version != rollout.to);
+        is_wanted.then(|| first_node.or_else(|| service.last_node(slot))).flatten()
     }
 }
 

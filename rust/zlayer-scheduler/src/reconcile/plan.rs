@@ -2,7 +2,7 @@
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Order, Phase, SlotView, Step, StopReason, Stops, UpdatePolicy};
+use zlayer_core::rollout::{Order, Phase, SlotView, Step, Stops, UpdatePolicy};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
 
@@ -62,6 +62,7 @@ fn decide(
         return change;
     }
     change.give_up = plan.stopped();
+    plan.remember_homes(fleet, &mut change.rollout);
     let due = plan.due_for_replacement();
 
     let mut slots = plan.slots(fleet, &mut change);
@@ -141,7 +142,7 @@ fn advance(
 
     let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));
     stops.remaining_stay_up = plan.remaining_slots_stay_up(&slots, policy.order);
-    plan.retire(&mut surplus, stops, |_, _| Some(StopReason::Surplus));
+    plan.retire_surplus(&mut surplus, stops);
     plan.record_stops(stops, change);
 
     let mut unsuited = Vec::new();
@@ -179,7 +180,7 @@ fn advance(
     // freed is meant for its replacement.
     let target = wanted.remove_entry(&change.rollout.target());
     for (version, slots) in target.into_iter().chain(wanted) {
-        Places { plan, fleet, stops, change }.find(version, &slots);
+        Places::new(plan, fleet, stops, change).find(version, &slots);
         plan.record_stops(stops, change);
     }
 

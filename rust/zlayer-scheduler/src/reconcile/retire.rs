@@ -40,8 +40,13 @@ impl Plan<'_> {
         let had_more = service.rollout.forbids_gap
             || view.replicas_before > parallel
             || has_more_slots && !service.rollout.goes_back;
-        let forbids_gap =
-            (replicas > parallel || had_more && self.changes_version()) && !spec.singleton;
+        // Once no other version runs, the remaining stops are moves.
+        let has_outdated = || {
+            let target = service.rollout.target();
+            service.replicas().any(|(_, replica)| !replica.stopping && replica.version != target)
+        };
+        let forbids_gap = !spec.singleton
+            && (replicas > parallel || had_more && self.changes_version() && has_outdated());
         StopPolicy { replicas, forbids_gap, parallel, is_exclusive: self.is_exclusive() }
     }
 
@@ -128,15 +133,9 @@ impl Plan<'_> {
     /// may stop together. A replica that has a new version or has just restarted counts only after
     /// `update.healthy_for`. A singleton has a gap in any case.
     pub(super) fn remaining_slots_stay_up(&self, remaining: &[SlotView], order: Order) -> bool {
-        let rollout = &self.service.rollout;
         let target = self.service.rollout.target();
-        let is_on_trial =
-            rollout.is_updating() && rollout.from.is_some() && rollout.checks_target();
         let is_reliable = |replica: &&ReplicaView| {
-            let is_new = matches!(replica.stage, Stage::Healthy { since }
-                if self.now.since(since) < self.spec.update.healthy_for_ms);
-            let is_unproven = is_on_trial && replica.version == target || replica.exits.is_some();
-            replica.serves() && !replica.is_shutting_down() && !(is_unproven && is_new)
+            replica.serves() && !replica.is_shutting_down() && !self.is_untried(replica)
         };
         let stops_first = |replica: &ReplicaView| {
             order == Order::StopFirst
@@ -146,6 +145,34 @@ impl Plan<'_> {
         let reliable = remaining.iter().filter_map(|slot| slot.replicas.iter().find(is_reliable));
         let parallel = self.spec.update.parallel.max(1);
         (1..).zip(reliable).any(|(count, replica)| count > parallel || !stops_first(replica))
+    }
+
+    /// Whether a replica has a new version or has restarted, and has been healthy for less than
+    /// `update.healthy_for` since.
+    fn is_untried(&self, replica: &ReplicaView) -> bool {
+        let rollout = &self.service.rollout;
+        let is_on_trial = self.changes_version()
+            && rollout.from.is_some_and(|from| {
+                replica.version != from || rollout.goes_back && rollout.checks_target()
+            });
+        let is_new = matches!(replica.stage, Stage::Healthy { since }
+            if self.now.since(since) < self.spec.update.healthy_for_ms);
+        is_new && (is_on_trial || replica.exits.is_some())
+    }
+
+    /// Stop the replicas of the `surplus` slots, unless they have to serve in place of the remaining
+    /// slots. An untried replica may be about to exit, so it is the first of its slot to go, and a
+    /// slot that serves only with such a replica counts as down.
+    pub(super) fn retire_surplus(&self, surplus: &mut [SlotView], stops: &mut Stops) {
+        for slot in surplus.iter_mut() {
+            slot.replicas.sort_by_key(|replica| !self.is_untried(replica));
+        }
+        self.retire(surplus, stops, |_, _| Some(StopReason::Surplus));
+        let only_seems_to_serve = |slot: &&SlotView| {
+            let mut serving = slot.replicas.iter().filter(|replica| replica.serves()).peekable();
+            serving.peek().is_some() && serving.all(|replica| self.is_untried(replica))
+        };
+        stops.slots_down += surplus.iter().filter(only_seems_to_serve).count() as u32;
     }
 
     /// Stop a `per_node` service on the nodes that no longer match it, once its version runs on the

@@ -7,11 +7,11 @@
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{NetworkMember, Phase, Room, SlotView, Stage};
-use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
+use zlayer_core::rollout::{NetworkMember, Phase, Rollout, Room, SlotView, Stage};
+use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, SlotRecord, StopCause};
 use zlayer_core::usage::Holder;
 
-use crate::placement::{Availability, Departure, Fleet, Outgoing};
+use crate::placement::{Availability, Avoid, Departure, Fleet, Outgoing};
 
 use super::neighbours::network_member;
 use super::places::bound_node;
@@ -67,7 +67,10 @@ impl Plan<'_> {
             let obstacle = old.and_then(|old| {
                 let home = (!self.leaves(old)).then_some(node);
                 let old = NetworkMember { version, ..network_member((slot, old)) };
-                self.check_tunnels(old, avoid, |avoid| {
+                // A replica that is moved gains nothing from a restart on its own node.
+                let mut avoid = avoid.clone();
+                avoid.extend(home.is_none().then_some((node, Avoid::FOR_THE_RUN)));
+                self.check_tunnels(old, &avoid, |avoid| {
                     bound_to
                         .or_else(|| fleet.choice_after(service.id, &demand, avoid, &freed, home))
                 })
@@ -125,24 +128,55 @@ impl Plan<'_> {
         };
         let on_cordoned = service.former.iter().filter(is_only_cordoned);
         let former = self.returning().chain(on_cordoned).find(|former| former.slot == slot)?;
-        // A rollback also finds the node that the slot left to try the new version elsewhere.
-        let first_node = service.rollout.home(slot, service.rollout.target());
+        // The slot may also return to the node that it left to try a new version elsewhere.
+        let first_node = service.rollout.home(slot);
         let node = bound_node(service, slot, spec, fleet, view)
             .or(first_node.filter(|node| self.accepts_return(*node, fleet)))
             .unwrap_or(former.node);
         self.accepts_return(node, fleet).then_some(node)
     }
 
+    /// Remember the node that a slot has left for a new version, if the slot has failed there or the
+    /// node is cordoned. The service's record loses that node when the new replica is forgotten.
+    pub(super) fn remember_homes(&self, fleet: &Fleet, rollout: &mut Rollout) {
+        let Some(from) = rollout.from.filter(|_| rollout.is_updating()) else { return };
+        let is_cordoned = |node| fleet.availability(node) == Some(Availability::Cordoned);
+        for (slot, record) in &self.service.slots {
+            if let [old, _] = &record.replicas[..]
+                && is_cordoned(old.grant.node)
+            {
+                rollout.record_home(*slot, old.grant.node);
+            }
+        }
+        for former in self.interrupted() {
+            let is_on_trial = self.service.slots.get(&former.slot).is_some_and(|record| {
+                record.replicas.iter().all(|replica| replica.version != from)
+            });
+            if is_on_trial
+                && (former.stop_cause == Some(StopCause::Failed) || is_cordoned(former.node))
+            {
+                rollout.record_home(former.slot, former.node);
+            }
+        }
+    }
+
     /// Whether an update has restarted this replica's slot on a draining node, and the replica has
     /// not yet been healthy for long enough. The replica must not move before then, because the
-    /// drain would stop an unhealthy replica and leave the slot down.
+    /// drain would stop an unhealthy replica and leave the slot down. The same applies to an
+    /// unhealthy replica of a version that was rolled back or superseded.
     pub(super) fn is_restarting(&self, replica: &ReplicaRecord) -> bool {
         let Plan { service, spec, view, now, .. } = *self;
         let node = replica.grant.node;
         let follows = |former: &FormerReplica| {
             let slot = service.slots.get(&former.slot);
-            slot.is_some_and(|slot| slot.replicas.iter().eq([replica]))
+            slot.is_some_and(|slot| slot.replicas.first() == Some(replica))
                 && former.fence < replica.fence
+        };
+        let follows_stopping = |slot: &SlotRecord| match &slot.replicas[..] {
+            [old, new] => {
+                new.fence == replica.fence && self.is_interruption(old.stop_cause, old.version)
+            }
+            _ => false,
         };
         let is_settled = match view.replicas.get(&replica.fence).map(|observed| observed.stage) {
             Some(Stage::Healthy { since }) => {
@@ -153,13 +187,17 @@ impl Plan<'_> {
             _ => false,
         };
         let rollout = &service.rollout;
+        let is_abandoned =
+            replica.version != rollout.target() && Some(replica.version) != rollout.from;
         // A rollback that is held (has failed, and waits for a fix) still fills its empty slots.
         let is_rollback_held = rollout.goes_back && matches!(rollout.phase, Phase::Held(_));
         (rollout.is_updating() || is_rollback_held)
             && rollout.from.is_some()
             && !is_settled
             && self.blocks_drain(node)
-            && self.returning().any(follows)
+            && (is_abandoned
+                || self.returning().any(follows)
+                || service.slots.values().any(follows_stopping))
     }
 
     /// Let replicas stay on their draining nodes while they start again, for example after a power cut, if they have no other
@@ -201,8 +239,13 @@ impl Plan<'_> {
     /// Return the former replicas that the cluster itself stopped to change their version or a
     /// secret, to restart them, or to copy a volume.
     pub(super) fn interrupted(&self) -> impl Iterator<Item = &FormerReplica> {
+        let former = self.service.former.iter();
+        former.filter(|former| self.is_interruption(former.stop_cause, former.version))
+    }
+
+    fn is_interruption(&self, cause: Option<StopCause>, version: u64) -> bool {
         let rollout = &self.service.rollout;
-        self.service.former.iter().filter(|former| match former.stop_cause {
+        match cause {
             Some(
                 StopCause::Update
                 | StopCause::Rollback
@@ -212,9 +255,9 @@ impl Plan<'_> {
             ) => true,
             Some(StopCause::Failed) => {
                 !matches!(rollout.phase, Phase::Done | Phase::RolledBack)
-                    || former.version != rollout.target()
+                    || version != rollout.target()
             }
             _ => false,
-        })
+        }
     }
 }

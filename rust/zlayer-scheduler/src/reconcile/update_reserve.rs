@@ -3,7 +3,8 @@
 //! From the moment a replica stops for its successor, the slot holds the successor's resources.
 //! Until the update has succeeded or has been rolled back, the slot also holds the resources of the
 //! version that it may return to. If both are on one node, it holds the larger of the two. No job
-//! or other service can take that capacity, or the project's quota for it.
+//! or other service can take that capacity, or the project's quota for it. A slot that is
+//! down keeps its capacity on a node that is away, since it may find no other place.
 //!
 //! Reservations follow from the service's record, so they need no log entries, and a new leader
 //! computes the same ones. They are lifted while the service itself is decided on.
@@ -12,7 +13,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_DEVICE};
 use zlayer_core::rollout::{Phase, Rollout};
-use zlayer_core::service::{Intent, Kind, ServiceRecord, Spec, StopCause};
+use zlayer_core::service::{FormerReplica, Intent, Kind, ServiceRecord, Spec, StopCause};
 
 use crate::placement::{Availability, Fleet};
 
@@ -28,8 +29,16 @@ struct SlotUse<'a> {
     grants: Vec<(u64, &'a Allocation)>,
     /// Versions of the replicas that are not stopping.
     running: Vec<u64>,
-    /// The node and the stop cause of the replica that stopped last.
-    stopped: Option<(NodeId, Option<StopCause>)>,
+    /// The replica that stopped last.
+    stopped: Option<Stopped>,
+}
+
+/// A replica that is stopping or has been forgotten.
+#[derive(Clone, Copy)]
+struct Stopped {
+    node: NodeId,
+    version: u64,
+    cause: Option<StopCause>,
 }
 
 /// Free all capacity and quota that a service has reserved.
@@ -63,15 +72,20 @@ pub(crate) fn reserve(
     // For each version, the number of slots that need capacity on a node other than their own.
     let mut homeless: SortedMap<u64, u32> = SortedMap::new();
     for (slot, slot_use) in changing_slots(service, rollout, change) {
+        let keeps_place = |stopped: Stopped| {
+            has_successor(stopped.cause)
+                || stopped.version != rollout.target()
+                || is_away(stopped.node, fleet)
+        };
         let awaits_successor = slot_use.running.is_empty()
-            && (fallback.is_some()
-                || has_volumes
-                || slot_use.stopped.is_some_and(|(_, cause)| has_successor(cause)));
+            && (fallback.is_some() || has_volumes || slot_use.stopped.is_some_and(keeps_place));
         let successor = awaits_successor.then(|| rollout.target());
+        // A slot that was away during an update or a rollback has yet to get the target version.
         let fallback = fallback
+            .or((!slot_use.running.is_empty()).then(|| rollout.target()))
             .filter(|version| !slot_use.running.contains(version) && Some(*version) != successor);
         let newest_node = slot_use.grants.last().map(|(_, grant)| grant.node);
-        let Some(last_node) = newest_node.or(slot_use.stopped.map(|(node, _)| node)) else {
+        let Some(last_node) = newest_node.or(slot_use.stopped.map(|stopped| stopped.node)) else {
             continue;
         };
         let mut reserved: Vec<(NodeId, Demand)> = Vec::new();
@@ -101,7 +115,8 @@ pub(crate) fn reserve(
                 continue;
             }
             // The slot may find no other place before its node is back.
-            if matches!(slot_use.stopped, Some((_, Some(StopCause::WorkerShutdown)))) {
+            let cause = slot_use.stopped.and_then(|stopped| stopped.cause);
+            if is_away(node, fleet) || cause == Some(StopCause::WorkerShutdown) {
                 fleet.reserve(service.id, excess, node);
             }
             if bound_to.is_none() {
@@ -124,8 +139,8 @@ pub(crate) fn reserve(
     }
 }
 
-/// Return the wanted slots whose replica has stopped or is stopping. If the rollout has a fallback
-/// version, also return the wanted slots that run a different version.
+/// Return the wanted slots whose replica has stopped or is stopping, or runs another version than
+/// the one that the rollout may end with: its fallback, or else its target.
 fn changing_slots<'a>(
     service: &'a ServiceRecord,
     rollout: &Rollout,
@@ -133,15 +148,16 @@ fn changing_slots<'a>(
 ) -> SortedMap<u32, SlotUse<'a>> {
     let mut slots: SortedMap<u32, SlotUse<'a>> = SortedMap::new();
     for former in service.former.iter().filter(|former| !service.slots.contains_key(&former.slot)) {
-        slots.entry(former.slot).or_default().stopped = Some((former.node, former.stop_cause));
+        let FormerReplica { slot, node, version, stop_cause: cause, .. } = *former;
+        slots.entry(slot).or_default().stopped = Some(Stopped { node, version, cause });
     }
-    let fallback = rollout.fallback();
+    let safe_version = rollout.fallback().unwrap_or(rollout.target());
     let new_cause = |fence| change.and_then(|change| change.causes.get(&fence).copied());
     for (slot, record) in &service.slots {
         let is_steady = record.replicas.iter().all(|replica| {
             !replica.stopping
                 && new_cause(replica.fence).is_none()
-                && fallback.is_none_or(|version| version == replica.version)
+                && replica.version == safe_version
         });
         if is_steady {
             continue;
@@ -152,7 +168,11 @@ fn changing_slots<'a>(
             match new_cause(replica.fence) {
                 None if !replica.stopping => slot_use.running.push(replica.version),
                 cause => {
-                    slot_use.stopped = Some((replica.grant.node, cause.or(replica.stop_cause)));
+                    slot_use.stopped = Some(Stopped {
+                        node: replica.grant.node,
+                        version: replica.version,
+                        cause: cause.or(replica.stop_cause),
+                    });
                 }
             }
         }
@@ -167,6 +187,10 @@ fn changing_slots<'a>(
         slots.retain(|slot, _| *slot < service.wanted);
     }
     slots
+}
+
+fn is_away(node: NodeId, fleet: &Fleet) -> bool {
+    matches!(fleet.availability(node), Some(Availability::NotReady(_)))
 }
 
 /// Whether a replica that stopped for this cause is followed by another one as soon as possible.

@@ -46,8 +46,11 @@ pub(super) fn set_aside_vacant(
         empty.retain(|slot| !vacant.contains(slot));
         // Capacity that ending replicas free goes first to the slots that have no other replica.
         let Departures { outgoing, .. } = Departures::find(plan, change, &[]);
+        // A slot whose replica is on a stalled node, or that waits for its node, takes no capacity.
         let is_ending = |(slot, held): (&u32, &Vec<Outgoing<'_>>)| {
             *slot < service.wanted
+                && !waits(slot)
+                && !held.iter().any(|leaving| fleet.is_stalled(leaving.grant.node))
                 && service.slots.get(slot).is_some_and(|record| record.replicas.len() == held.len())
                 && held.iter().all(|leaving| leaving.departure == Departure::Soon)
         };

@@ -344,11 +344,10 @@ impl FleetState {
         } else {
             self.view.not_ready.remove(&id);
             self.written_off.remove(&id);
-            // The worker may have reported before the log recorded its return.
-            if self.view.lost.remove(&id).is_some()
-                && let Some((since, _)) = self.awaited.get_mut(&id)
-            {
-                *since = now;
+            if self.view.lost.remove(&id).is_some() {
+                self.restart_deadlines(state, id, now);
+                // The worker may have reported before the log recorded its return.
+                self.awaited.entry(id).and_modify(|(since, _)| *since = now);
             }
         }
         record.liveness == Liveness::Ready && !drains

@@ -21,6 +21,8 @@ use super::obstacles::Wanted;
 /// level 7, this wait is the only protection.
 const RESTORED_MS: u64 = 15_000;
 
+const NO_TARGET: &str = "there is no other node that can take a volume";
+
 impl FleetState {
     /// Return the copies of a service's volumes that are on workers' disks, but belong to no volume
     /// record.
@@ -243,21 +245,42 @@ impl FleetState {
             return Err("a slot of a per_node service belongs to its node".to_owned());
         }
         let source = self.view.volumes.of_slot(&service.name, slot).map(|record| record.node);
+        let is_eligible = |node: NodeId| {
+            to.map_or(Some(node) != source && !self.disks.is_older(node), |to| node == to)
+        };
+        let mut nodes = self.nodes_for_move(service, spec, to.is_some(), is_eligible)?;
+        // The volume ties the slot to its new node, also if the update is rolled back.
+        if let Some(Ok(fallback)) = service.rollout.fallback().map(|version| service.spec(version))
+        {
+            let is_eligible = |node| nodes.contains(&node);
+            nodes = (self.nodes_for_move(service, fallback, to.is_some(), is_eligible))
+                .map_err(|reason| format!("a rollback of the update would not fit: {reason}"))?;
+        }
+        let node = nodes.into_iter().min_by_key(|node| self.disks.count_on(*node));
+        node.ok_or_else(|| NO_TARGET.to_owned())
+    }
+
+    /// Return the eligible nodes on which a version could run after a move; there is at least one.
+    /// `is_named` says whether the operator has named the node.
+    fn nodes_for_move(
+        &self,
+        service: &ServiceRecord,
+        spec: &Spec,
+        is_named: bool,
+        is_eligible: impl Fn(NodeId) -> bool,
+    ) -> Result<SortedSet<NodeId>, String> {
         let avoid = SortedMap::new();
         let mut misses = self.fleet.misses(service.id, &spec.demand(), None, &avoid);
-        misses.retain(|miss| {
-            to.map_or(Some(miss.node) != source && !self.disks.is_older(miss.node), |to| {
-                miss.node == to
-            })
-        });
+        misses.retain(|miss| is_eligible(miss.node));
         // The replica that moves still counts for its zone.
         let fits = |reason: &PlacementReason| {
             *reason == PlacementReason::NotChosen
-                || to.is_some() && reason.kind() == ReasonKind::MaxPerZone
+                || is_named && reason.kind() == ReasonKind::MaxPerZone
         };
-        let candidates = misses.iter().filter(|miss| fits(&miss.reason)).map(|miss| miss.node);
-        if let Some(node) = candidates.min_by_key(|node| self.disks.count_on(*node)) {
-            return Ok(node);
+        let nodes: SortedSet<NodeId> =
+            misses.iter().filter(|miss| fits(&miss.reason)).map(|miss| miss.node).collect();
+        if !nodes.is_empty() {
+            return Ok(nodes);
         }
         let wanted = Wanted { service, spec, slots: &[], run: None, avoid: &avoid };
         let nearest = misses.into_iter().min_by_key(Miss::distance);
@@ -265,7 +288,7 @@ impl FleetState {
             Some(obstacle) => {
                 format!("node {}: {}", self.names.display_name(obstacle.miss.node), obstacle.text)
             }
-            None => "there is no other node that can take a volume".to_owned(),
+            None => NO_TARGET.to_owned(),
         })
     }
 }

@@ -342,3 +342,103 @@ fn a_cordoned_node_takes_back_a_slot_that_has_no_other_place() {
 fn a_rollback_is_checked_while_the_current_replica_is_out_of_contact() {
     assert_holds("start-first/1on2", "migrating,wait,wait,wait,cut:a,rollback,wait");
 }
+
+#[test]
+fn a_move_is_checked_during_and_after_a_rollback() {
+    assert_holds("start-first/1on2", "migrating,wait,rollback,wait,drain:a");
+    assert_holds("start-first/2on2", "migrating,drain:b,wait,rollback");
+    assert_holds("network/2on2", "cut:b,wait,wait,wait,migrating,wait,off:a");
+}
+
+#[test]
+fn a_version_that_has_only_failed_is_not_tried_in_the_place_of_a_serving_replica() {
+    assert_holds("max-per-node/1on2", "crashing,restart:a,new-leader");
+    let held = format!("migrating,wait,wait,rollback,{}", "wait,".repeat(6));
+    assert_holds("max-per-node/1on2", &format!("{held}resume"));
+}
+
+#[test]
+fn a_volume_moves_only_to_a_node_with_room_for_a_rollback() {
+    let trace = assert_holds("crowded-volume/1on2", "small-crashing,move-to:b,job");
+    assert!(!trace.contains("Switch"), "{trace}");
+}
+
+#[test]
+fn a_slot_that_is_down_keeps_its_capacity_on_a_lost_node() {
+    assert_holds("crowded-stop-first/1on1", "secret,second-service,off:a");
+    assert_holds("crowded-stop-first/1on1", "slow,second-service,wait,wait,wait,off:a");
+    assert_holds("crowded-volume/2on2", "small,second-service,wait,wait,off:a");
+}
+
+#[test]
+fn a_drain_keeps_the_starting_replicas_of_a_slot_that_an_update_has_emptied() {
+    assert_holds("crowded/1on1", "secret,small,drain:a");
+    assert_holds("crowded/1on1", "secret,wait,small,drain:a");
+    assert_holds("crowded/2on2", "flaky,wait,wait,small-crashing,wait,drain:a");
+}
+
+#[test]
+fn a_held_rollback_replaces_a_crashing_replica_of_the_failed_version() {
+    assert_holds("parallel/2on2", "crashing,unhealthy:a,wait,cut-all");
+}
+
+#[test]
+fn a_replica_gets_its_full_time_to_start_when_its_lost_node_returns() {
+    let trace = assert_holds("start-first/1on1", "good,off:a");
+    assert!(!trace.contains("(Failed)"), "{trace}");
+}
+
+#[test]
+fn no_stop_relies_on_an_untried_replica_during_a_scale_down() {
+    assert_holds("stop-first/2on2", "flaky,drain:b,wait,wait,scale:1");
+    for request in ["scale:1", "good-single"] {
+        assert_holds("start-first/2on2", &format!("flaky,cut:a,wait,wait,{request}"));
+    }
+}
+
+#[test]
+fn a_slot_with_an_untried_replica_counts_against_parallel() {
+    assert_holds("max-per-node/2on2", "flaky,drain:a,wait,wait,wait,reopen");
+    assert_holds("max-per-node/2on2", "flaky,wait,drain:a,wait,wait,good");
+    let second_try = format!("flaky,{}", "wait,".repeat(8));
+    assert_holds("stop-first/2on2", &format!("{second_try}cordon:b,wait,rebalance"));
+}
+
+#[test]
+fn an_update_keeps_both_replicas_of_a_move_until_one_is_steady() {
+    assert_holds("port/1on2", "crash-loop:a,wait,drain:a,wait,oversized");
+}
+
+#[test]
+fn a_drain_and_a_rollback_do_not_wait_for_each_other() {
+    assert_holds("tight-stop-first/2on2", "slow,drain:a,wait,wait,wait,scale:1");
+    assert_holds("max-per-node/2on2", "crashing,wait,wait,cut:a,wait,wait,drain:b");
+}
+
+#[test]
+fn no_replica_stops_first_for_room_that_an_exited_replica_is_about_to_free() {
+    assert_holds("crowded/2on2", "small,drain:a,small");
+    assert_holds("crowded/2on2", "drain:a,small,small");
+}
+
+#[test]
+fn neither_a_rebalance_nor_a_scale_down_ignores_a_failed_tunnel_test() {
+    for request in ["rebalance", "good-single"] {
+        assert_holds("network-stop-first/2on2", &format!("secret,block:a,wait,wait,{request}"));
+    }
+}
+
+#[test]
+fn a_stalled_node_does_not_keep_another_slot_down() {
+    assert_holds("crowded-volume/2on2", "secret,stall:b,wait,wait,wait,wait,export");
+}
+
+#[test]
+fn a_slot_returns_to_the_cordoned_node_that_it_left_for_a_failed_version() {
+    assert_holds("crowded/2on2", "cordon:b,crash-loop:b,small-crashing");
+    assert_holds("crowded/2on2", "secret,cordon:a,small-crashing");
+    for step in ["good-single", "new-leader"] {
+        let history = format!("small-crashing,wait,wait,wait,wait,{step},cordon:a");
+        assert_holds("crowded-stop-first/2on2", &history);
+    }
+}

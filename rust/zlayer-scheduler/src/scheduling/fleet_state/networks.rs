@@ -50,7 +50,8 @@ impl FleetState {
         if service.wanted > 1 && service.destinations.is_empty() {
             return None;
         }
-        let running = service.replicas().filter(|(_, replica)| !replica.stopping).count();
+        let replicas = service.replicas().filter(|(slot, _)| *slot < service.wanted);
+        let running = replicas.filter(|(_, replica)| !replica.stopping).count();
         let homes: SortedSet<NodeId> =
             (0..service.wanted).filter_map(|slot| service.last_node(slot)).collect();
         if running >= service.wanted as usize || homes.is_empty() {

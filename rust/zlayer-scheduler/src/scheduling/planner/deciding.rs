@@ -202,7 +202,7 @@ impl Planner {
             if is_same {
                 service.rollout = rollout.clone();
             } else {
-                service.rollout.record_reversal(rollout);
+                service.rollout.take_over_from(rollout);
             }
             if rollout.target() != service.rollout.target() {
                 memory.failures = Failures::default();
