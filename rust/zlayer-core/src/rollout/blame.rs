@@ -183,6 +183,8 @@ impl Rollout {
         let (last, moves) = self.memory.moves.entry(slot).or_insert((node, 0));
         *last = node;
         *moves = moves.saturating_add(1);
-        self.record_home(slot, node);
+        if self.is_updating() {
+            self.record_home(slot, node);
+        }
     }
 }

@@ -83,8 +83,8 @@ pub(super) struct Memory {
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
     pub(super) moves: SortedMap<u32, (NodeId, u32)>,
-    /// The original node of each slot that has left it after a failure or a cordon, to try a new
-    /// version. A rollback returns the slot there.
+    /// The original node of each slot that has left it after a failure or a cordon. A rollback
+    /// returns the slot there.
     pub(super) homes: SortedMap<u32, NodeId>,
 }
 
@@ -298,16 +298,19 @@ impl Rollout {
         self.phase == Phase::Held(HoldReason::NoFormerVersion) && self.failures > 0
     }
 
-    /// Return the node that a slot was on before it tried a new version on other nodes.
+    /// Return the node that a slot has left, and may return to.
     pub fn home(&self, slot: u32) -> Option<NodeId> {
         self.memory.homes.get(&slot).copied()
     }
 
-    /// Record the node that a slot leaves to try this update on another node.
+    /// Record the node that a slot has left, unless an earlier one is recorded.
     pub fn record_home(&mut self, slot: u32, node: NodeId) {
-        if self.is_updating() {
-            self.memory.homes.entry(slot).or_insert(node);
-        }
+        self.memory.homes.entry(slot).or_insert(node);
+    }
+
+    /// Forget the homes of the slots that `is_kept` rejects.
+    pub fn retain_homes(&mut self, is_kept: impl Fn(u32) -> bool) {
+        self.memory.homes.retain(|slot, _| is_kept(*slot));
     }
 
     /// Whether some slot's last replica has failed through no fault of the version.

@@ -121,11 +121,17 @@ impl Rollout {
         let target = self.target();
         let is_first = self.from.is_none() && self.phase == Phase::Rolling;
         let evidence = LazyCell::new(|| Evidence::gather(slots, target));
+        let has_outdated = LazyCell::new(|| {
+            let mut replicas = slots.iter().flat_map(|view| &view.replicas);
+            replicas.any(|replica| replica.version != target && replica.serves())
+        });
         for view @ SlotView { slot, replicas } in slots {
             // Outside an update, a replica that has to be replaced has failed by itself. That does
             // not count against the version, but the replica's node is avoided for a while.
-            let is_update =
-                self.is_updating() || replicas.iter().any(|other| other.version != target);
+            // Slots that were away are updated after the rollout has ended.
+            let is_update = self.is_updating()
+                || replicas.iter().any(|other| other.version != target)
+                || self.memory.interrupted.contains(slot) && *has_outdated;
             let is_awaited = is_update
                 || self.memory.interrupted.contains(slot)
                 || replicas.iter().any(|other| other.leaves || other.serves());

@@ -22,6 +22,7 @@ mod causes;
 mod change;
 mod crashes;
 mod departures;
+mod homes;
 mod job;
 mod lost;
 mod mobility;

@@ -62,7 +62,6 @@ fn decide(
         return change;
     }
     change.give_up = plan.stopped();
-    plan.remember_homes(fleet, &mut change.rollout);
     let due = plan.due_for_replacement();
 
     let mut slots = plan.slots(fleet, &mut change);
@@ -100,6 +99,7 @@ fn decide(
     let (ended, stop) = change.stop.iter().partition(needs_no_stop);
     change.stop = stop;
     change.give_up.extend::<Vec<u64>>(ended);
+    plan.remember_homes(fleet, &mut change);
     change.split_starts();
     change
 }

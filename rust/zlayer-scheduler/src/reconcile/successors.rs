@@ -7,7 +7,7 @@
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{NetworkMember, Phase, Rollout, Room, SlotView, Stage};
+use zlayer_core::rollout::{NetworkMember, Phase, Room, SlotView, Stage};
 use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, SlotRecord, StopCause};
 use zlayer_core::usage::Holder;
 
@@ -127,37 +127,14 @@ impl Plan<'_> {
             has_successor && fleet.availability(former.node) == Some(Availability::Cordoned)
         };
         let on_cordoned = service.former.iter().filter(is_only_cordoned);
-        let former = self.returning().chain(on_cordoned).find(|former| former.slot == slot)?;
-        // The slot may also return to the node that it left to try a new version elsewhere.
-        let first_node = service.rollout.home(slot);
-        let node = bound_node(service, slot, spec, fleet, view)
-            .or(first_node.filter(|node| self.accepts_return(*node, fleet)))
-            .unwrap_or(former.node);
+        let former = self.returning().chain(on_cordoned).find(|former| former.slot == slot);
+        let home = service.rollout.home(slot).filter(|home| {
+            self.accepts_return(*home, fleet)
+                && (former.is_some() || fleet.availability(*home) == Some(Availability::Cordoned))
+        });
+        let node = home.or(former.map(|former| former.node))?;
+        let node = bound_node(service, slot, spec, fleet, view).unwrap_or(node);
         self.accepts_return(node, fleet).then_some(node)
-    }
-
-    /// Remember the node that a slot has left for a new version, if the slot has failed there or the
-    /// node is cordoned. The service's record loses that node when the new replica is forgotten.
-    pub(super) fn remember_homes(&self, fleet: &Fleet, rollout: &mut Rollout) {
-        let Some(from) = rollout.from.filter(|_| rollout.is_updating()) else { return };
-        let is_cordoned = |node| fleet.availability(node) == Some(Availability::Cordoned);
-        for (slot, record) in &self.service.slots {
-            if let [old, _] = &record.replicas[..]
-                && is_cordoned(old.grant.node)
-            {
-                rollout.record_home(*slot, old.grant.node);
-            }
-        }
-        for former in self.interrupted() {
-            let is_on_trial = self.service.slots.get(&former.slot).is_some_and(|record| {
-                record.replicas.iter().all(|replica| replica.version != from)
-            });
-            if is_on_trial
-                && (former.stop_cause == Some(StopCause::Failed) || is_cordoned(former.node))
-            {
-                rollout.record_home(former.slot, former.node);
-            }
-        }
     }
 
     /// Whether an update has restarted this replica's slot on a draining node, and the replica has
@@ -243,7 +220,8 @@ impl Plan<'_> {
         former.filter(|former| self.is_interruption(former.stop_cause, former.version))
     }
 
-    fn is_interruption(&self, cause: Option<StopCause>, version: u64) -> bool {
+    /// Whether a replica of this version that stopped for this cause belongs to [`Self::interrupted`].
+    pub(super) fn is_interruption(&self, cause: Option<StopCause>, version: u64) -> bool {
         let rollout = &self.service.rollout;
         match cause {
             Some(

@@ -108,7 +108,7 @@ fn is_stranded(plan: &Plan<'_>, former: &FormerReplica) -> bool {
 /// Whether an update stopped this replica, and a copy of its volume has since delayed the successor.
 /// Its slot counts against `update.parallel` until the copy ends.
 fn awaits_copy(plan: &Plan<'_>, former: &FormerReplica) -> bool {
-    use StopCause::{Restart, Rollback, Secret, Update};
-    matches!(former.stop_cause, Some(Update | Rollback | Restart | Secret))
+    former.stop_cause != Some(StopCause::VolumeCopy)
+        && plan.is_interruption(former.stop_cause, former.version)
         && plan.view.held.contains(&former.slot)
 }

@@ -329,6 +329,7 @@ fn a_replica_that_is_out_of_contact_outlasts_an_untried_one() {
 #[test]
 fn a_slot_that_an_update_has_emptied_counts_against_parallel_until_it_serves() {
     assert_holds("volume/3on1", "secret,export,wait");
+    assert_holds("crowded-volume/3on3", "crashing,wait,wait,wait,export,crashing");
     assert_holds("parallel/3on3", "flaky,wait,wait,wait,wait,wait,wait,shut-down:a,wait,wait");
 }
 
@@ -441,4 +442,16 @@ fn a_slot_returns_to_the_cordoned_node_that_it_left_for_a_failed_version() {
         let history = format!("small-crashing,wait,wait,wait,wait,{step},cordon:a");
         assert_holds("crowded-stop-first/2on2", &history);
     }
+}
+
+#[test]
+fn a_slot_finds_its_cordoned_node_although_another_of_its_replicas_was_forgotten_later() {
+    assert_holds("max-per-node/1on2", "stall:a,drain:a,wait,wait,cordon:b,unhealthy:b");
+    assert_holds("max-per-node/1on3", "cordon:a,drain:b,shut-down:a,drain:c,cut:c");
+}
+
+#[test]
+fn a_failure_counts_while_slots_that_were_away_catch_up_with_a_rollback() {
+    let rolling = "small-crashing,wait,migrating,wait,wait,wait,wait";
+    assert_holds("crowded-volume/3on3", &format!("{rolling},cut-all,keep-serving:a"));
 }
