@@ -237,3 +237,37 @@ def test_replicas_keep_running_without_a_server_and_none_restarts_when_it_return
     running.wait_states(dict.fromkeys(WORKERS, "Ready"), within=60)
     assert {one["fence"] for one in fleet.wait_healthy(3)} == {one["fence"] for one in before}
     assert [serving(one) for one in before] == processes
+
+
+@pytest.mark.timing
+def test_an_update_survives_a_power_cut_that_outlasts_its_deadline(fleet: Fleet):
+    healthy_within = 10
+    keys = {
+        "replicas": 1,
+        "place": {"affinity": "pin"},
+        "disconnect": {"lost_after": "1h"},
+        "update": {"healthy_for": "200ms", "healthy_within": healthy_within, "max_failures": 0},
+    }
+    fleet.cluster.cli("service", "apply", "-f", str(fleet.declare(**keys)), "--wait")
+    (old,) = fleet.wait_healthy(1)
+    node = old["node_name"]
+
+    gate = fleet.cluster.root / "gate"
+    script = 'until [ -e "$0" ]; do sleep 0.1; done; exec "$@"'
+    serve = [sys.executable, "-m", "http.server", "--bind", "127.0.0.1", "${PORT_HTTP}"]
+    gated = fleet.declare(exec=["sh", "-c", script, str(gate), *serve], **keys)
+    fleet.cluster.cli("service", "apply", "-f", str(gated))
+    eventually(lambda: len(fleet.replicas()) == 2, within=PATIENCE, what="the new replica")
+
+    fleet.workers[node].kill()
+    for guard in guards(fleet.cluster.root / node):
+        guard.kill()
+    fleet.cluster.wait_states({node: "Unreachable"}, within=60)
+    time.sleep(healthy_within + 1)
+    gate.touch()
+    fleet.workers[node] = fleet.start(node)
+    fleet.cluster.wait_states({node: "Ready"}, within=60)
+
+    (new,) = fleet.wait_healthy(1)
+    assert new["version"] == old["version"] + 1
+    assert answers(new)
