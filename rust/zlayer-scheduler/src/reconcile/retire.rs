@@ -1,12 +1,15 @@
 //! Requests the stops that are not part of a rollout: those ordered by a user, of surplus slots,
 //! and on nodes that no longer match.
 
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Affinity;
 use zlayer_core::rollout::{
     Eviction, Order, Phase, ReplicaView, Serving, SlotView, Stage, StopPolicy, StopReason, Stops,
 };
 use zlayer_core::service::{Intent, Kind, Spec};
+
+use crate::placement::Fleet;
 
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
@@ -145,6 +148,22 @@ impl Plan<'_> {
         let reliable = remaining.iter().filter_map(|slot| slot.replicas.iter().find(is_reliable));
         let parallel = self.spec.update.parallel.max(1);
         (1..).zip(reliable).any(|(count, replica)| count > parallel || !stops_first(replica))
+    }
+
+    /// Whether a successor could start beside the remaining replicas once the surplus ones are gone.
+    /// Outside an update, that does not matter, and the result is true.
+    pub(super) fn has_room_without_surplus(&self, fleet: &mut Fleet) -> bool {
+        let Plan { service, spec, view, .. } = *self;
+        if !service.rollout.is_updating() || service.rollout.from.is_none() {
+            return true;
+        }
+        let leaving: Vec<_> = (service.replicas())
+            .filter(|(slot, replica)| self.is_surplus(*slot) || replica.stopping)
+            .collect();
+        let demand = view.demand(service, spec);
+        fleet.without(service.id, &self.holdings(&leaving), |fleet| {
+            fleet.room_after(service.id, &demand, 1, &SortedMap::new(), &[]) > 0
+        })
     }
 
     /// Whether a replica has a new version or has restarted, and has been healthy for less than

@@ -455,3 +455,11 @@ fn a_failure_counts_while_slots_that_were_away_catch_up_with_a_rollback() {
     let rolling = "small-crashing,wait,migrating,wait,wait,wait,wait";
     assert_holds("crowded-volume/3on3", &format!("{rolling},cut-all,keep-serving:a"));
 }
+
+#[test]
+fn a_surplus_replica_keeps_serving_if_the_remaining_one_has_to_stop_for_lack_of_room() {
+    let trace = assert_holds("crowded/2on2", "cordon:b,good-single");
+    let (while_cordoned, _) = trace.split_once(" reopen\n").unwrap_or((&trace, ""));
+    let update = while_cordoned.find("stop #1 (Update)");
+    assert!(update.is_some() && update < while_cordoned.find("stop #2 (ScaleDown)"), "{trace}");
+}

@@ -165,7 +165,9 @@ impl Invariant for Verdicts {
     fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
         self.observe(context);
         let now = context.now;
-        let Some(planner) = context.planner.filter(|_| now.is_multiple_of(INTERVAL_MS)) else {
+        // A server lets a new planner load the control state before it asks for a verdict.
+        let planner = context.planner.filter(|planner| !planner.is_about_to_load());
+        let Some(planner) = planner.filter(|_| now.is_multiple_of(INTERVAL_MS)) else {
             return Ok(());
         };
         let mut survey = Survey::new(&[]);
