@@ -83,8 +83,8 @@ pub(super) struct Memory {
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
     pub(super) moves: SortedMap<u32, (NodeId, u32)>,
-    /// The original node of each slot that has left it after a failure or a cordon. A rollback
-    /// returns the slot there.
+    /// For each slot that has left a cordoned node, or a node where its replica failed: that node,
+    /// the slot's *home*. A rollback prefers the home, and a slot with no other place returns there.
     pub(super) homes: SortedMap<u32, NodeId>,
 }
 

@@ -128,7 +128,8 @@ impl Rollout {
         for view @ SlotView { slot, replicas } in slots {
             // Outside an update, a replica that has to be replaced has failed by itself. That does
             // not count against the version, but the replica's node is avoided for a while.
-            // Slots that were away are updated after the rollout has ended.
+            // A slot whose node was lost during the rollout is updated when the node returns. A
+            // failure then still counts against the version.
             let is_update = self.is_updating()
                 || replicas.iter().any(|other| other.version != target)
                 || self.memory.interrupted.contains(slot) && *has_outdated;
@@ -289,8 +290,9 @@ impl Rollout {
                 .any(|replica| replica.version != self.target() && replica.serving() >= at_least)
     }
 
-    /// Whether a replica that may serve has to give way to another one, whatever their versions: it
-    /// leaves its node, shares its slot, or was already stopped for a move.
+    /// Whether a replica that may be serving is being replaced, possibly by the same version. That is
+    /// so if the replica has to leave its node, if its slot has a second such replica, or if it has
+    /// already been stopped for its successor.
     fn moves_serving(&self, slots: &[SlotView]) -> bool {
         let has_move = |view: &SlotView| {
             let mut serving = view.replicas.iter().filter(|other| other.serving() != Serving::No);

@@ -151,7 +151,7 @@ impl Plan<'_> {
     }
 
     /// Whether a successor could start beside the remaining replicas once the surplus ones are gone.
-    /// Outside an update, that does not matter, and the result is true.
+    /// Returns true if no update is in progress, because no successor is needed then.
     pub(super) fn has_room_without_surplus(&self, fleet: &mut Fleet) -> bool {
         let Plan { service, spec, view, .. } = *self;
         if !service.rollout.is_updating() || service.rollout.from.is_none() {
@@ -166,8 +166,8 @@ impl Plan<'_> {
         })
     }
 
-    /// Whether a replica has a new version or has restarted, and has been healthy for less than
-    /// `update.healthy_for` since.
+    /// Whether a replica has been healthy for less than `update.healthy_for`, and so may still exit.
+    /// This applies only to replicas of a version that is being rolled out, or that have restarted.
     fn is_untried(&self, replica: &ReplicaView) -> bool {
         let rollout = &self.service.rollout;
         let is_on_trial = self.changes_version()

@@ -4,7 +4,7 @@
 //! Until the update has succeeded or has been rolled back, the slot also holds the resources of the
 //! version that it may return to. If both are on one node, it holds the larger of the two. No job
 //! or other service can take that capacity, or the project's quota for it. A slot that is
-//! down keeps its capacity on a node that is away, since it may find no other place.
+//! down keeps its capacity on a node that is not `Ready`, since it may find no other place.
 //!
 //! Reservations follow from the service's record, so they need no log entries, and a new leader
 //! computes the same ones. They are lifted while the service itself is decided on.
@@ -33,7 +33,7 @@ struct SlotUse<'a> {
     stopped: Option<Stopped>,
 }
 
-/// A replica that is stopping or has been forgotten.
+/// A replica that is stopping, or that has exited and was removed from its slot.
 #[derive(Clone, Copy)]
 struct Stopped {
     node: NodeId,
@@ -80,7 +80,7 @@ pub(crate) fn reserve(
         let awaits_successor = slot_use.running.is_empty()
             && (fallback.is_some() || has_volumes || slot_use.stopped.is_some_and(keeps_place));
         let successor = awaits_successor.then(|| rollout.target());
-        // A slot that was away during an update or a rollback has yet to get the target version.
+        // A slot whose node was lost during a finished rollout still needs room for the target version.
         let fallback = fallback
             .or((!slot_use.running.is_empty()).then(|| rollout.target()))
             .filter(|version| !slot_use.running.contains(version) && Some(*version) != successor);

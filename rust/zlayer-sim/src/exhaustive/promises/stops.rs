@@ -61,7 +61,7 @@ fn classify_stop(
         .ok_or_else(|| Breach("stops a replica before its successor serves".to_owned()))?;
 
     // A slot that a fault or a drain keeps down must not block the update of the others forever.
-    // Neither must a slot that has just been removed, unless its replica takes over for now.
+    // A slot that a scale-down has removed counts only while its replica appears to serve.
     let counts =
         |slot| scene.wants_slot(slot) || scene.seemingly_serving().any(|other| other.slot == slot);
     let other_gaps = observations.slots.iter().filter(|&(&slot, observed)| {
