@@ -75,6 +75,8 @@ class LoopThread:
         watching: list[asyncio.Task[Any]] = []
 
         def watch() -> None:
+            if self._task is None or self._task.done():
+                return  # The loop is shutting down, and would close without cancelling a new task.
             task = start(event.wait())
             task.add_done_callback(lambda task: seen.set_result(not task.cancelled()))
             watching.append(task)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 import pytest
 
@@ -104,3 +104,27 @@ def test_a_coroutine_that_fails_to_start_ends_the_thread():
     thread.start()
     assert thread.join(WITHIN)
     assert isinstance(thread.ended.exception(), LookupError)
+
+
+def test_a_wait_that_begins_while_the_loop_shuts_down_leaves_no_task(work: Work):
+    shutting_down = threading.Event()
+
+    async def slow_to_close() -> AsyncIterator[None]:
+        try:
+            yield
+        finally:  # asyncio closes generators after it has cancelled the remaining tasks.
+            shutting_down.set()
+            await asyncio.sleep(0.3)
+
+    generator = slow_to_close()
+
+    async def main() -> None:
+        work.loop = asyncio.get_running_loop()
+        await anext(generator)
+
+    thread = LoopThread(main)
+    thread.start()
+    assert shutting_down.wait(WITHIN)
+    assert not thread.wait_for(work.event, WITHIN)
+    assert thread.join(WITHIN)
+    assert not asyncio.all_tasks(work.loop)
