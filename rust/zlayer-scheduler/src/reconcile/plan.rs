@@ -141,7 +141,7 @@ fn advance(
     plan.retire(&mut slots, stops, |slot, replica| plan.reason_to_retire(slot, replica));
 
     let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));
-    let lacks_room = !surplus.is_empty() && !plan.has_room_without_surplus(fleet);
+    let lacks_room = !surplus.is_empty() && !plan.has_room_without_surplus(&slots, fleet);
     let order = if lacks_room { Order::StopFirst } else { policy.order };
     stops.remaining_stay_up = plan.remaining_slots_stay_up(&slots, order);
     plan.retire_surplus(&mut surplus, stops);

@@ -1,7 +1,7 @@
 //! Requests the stops that are not part of a rollout: those ordered by a user, of surplus slots,
 //! and on nodes that no longer match.
 
-use zlayer_collections::SortedMap;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Affinity;
 use zlayer_core::rollout::{
@@ -11,6 +11,7 @@ use zlayer_core::service::{Intent, Kind, Spec};
 
 use crate::placement::Fleet;
 
+use super::places::bound_node;
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
@@ -150,9 +151,16 @@ impl Plan<'_> {
         (1..).zip(reliable).any(|(count, replica)| count > parallel || !stops_first(replica))
     }
 
-    /// Whether a successor could start beside the remaining replicas once the surplus ones are gone.
-    /// Returns true if no update is in progress, because no successor is needed then.
-    pub(super) fn has_room_without_surplus(&self, fleet: &mut Fleet) -> bool {
+    /// Whether a successor could start beside the replicas of the `remaining` slots once the surplus
+    /// ones are gone. Returns true if no update is in progress, because no successor is needed then.
+    ///
+    /// Quotas are ignored: a successor that exceeds the quota beside a remaining replica would also
+    /// exceed it beside a surplus replica, so keeping that replica gains nothing.
+    pub(super) fn has_room_without_surplus(
+        &self,
+        remaining: &[SlotView],
+        fleet: &mut Fleet,
+    ) -> bool {
         let Plan { service, spec, view, .. } = *self;
         if !service.rollout.is_updating() || service.rollout.from.is_none() {
             return true;
@@ -161,8 +169,14 @@ impl Plan<'_> {
             .filter(|(slot, replica)| self.is_surplus(*slot) || replica.stopping)
             .collect();
         let demand = view.demand(service, spec);
+        let bound_nodes: SortedSet<NodeId> = (remaining.iter())
+            .filter_map(|slot| bound_node(service, slot.slot, spec, fleet, view))
+            .collect();
+        let avoid = &SortedMap::new();
         fleet.without(service.id, &self.holdings(&leaving), |fleet| {
-            fleet.room_after(service.id, &demand, 1, &SortedMap::new(), &[]) > 0
+            fleet.room_after(service.id, &demand, 1, avoid, &[]) > 0
+                && (bound_nodes.iter())
+                    .all(|node| fleet.fits_after(service.id, &demand, *node, avoid, &[]))
         })
     }
 

@@ -1,6 +1,7 @@
 //! Examples showing that reconciliation causes no unrequested outage. The simulator checks all
 //! short histories exhaustively.
 
+use zlayer_core::project::{ProjectRecord, Quota};
 use zlayer_core::resources::PortDemand;
 use zlayer_core::rollout::Order;
 use zlayer_core::service::{ServiceVerb, StopCause};
@@ -104,6 +105,31 @@ fn a_new_version_with_fewer_replicas_has_no_gap() {
     world.service.scale(1).unwrap();
     assert_eq!(world.stay_up(10), [StopCause::Update, StopCause::ScaleDown]);
     assert_eq!(world.service.rollout.phase, Phase::Done);
+}
+
+#[test]
+fn a_surplus_replica_keeps_serving_while_a_pinned_one_stops_for_room() {
+    let place = Demand { affinity: Affinity::Pin, memory_bytes: 5 << 30, ..Demand::default() };
+    let mut world = settled(2, 2, Spec { place, ..spec() });
+    world.update();
+    world.service.scale(1).unwrap();
+    assert_eq!(world.stay_up(10), [StopCause::Update, StopCause::ScaleDown]);
+    assert_eq!(world.service.rollout.phase, Phase::Done);
+}
+
+#[test]
+fn an_update_that_scales_down_within_a_tight_quota_waits_for_the_user_to_accept_an_outage() {
+    let of_size =
+        |memory_bytes| Spec { place: Demand { memory_bytes, ..Demand::default() }, ..spec() };
+    let mut world = World::new(2, 2, of_size(1 << 30));
+    world.service.name = "lab..web".to_owned();
+    let quota = Quota { memory_bytes: Some(2 << 30), ..Quota::default() };
+    world.view.quotas.set_projects([ProjectRecord { quota, ..ProjectRecord::new("lab") }].iter());
+    world.settle();
+    world.service.update(version(of_size(2 << 30))).unwrap();
+    world.service.scale(1).unwrap();
+    assert_eq!(world.stay_up(10), [StopCause::ScaleDown]);
+    assert!(world.first_wait().ends_with("(to accept an outage, restart the service)"));
 }
 
 #[test]
