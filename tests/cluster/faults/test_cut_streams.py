@@ -76,6 +76,14 @@ class World:
         size = self.random.choice([None, None, 0, 10, 3_000, 15_000])
         return None if size is None else self.random.randbytes(size)
 
+    async def enrol_worker(self) -> None:
+        async with zl.Worker(
+            servers=[f"127.0.0.1:{self.running.worker_port}"],
+            token_file=self.running.token(),
+            data_dir=self.running.root / "worker",
+        ) as worker:
+            assert await worker.wait_ready_async(PATIENCE)
+
     async def forget_changes(self) -> None:
         for _ in range(CHANGES_KEPT // 128 + 1):
             await self.writer.values.transact({f"b/{key}": b"" for key in range(128)})
@@ -97,7 +105,10 @@ class World:
             "values": {one.key: one.value async for one in self.writer.values.items("a/")},
             "events": {event["revision"]: event["at_ms"] for event in self.running.events()},
             "services": {service["name"]: service["version"] for service in services},
-            "gaps": {"gaps": self.restores},
+            "gaps": {
+                "gaps": self.restores,
+                "nodes": {node.id for node in await self.writer.nodes()},
+            },
         }
 
     async def agree(self, after: str) -> None:
@@ -177,6 +188,8 @@ async def story(world: World, copy: Path) -> None:
 
     world.hold()
     await world.restart(save=copy)
+    # Only a reader that has got past the copy has a gap later. This event shows that for the nodes.
+    await world.enrol_worker()
     await world.change(5)
     world.release()
     await world.agree("a restart")

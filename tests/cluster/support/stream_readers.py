@@ -124,10 +124,13 @@ async def events_by_command(seen: Seen, address: str, token: Path) -> None:
 
 
 async def gaps_by_client(seen: Seen, client: zl.Client) -> None:
-    _, events = await client.watch_nodes()
-    seen["gaps"] = 0
+    nodes, events = await client.watch_nodes()
+    seen.update(gaps=0, nodes={node.id for node in nodes})
     async for event in events:
-        seen["gaps"] += isinstance(event, zl.EventsCompacted)
+        if isinstance(event, zl.EventsCompacted):
+            seen.update(gaps=seen["gaps"] + 1, nodes={node.id for node in await client.nodes()})
+        else:
+            seen["nodes"].add(event.node.id)
 
 
 async def services_by_http(seen: Seen, address: str, token: Path) -> None:
