@@ -207,6 +207,15 @@ class Site:
         done = self.project(project).exec(target, ["sh", "-ec", script])
         return (done.stdout + done.stderr).decode().strip()
 
+    def address_in_hosts(self, target: str, name: str) -> str:
+        """Waits for a name in a replica's /etc/hosts, which can lag behind a new service."""
+
+        def line() -> str:
+            return self.sh(target, f"grep -w {name} /etc/hosts")
+
+        eventually(line, within=PATIENCE, what=f"{name} in the hosts file of {target}")
+        return line().split()[0]
+
     def wait_tidy(self, *names: str) -> None:
         """Waits until nothing of any network is left on these workers, or on all."""
 

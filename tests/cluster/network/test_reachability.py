@@ -46,7 +46,7 @@ def site(cluster: Site) -> Iterator[Site]:
 @contextlib.contextmanager
 def visited(site: Site) -> Iterator[Visitors]:
     """No request from `front` to `api` fails in the block."""
-    address = site.sh("front", "grep -w api /etc/hosts").split()[0]
+    address = site.address_in_hosts("front", "api")
     with site.within(site.api.services.get("front").replicas[0]):
         wait_answer("api", address, 80)
         visitors = Visitors(address, 80)

@@ -48,7 +48,7 @@ def test_replicas_keep_their_processes_connections_and_host_names() -> None:
         web = site.service("web", select="at=a", publish=["8080:80", "8007:7"], **PROBED)
         db = site.service("db", **DB)
         host_name = site.sh("db", HOST_NAME)
-        db_address = site.sh("web", "grep -w db /etc/hosts").split()[0]
+        db_address = site.address_in_hosts("web", "db")
         processes = listeners(site)
         assert len(processes) == 2
 
