@@ -70,6 +70,6 @@ def _shape(printed: str) -> set[str]:
     printed = re.sub(r"\+[0-9a-f]{8,}(-dirty)?", "", printed)  # The commit after a version.
     # Which of several equal nodes a message names depends on the order in which they enrolled.
     printed = re.sub(r"\bnode w\d\b", "node N", printed)
-    # So does which node of a zone gets an odd replica, and is therefore listed once more.
+    # That order also decides how many replicas a node has, so list the replicas of a node once.
     printed = re.sub(r"\b(\w+)\.\d+ on (w\d)(, \1\.\d+ on \2)+", r"\1.0 on \2", printed)
     return {" ".join(_VARIABLE.sub("N", line).split()) for line in printed.splitlines()}

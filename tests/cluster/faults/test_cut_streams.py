@@ -188,7 +188,8 @@ async def story(world: World, copy: Path) -> None:
 
     world.hold()
     await world.restart(save=copy)
-    # Only a reader that has got past the copy has a gap later. This event shows that for the nodes.
+    # A reader reports a gap after the restore only if it has read events that the copy lacks.
+    # `agree` waits until the reader of nodes has seen this worker, which the copy does not have.
     await world.enrol_worker()
     await world.change(5)
     world.release()

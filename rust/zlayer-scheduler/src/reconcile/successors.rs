@@ -67,7 +67,7 @@ impl Plan<'_> {
             let obstacle = old.and_then(|old| {
                 let home = (!self.leaves(old)).then_some(node);
                 let old = NetworkMember { version, ..network_member((slot, old)) };
-                // For a move, check the tunnels to another node: the current one is no destination.
+                // A replica that moves must leave its node, so check the tunnels to another node.
                 let mut avoid = avoid.clone();
                 avoid.extend(home.is_none().then_some((node, Avoid::FOR_THE_RUN)));
                 self.check_tunnels(old, &avoid, |avoid| {

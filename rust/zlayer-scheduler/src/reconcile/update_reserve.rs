@@ -80,7 +80,8 @@ pub(crate) fn reserve(
         let awaits_successor = slot_use.running.is_empty()
             && (fallback.is_some() || has_volumes || slot_use.stopped.is_some_and(keeps_place));
         let successor = awaits_successor.then(|| rollout.target());
-        // A slot whose node was lost during a finished rollout still needs room for the target version.
+        // A rollout can finish while a slot's node is lost. That slot still runs an older version,
+        // and needs room for the target version.
         let fallback = fallback
             .or((!slot_use.running.is_empty()).then(|| rollout.target()))
             .filter(|version| !slot_use.running.contains(version) && Some(*version) != successor);
