@@ -175,11 +175,20 @@ def test_an_unused_join_token_admits(opened: Opened) -> None:
 
 
 def test_a_backup_is_restored(opened: Opened) -> None:
+    has_jobs = "jobs shards name" in opened.written["servers"]["first"]["state"]
+    more = ("--keys", "first/cluster", "--artifacts", "saved-artifacts") if has_jobs else ()
+    check_restore(opened, "backup", *more)
+    if scheduled := opened.written.get("scheduled_backup"):
+        opened.site.kill("restored")
+        shutil.rmtree(opened.site.root / "restored")
+        more = ("--keys", "first/cluster", "--artifacts", f"{scheduled}/artifacts")
+        check_restore(opened, f"{scheduled}/cluster.zlb", *more)
+
+
+def check_restore(opened: Opened, *args: str) -> None:
     running, written = opened.site, opened.written["servers"]["first"]
     folder = str(running.root / "restored")
-    has_jobs = "jobs shards name" in written["state"]
-    more = ("--keys", "first/cluster", "--artifacts", "saved-artifacts") if has_jobs else ()
-    made = opened.zlayerd("raft", "snapshot", "restore", "backup", "--data-dir", folder, *more)
+    made = opened.zlayerd("raft", "snapshot", "restore", *args, "--data-dir", folder)
     volumes = ["db.0.data", "lab..db.0.data"] if "team" in opened.written else []
     assert sorted(made["volumes"]) == volumes + ["uploads"] * ("applications" in opened.written)
     running.start_server("restored")

@@ -1,4 +1,4 @@
-"""Today's build runs a release's service in its private network, at the stored addresses."""
+"""Stored data whose check needs a network namespace, and a copy that no other test has changed."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import pytest
 from tests.builds import RECORDED, RELEASES, TODAY
 from tests.cluster.inside.caller import AS_ROOT
 from tests.compat.record import STORED
-from tests.compat.stored import network
+from tests.compat.stored import dev_cluster, held_update, network
 from tests.compat.stored.site import READ_S, site
-from tests.compat.stored.write import BEFORE_0_4, unpack
+from tests.compat.stored.write import BEFORE_0_4, BEFORE_0_5, unpack
 from tests.requirements import require
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), AS_ROOT]
@@ -27,3 +27,22 @@ def test_a_service_keeps_its_addresses_alias_and_port(commit: str, tmp_path: Pat
             running.start_server(name)
         running.wait("first")
         network.check(running, written["network"])
+
+
+@pytest.mark.parametrize("commit", sorted({*RELEASES} - BEFORE_0_5))
+def test_a_held_update_is_finished(commit: str, tmp_path: Path) -> None:
+    require(cc="gcc", ip="iproute2")
+    written = unpack(RECORDED / commit / STORED, tmp_path / "data")
+    with network.own_network(), site(TODAY, tmp_path / "data", tmp_path, READ_S) as running:
+        for name in ("first", "joined"):
+            running.start_server(name)
+        running.wait("first")
+        held_update.check(running, written["held_update"])
+
+
+@pytest.mark.parametrize("commit", sorted({*RELEASES} - BEFORE_0_5))
+def test_a_kept_dev_cluster_runs_again(commit: str, tmp_path: Path) -> None:
+    require(cc="gcc", ip="iproute2")
+    written = unpack(RECORDED / commit / STORED, tmp_path / "data")
+    with network.own_network(), site(TODAY, tmp_path / "data", tmp_path, READ_S) as running:
+        dev_cluster.check(running, written["dev_ports"])

@@ -11,7 +11,17 @@ from pathlib import Path
 from typing import Any
 
 from tests.builds import Build
-from tests.compat.stored import applications, guard, network, raft_log, samples, slurm, team
+from tests.compat.stored import (
+    applications,
+    dev_cluster,
+    guard,
+    held_update,
+    network,
+    raft_log,
+    samples,
+    slurm,
+    team,
+)
 from tests.compat.stored.site import WRITTEN_S, Site, address, flat, site
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE
@@ -21,6 +31,8 @@ WRITTEN = "written.json"
 
 #: The releases that have no `RaftLog`, private networks or `srun`.
 BEFORE_0_4 = {"2d6d296", "274068e", "a44bb0f0", "6179a854", "d1e3f06e"}
+#: The releases that have no scheduled backups or `dev --data-dir`, and no recorded held update.
+BEFORE_0_5 = {*BEFORE_0_4, "6e8c8afa"}
 
 #: What is kept of a guard's folder: the replicas' folders and volumes, kept files, and images.
 _USERS_DATA = {"work", "volumes-made", "kept", "leftovers", "images"}
@@ -43,6 +55,8 @@ def write(build: Build, scratch: Path, archive: Path) -> None:
             _lone_server(running, name, written, is_later)
         if raft_log.is_offered(running):
             raft_log.write(running)
+        if dev_cluster.is_offered(running):
+            written["dev_ports"] = dev_cluster.write(running)
     if is_later:
         guard.write(build.guard(), root / "guard", scratch)
     if "next_run_ms" in written:
@@ -51,7 +65,7 @@ def write(build: Build, scratch: Path, archive: Path) -> None:
     # What belongs to processes that ran here: sockets, pids, and paths of this machine.
     guards = [lock.parent for lock in root.glob("*/**/guard.lock")]
     of_guards = [path for one in guards for path in one.iterdir() if path.name not in _USERS_DATA]
-    for path in (*root.glob("*/run"), *of_guards):
+    for path in (*root.glob("*/run"), *root.glob("dev/*/run"), *of_guards):
         shutil.rmtree(path) if path.is_dir() else path.unlink()
     with tarfile.open(archive, "x:xz") as packed:
         for path in sorted(root.iterdir()):
@@ -140,6 +154,10 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
         )
     if network.is_offered(running):
         written["network"] = network.write(running, _token(running, "net", labels=network.LABELS))
+    has_schedule = "backups.every" in running.zlayerd("config", "reference")
+    if has_schedule:
+        token = _token(running, "ledger", labels=held_update.LABELS)
+        written["held_update"] = held_update.write(running, token)
 
     running.kill("first")
     filled = _fill(running, "first", "joined")
@@ -149,7 +167,20 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
     for name in ("first", "joined"):
         written["servers"][name] = {**filled, "state": running.state(name)}
     (running.root / "backup").write_bytes(running.request("first", "GET", "raft/snapshot").content)
+    if has_schedule:
+        written["scheduled_backup"] = _scheduled_backup(running)
     running.kill("joined", "first", "worker")
+
+
+def _scheduled_backup(running: Site) -> str:
+    """Restarts a server with a schedule; returns the folder of its first backup."""
+    running.start_server("first", "--set", f"backups.dir={running.root / 'scheduled'}")
+    (folder,) = eventually(
+        lambda: list(running.root.glob("scheduled/[0-9]*-server-1")),
+        within=LONG_PATIENCE,
+        what=running.processes["first"].text,
+    )
+    return str(folder.relative_to(running.root))
 
 
 def _jobs(running: Site) -> None:

@@ -64,6 +64,7 @@ config validate <config>
 config show -c <config>
 config show -c <config> --resolved
 config reference
+explain service.health
 init --data-dir <folder>/new
 status
 clock
@@ -115,6 +116,7 @@ service restart web --wait
 service rollback web --wait
 service stop web --wait
 service scale web=0
+service scale web 0
 service start web
 service rm web --yes
 secret put password <service>
@@ -126,6 +128,7 @@ job ls shards
 job ps shards
 job wait shards
 GET /api/v1/jobs?tasks=true
+GET /api/v1/jobs?sort=activity&q=echo
 job logs shards 0
 job trigger shards --wait
 job cancel shards
@@ -147,6 +150,7 @@ project update lab --hard-limits --preemptible
 project ls
 project inspect lab
 api-token create ada --scope operate --project lab
+apply <database> --project lab --dry-run
 apply -f <database> --project lab --dry-run
 apply -f <database> --project lab --wait
 service ls --project lab
