@@ -9,7 +9,7 @@ pub type FeatureLevel = u32;
 pub const MIN: FeatureLevel = 1;
 
 /// Highest level that this version supports.
-pub const MAX: FeatureLevel = 8;
+pub const MAX: FeatureLevel = 9;
 
 /// Feature level that is assumed for a worker that does not announce one.
 pub const UNANNOUNCED_WORKER: FeatureLevel = 3;

@@ -4,7 +4,7 @@ Generated from the Rust types by `make bridge`; never edited.
 """
 
 #: Of the package.
-VERSION = "0.5.0"
+VERSION = "0.6.0"
 #: What every way into the cluster goes by.
 LIMITS = {
     "answer_bytes_max": 268435456,

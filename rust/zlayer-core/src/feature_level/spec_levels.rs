@@ -14,7 +14,7 @@
 //! 3. This file stops compiling, because its patterns have no `..` and its matches no `_`. Bind the
 //!    field, and add `if volumes.is_empty() { FIRST } else { 4 }` to the levels of its type. The
 //!    condition is that of step 2.
-//! 4. Add a line to `golden/specs-level-8.jsonl`: a spec that uses this key and no other new one.
+//! 4. Add a line to `golden/specs-level-9.jsonl`: a spec that uses this key and no other new one.
 //!    The tests of this module name each key and value that no line has.
 //!
 //! A value that [`Spec::check`] starts to accept needs a level too, since every server checks when

@@ -20,7 +20,8 @@ use crate::time::UnixMs;
 
 /// The released levels, each with the number of keys and values that it introduced. A release adds
 /// its levels here.
-const RELEASED: [(FeatureLevel, usize); 6] = [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 16)];
+const RELEASED: [(FeatureLevel, usize); 7] =
+    [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 16), (8, 10)];
 
 /// Maps whose keys the user chooses.
 const FREE_MAPS: [&str; 10] = [
