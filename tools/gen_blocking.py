@@ -20,8 +20,8 @@ CLASSES = {
     "ClusterSecrets": ("library/secrets", "secrets"),
     "ClusterVolumes": ("library/volumes", "volumes"),
 }
-#: The same for the classes that only `connect` has.
-OF_CONNECT = {
+#: The same for the classes that administer a cluster.
+ADMINISTRATIVE = {
     "ClusterProjects": ("remote/projects", "projects"),
     "ClusterApiTokens": ("remote/api_tokens", "api_tokens"),
     "ClusterTokens": ("remote/tokens", "tokens"),
@@ -33,7 +33,7 @@ OF_CONNECT = {
 #: The classes that have the others as attributes: their modules, and those others.
 HOLDERS = {
     "Connection": ("library/connection", CLASSES),
-    "Administration": ("remote/administration", OF_CONNECT),
+    "Administration": ("remote/administration", ADMINISTRATIVE),
 }
 HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
 
@@ -69,7 +69,7 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
 def _module(name: str, source: str, attribute: str | None) -> str:
     tree = ast.parse((PACKAGE / f"client/{source}.py").read_text())
     classes = {one.name: one for one in tree.body if isinstance(one, ast.ClassDef)}
-    twins = {"annotations", "Connection", *CLASSES, *OF_CONNECT}
+    twins = {"annotations", "Connection", *CLASSES, *ADMINISTRATIVE}
     statements = [node for node in tree.body if isinstance(node, ast.Import | ast.ImportFrom)]
     for statement in statements:
         statement.names = [alias for alias in statement.names if alias.name not in twins]
@@ -82,7 +82,7 @@ def _module(name: str, source: str, attribute: str | None) -> str:
     if name == "Administration":
         imports.append("from zlayer_native.blocking.generated.connection import Connection")
         parts, mark, base = "        super().__init__(cluster, loop)\n", "", "Connection"
-        summary = "The calls of `RemoteConnection`."
+        summary = "The calls that `Cluster` and `RemoteConnection` share."
     for part, (_, held_as) in () if attribute else HOLDERS[name][1].items():
         imports.append(f"from zlayer_native.blocking.generated.{held_as} import {part}")
         parts += f"        self.{held_as} = {part}(cluster, loop)\n"
@@ -121,7 +121,7 @@ def tidied(text: str, path: Path) -> str:
 def main() -> int:
     """Write the modules; with `--check`, fail if one of them differs."""
     holders = {name: (source, None) for name, (source, _) in HOLDERS.items()}
-    for name, (source, attribute) in {**CLASSES, **OF_CONNECT, **holders}.items():
+    for name, (source, attribute) in {**CLASSES, **ADMINISTRATIVE, **holders}.items():
         path = PACKAGE / f"blocking/generated/{attribute or name.lower()}.py"
         text = tidied(_module(name, source, attribute), path)
         if "--check" not in sys.argv:

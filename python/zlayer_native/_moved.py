@@ -118,9 +118,18 @@ MOVED = {
     "machine.profile": "node.enroll.profile",
     "machine.proxies": "system.network.proxies",
     "machine.soft_limits": "system.processes.soft_limits",
+    "node.cluster.certificates": "node.serving.certificates",
+    "node.cluster.modes.static_api": "node.serving.static_api",
+    "node.cluster.peer_notes": "node.serving.peer_notes",
+    "node.daemon.addresses": "node.serving.addresses",
+    "node.daemon.admin_token": "node.serving.admin_token",
+    "node.daemon.api_ports": "node.serving.api_ports",
+    "node.daemon.http": "node.serving.http",
+    "node.daemon.membership_watch": "node.serving.membership_watch",
+    "node.daemon.refusal_summary": "node.serving.refusal_summary",
     "operations": "api.operations",
     "process": "system.processes",
-    "process.addresses": "node.daemon.addresses",
+    "process.addresses": "node.serving.addresses",
     "process.free_ports": "node.temporary.free_ports",
     "process.limited_input": "system.files.limited_input",
     "process.new_file": "system.files.new_file",
@@ -207,7 +216,7 @@ def new_name(old: str) -> str:
     while head and head not in MOVED:
         head, _, last = head.rpartition(".")
         tail = f".{last}{tail}"
-    return MOVED[head] + tail if head else old
+    return new_name(MOVED[head] + tail) if head else old  # It may have moved again.
 
 
 class MovedModules:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import httpx
 
-from zlayer_native.node.daemon.addresses import Addresses
+from zlayer_native.node.serving.addresses import Addresses
 
 WITHIN = 60
 #: Libraries that a server on loopback does without until somebody asks for them.

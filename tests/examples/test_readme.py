@@ -27,7 +27,8 @@ README = ROOT / "README.md"
 WORKER, CORE = python_blocks(README)
 # `test_connect.py` runs the first two, and `test_embedded_signals.py` the two that handle SIGTERM.
 _, _, CLIENT, _, _ = python_blocks(ROOT / "docs/guides/python.md")
-EMBEDDED, SERVICES = python_blocks(ROOT / "docs/guides/embedding.md")
+# `test_embedded_operation.py` runs the others.
+EMBEDDED, SERVICES, *_ = python_blocks(ROOT / "docs/guides/embedding.md")
 
 
 class Printed(list[tuple[Any, ...]]):

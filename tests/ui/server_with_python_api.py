@@ -16,6 +16,8 @@ from typing import Any
 from zlayer_native import Cluster, Verdict
 from zlayer_native.errors import ZLayerError
 from zlayer_native.node.cluster.core import CoreCluster
+from zlayer_native.node.daemon import server_process
+from zlayer_native.node.serving.operated_server import OperatedServer
 
 
 async def verdicts(cluster: Cluster, kind: str) -> dict[str, Verdict]:
@@ -30,19 +32,21 @@ async def verdicts(cluster: Cluster, kind: str) -> dict[str, Verdict]:
 
 
 def main() -> None:
-    path, construct = sys.argv.pop(1), CoreCluster.__init__
-    serving = []
+    path, start_server = sys.argv.pop(1), server_process.start_server
 
-    def construct_and_serve(cluster: CoreCluster, *args: Any, **more: Any) -> None:
+    async def start_and_serve(*args: Any, **more: Any) -> OperatedServer:
         async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.closing(writer), contextlib.suppress(ZLayerError):
                 found = await verdicts(cluster, (await reader.readline()).decode().strip())
                 writer.write(json.dumps(found, default=vars).encode())
 
-        construct(cluster, *args, **more)
-        serving.append(asyncio.ensure_future(asyncio.start_unix_server(answer, f"\0{path}")))
+        operated = await start_server(*args, **more)
+        cluster = CoreCluster(operated, administration=None)
+        listening = await asyncio.start_unix_server(answer, f"\0{path}")
+        operated.server.exits.callback(listening.close)
+        return operated
 
-    CoreCluster.__init__ = construct_and_serve  # type: ignore[method-assign, assignment]
+    server_process.start_server = start_and_serve
     runpy.run_module("zlayer_native.cli", run_name="__main__")
 
 

@@ -7,12 +7,13 @@ lines are written when the process exits.
 from __future__ import annotations
 
 import atexit
+import logging
 import os
 import select
 import threading
 
 from zlayer_native._native import drain_logs, start_logs
-from zlayer_native.system.log import get_logger, write_record
+from zlayer_native.system.log import PACKAGE_LOGGERS, get_logger, write_record
 from zlayer_native.system.log_level import LogLevel
 
 #: Parent of the loggers of the core's modules.
@@ -22,6 +23,18 @@ LOGGER = "zlayer_native.core"
 _DRAIN_MAX = 256
 #: Seconds to wait for the reader's thread when the process exits.
 _JOIN_SECS = 1.0
+
+#: The `logging` level of each level name.
+_LEVEL_NUMBERS = {
+    "trace": 5,
+    "debug": logging.DEBUG,
+    "info": logging.INFO,
+    "warning": logging.WARNING,
+    "error": logging.ERROR,
+    "off": logging.CRITICAL + 1,
+}
+#: Loggers whose level the last call of `set_package_level` changed.
+_changed: list[str] = []
 
 _log = get_logger(LOGGER)
 
@@ -102,6 +115,26 @@ def enable_core_logging(level: str = "warning") -> None:
         ValueError: the level is not valid.
     """
     start(LogLevel.parse(level).core_filter())
+
+
+def set_package_level(text: str) -> None:
+    """Set the level of the core's log, of this package's loggers, and of those that `text` names.
+
+    Raises:
+        ValueError: the level can't be read; nothing has changed.
+    """
+    level = LogLevel.parse(text)
+    start(level.core_filter())
+    for name in _changed:
+        logging.getLogger(name).setLevel(logging.NOTSET)
+    levels = {
+        **dict.fromkeys(PACKAGE_LOGGERS, level.base),
+        LOGGER: "trace",  # The core has its own filter.
+        **level.modules,
+    }
+    for name, word in levels.items():
+        logging.getLogger(name).setLevel(_LEVEL_NUMBERS[word])
+    _changed[:] = levels
 
 
 def flush() -> None:

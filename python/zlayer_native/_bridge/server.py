@@ -122,6 +122,10 @@ class Server(Requests, Administers):
         """`host:port` of the Raft port; None on a single server."""
         return self._node.raft_addr()
 
+    def has_leader(self) -> bool:
+        """Whether this server is the leader, or is in contact with it."""
+        return bool(self.metrics()["raft_leader"])
+
     @overload
     async def propose(
         self, command: commands.Redeem | commands.RedeemServer

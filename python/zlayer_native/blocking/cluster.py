@@ -7,11 +7,12 @@ from types import TracebackType
 from typing import TYPE_CHECKING
 
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.generated.connection import Connection
+from zlayer_native.blocking.generated.administration import Administration
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.errors import CoreStopped, ZLayerError
 from zlayer_native.model.views.nodes import LeaderInfo
+from zlayer_native.node.cluster.base import ClusterOpening as AsyncOpening
 from zlayer_native.node.cluster.modes.open import Cluster as AsyncCluster
 from zlayer_native.system.process_bound import ProcessBound
 from zlayer_native.system.supervision import start
@@ -21,13 +22,13 @@ if TYPE_CHECKING:
 
 
 async def _run_until_closed(
-    config: Configured,
+    opening: AsyncOpening,
     opened: asyncio.Future[AsyncCluster],
     closing: asyncio.Event,
 ) -> None:
     """Run the cluster until `closing` is set, or this task is cancelled."""
     try:
-        async with AsyncCluster.open(config) as cluster:
+        async with opening as cluster:
             opened.set_result(cluster)
             await closing.wait()
     except BaseException as error:
@@ -43,8 +44,8 @@ async def _run_until_closed(
 class ClusterOpening(ProcessBound):
     """The single-use context manager that `Cluster.open` returns."""
 
-    def __init__(self, config: Configured) -> None:
-        self._config = config
+    def __init__(self, opening: AsyncOpening) -> None:
+        self._opening = opening
         self._loop: EventLoopThread | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._closing = asyncio.Event()
@@ -67,7 +68,9 @@ class ClusterOpening(ProcessBound):
 
     async def _open_cluster(self) -> AsyncCluster:
         opened = asyncio.get_running_loop().create_future()
-        self._tasks.append(start(_run_until_closed(self._config, opened, self._closing), "cluster"))
+        self._tasks.append(
+            start(_run_until_closed(self._opening, opened, self._closing), "cluster")
+        )
         cluster: AsyncCluster = await opened
         return cluster
 
@@ -91,25 +94,25 @@ class ClusterOpening(ProcessBound):
 
 
 @public_blocking
-class Cluster(Locks, Connection):
+class Cluster(Locks, Administration):
     """A running cluster, usable from any thread; see `zlayer_native.Cluster`."""
 
     def __init__(self, cluster: AsyncCluster, loop: EventLoopThread) -> None:
         Locks.__init__(self, cluster, loop)
-        Connection.__init__(self, cluster, loop)
+        Administration.__init__(self, cluster, loop)
         self._cluster = cluster
         self.mode = cluster.mode
         self.node_id = cluster.node_id
 
     @staticmethod
-    def open(config: Configured) -> ClusterOpening:
+    def open(config: Configured, *, serve_api: bool = False) -> ClusterOpening:
         """Run this process as a server of the cluster until the block exits.
 
         `with blocking.Cluster.open("cluster.yaml") as cluster: …`
 
         Arguments and errors are those of `zlayer_native.Cluster.open`.
         """
-        return ClusterOpening(config)
+        return ClusterOpening(AsyncCluster.open(config, serve_api=serve_api))
 
     def is_leader(self) -> bool:
         """Whether this process is currently the leader."""

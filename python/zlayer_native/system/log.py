@@ -13,8 +13,12 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+#: Parents of this package's loggers: of a server or a daemon, and of the library.
+PACKAGE_LOGGERS = ("zlayer", "zlayer_native")
+
 # Without a handler of the program's own, `logging` would print warnings to standard error.
-logging.getLogger("zlayer_native").addHandler(logging.NullHandler())
+for _parent in PACKAGE_LOGGERS:
+    logging.getLogger(_parent).addHandler(logging.NullHandler())
 
 #: Seconds between two lines with the same text.
 _REPEAT_SECS = 60.0

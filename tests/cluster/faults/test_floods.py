@@ -11,10 +11,10 @@ from tests.cluster.support.flood import flood
 from tests.cluster.support.servers import OneServer, servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.node.daemon.http.gate import SOURCE_MAX
 from zlayer_native.node.enroll.client import enroll, renew
 from zlayer_native.node.enroll.retry import RetryPolicy
 from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.node.serving.http.gate import SOURCE_MAX
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

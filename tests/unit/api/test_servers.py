@@ -11,7 +11,7 @@ import pytest
 from tests.unit.api.api import EVENTS, JTI, NODES, RAFT, TOKENS, Api, problem
 from tests.unit.core_views import node_view, server_view, token_view
 from zlayer_native.api.messages.consistency import HEADER
-from zlayer_native.api.routes.servers import remove_backups
+from zlayer_native.api.operations.backup_scratch import remove_backups
 from zlayer_native.errors import MembershipChangeRefused, NoLeader, OutcomeUnknown
 
 NEW = {"id": 4, "raft_addr": "10.0.0.4:3671", "api_addr": "10.0.0.4:3669"}

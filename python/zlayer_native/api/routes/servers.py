@@ -16,6 +16,7 @@ from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Created, Json
 from zlayer_native.api.messages.consistency import Consistency, stale_if, wait_until_fresh
+from zlayer_native.api.operations.backup_scratch import BACKUP_PREFIX
 from zlayer_native.api.security import actor
 from zlayer_native.errors import NoLeader, OutcomeUnknown, ZLayerError
 from zlayer_native.model.generated import admin
@@ -23,9 +24,6 @@ from zlayer_native.model.generated.server_options import MemberOptions
 from zlayer_native.model.generated.views import FeatureLevel
 from zlayer_native.model.validation.fields import SERVER_ID_MAX
 from zlayer_native.system.supervision import start
-
-#: Prefix of the temporary files of backups that are being downloaded or copied.
-BACKUP_PREFIX = "backup-"
 
 
 class NewServer(parsing.Body):
@@ -186,9 +184,3 @@ def _discard(saving: asyncio.Future[admin.BackupHeader], path: Path) -> None:
     if not saving.cancelled():
         saving.exception()  # Retrieve the exception, so that asyncio does not log it.
     path.unlink(missing_ok=True)
-
-
-def remove_backups(scratch: Path) -> None:
-    """Remove the backup files that an earlier process left behind."""
-    for path in scratch.glob(f"{BACKUP_PREFIX}*"):
-        path.unlink(missing_ok=True)

@@ -21,7 +21,7 @@ from zlayer_native.model.views.nodes import Node
 
 
 class Administration(Connection):
-    """The calls of `RemoteConnection`."""
+    """The calls that `Cluster` and `RemoteConnection` share."""
 
     def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
         self._inner: original.Administration = cluster

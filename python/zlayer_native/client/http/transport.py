@@ -105,7 +105,7 @@ class Transport:
         headers: Mapping[str, str] | None = None,
     ) -> Iterator[Response]:
         """Send a request with a JSON `body` or other `content`; raises `TransportError`."""
-        target = quote(path, _OF_PATHS) + (f"?{query}" if (query := _encoded(params)) else "")
+        target = request_target(path, params)
         headers = {**self._headers, **(headers or {})}
         if body is not None:
             content = json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode()
@@ -171,6 +171,11 @@ def _as_transport_errors(*, is_connected: bool) -> Iterator[None]:
         yield
     except (OSError, http.client.HTTPException) as error:
         raise TransportError(error, is_connected=is_connected) from error
+
+
+def request_target(path: str, params: Mapping[str, Any] | None) -> str:
+    """Return a request's path and query, escaped."""
+    return quote(path, _OF_PATHS) + (f"?{query}" if (query := _encoded(params)) else "")
 
 
 def _encoded(params: Mapping[str, Any] | None) -> str:

@@ -1,4 +1,4 @@
-"""The administrative methods that an HTTP connection has in addition to those of `Cluster`."""
+"""The administrative methods that `Cluster` and `connect` share. They are requests of the API."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from zlayer_native._public import public
 from zlayer_native.client.admin import pruning
 from zlayer_native.client.admin.clocks import read_clocks
 from zlayer_native.client.admin.sign_in import dashboard_link
-from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
@@ -24,7 +23,6 @@ from zlayer_native.client.remote.projects import ClusterProjects
 from zlayer_native.client.remote.raft import ClusterRaft
 from zlayer_native.client.remote.routes import ClusterRoutes
 from zlayer_native.client.remote.tokens import ClusterTokens
-from zlayer_native.client.remote.values import RemoteValues
 from zlayer_native.errors import NodeNotFound
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.system.log import get_logger
@@ -51,11 +49,18 @@ class ServerClock:
 
 
 class Administration(Connection):
-    """The methods of `RemoteConnection` that the `blocking` module wraps."""
+    """A `Connection` that can also administer its cluster."""
 
-    def __init__(self, api: Api) -> None:
-        self._remote = remote = RemoteBackend(api)
-        self._use(remote, KV(values := RemoteValues(remote), values))
+    projects: ClusterProjects
+    api_tokens: ClusterApiTokens
+    tokens: ClusterTokens
+    clients: ClusterClients
+    raft: ClusterRaft
+    ca: ClusterCa
+    routes: ClusterRoutes
+
+    def _administer(self, remote: RemoteBackend) -> None:
+        self._remote = remote
         self._request = Group(remote)._request
         self.projects = ClusterProjects(remote)
         self.api_tokens = ClusterApiTokens(remote)
@@ -142,6 +147,9 @@ class Administration(Connection):
         Args:
             read_only: without the right to change anything.
             ttl: how long the browser stays signed in; at most 30 days.
+
+        Raises:
+            NotSupported: this is a `Cluster` that was opened without `serve_api`.
         """
         ttl_secs = whole_seconds(ttl, "ttl")
         return (await self._remote.send(dashboard_link, ttl_secs, read_only=read_only))["url"]

@@ -8,10 +8,13 @@ from pathlib import Path
 from typing import Any, Self
 
 from zlayer_native._public import public
+from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.http.target import checked_secret
 from zlayer_native.client.remote.administration import Administration
+from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.client.remote.values import RemoteValues
 
 
 @public
@@ -27,6 +30,11 @@ class RemoteConnection(Administration):
         ca: the CA, and certificates.
         routes: the routes of services.
     """
+
+    def __init__(self, api: Api) -> None:
+        remote = RemoteBackend(api)
+        self._use(remote, KV(values := RemoteValues(remote), values))
+        self._administer(remote)
 
     def _describe(self) -> str:
         return f"{self._remote.api.url} {self._remote.state}"

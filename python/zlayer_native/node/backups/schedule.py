@@ -13,12 +13,11 @@ from pathlib import Path
 
 from zlayer_native._bridge.backup import read_work
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.routes.servers import BACKUP_PREFIX
+from zlayer_native.api.operations.backup_scratch import BACKUP_PREFIX
 from zlayer_native.errors import ArtifactError, CoreStopped, ZLayerError
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import text
 from zlayer_native.node.backups.store import Backup, BackupStore, check_room
-from zlayer_native.node.cluster.bootstrap import has_leader
 from zlayer_native.node.config import Config
 from zlayer_native.node.config.backups import DEFAULT_EVERY_SECS, DEFAULT_KEEP
 from zlayer_native.system.log import get_logger
@@ -103,7 +102,7 @@ class BackupSchedule:
 
     async def _back_up(self) -> str | None:
         """Make a backup if one is due or would be complete; return what the newest one lacks."""
-        while not has_leader(self._core):  # noqa: ASYNC110 - there is no event for it
+        while not self._core.has_leader():  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(_LEADER_POLL_SECS)
         await in_thread(self._store.prepare)
         # The core saves to the data folder: the size is then known before the copy, and a backup

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 from zlayer_native._public import public
 from zlayer_native.client.coordination.election import Leadership, election_lock
 from zlayer_native.client.coordination.lock import Duration, Lock
-from zlayer_native.client.library.connection import Connection
+from zlayer_native.client.remote.administration import Administration
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import LeaderInfo
@@ -59,25 +59,35 @@ class ClusterOpening(ProcessBound):
 
 
 @public
-class Cluster(Connection, ABC):
+class Cluster(Administration, ABC):
     """This process as a server of its cluster. It also has every method of `Connection`.
+
+    It administers the cluster as a `RemoteConnection` with the scope `admin` does, and needs
+    neither a token nor a port for that.
 
     Attributes:
         mode: `single-node`, `raft`, `static` or `worker-tier`.
         node_id: id of this process.
+        projects: the projects.
+        api_tokens: the tokens of the HTTP API.
+        tokens: the join tokens.
+        clients: the programs that have enrolled as clients.
+        raft: the servers, and backups.
+        ca: the CA, and certificates.
+        routes: the routes of services.
     """
 
     mode: str
     node_id: int
 
     #: Set by the module `open`, which imports the modes' subclasses and so can't be imported here.
-    opener: ClassVar[Callable[[Configured], Coroutine[Any, Any, Cluster]]]
+    opener: ClassVar[Callable[[Configured, bool], Coroutine[Any, Any, Cluster]]]
 
     def __repr__(self) -> str:
         return f"<Cluster {self._describe()}>"  # Hide the name of the mode's subclass.
 
     @staticmethod
-    def open(config: Configured) -> ClusterOpening:
+    def open(config: Configured, *, serve_api: bool = False) -> ClusterOpening:
         """Run this process as a server of the cluster until the block exits.
 
         `async with Cluster.open("cluster.yaml") as cluster: …`
@@ -85,18 +95,25 @@ class Cluster(Connection, ABC):
         Where a block is impractical, as in a notebook, use
         `cluster = await Cluster.open("cluster.yaml")`, and `await cluster.close()` at the end.
 
+        The server follows the configuration as `zlayerd server` does, including the block
+        `backups`. It logs a warning for each setting that it ignores.
+
         Args:
             config: the whole configuration, or the path of its file, which is read with
                 `load_config`; or its `cluster` block alone: state is then kept below the default
                 data directory. Either can be a dict in the file's form.
+            serve_api: also serve the HTTP API on this event loop, for `zlayerd`, `connect`, the
+                dashboard and Prometheus. It listens where the daemon's would: at `http.bind`, and
+                at this server's `api_addr`. The admin secret is in `<data_dir>/admin.token`.
 
         Raises:
-            ConfigError: the configuration is invalid; the message has a line for each problem.
+            ConfigError: the configuration is invalid; the message has a line for each problem. Or
+                the HTTP API can't listen.
             NotSupported: `Cluster` is not available in this mode, or in the worker role.
             IdentityError: the CA's files, or the data directory, can't be used.
             CoreError: a port or the control log can't be used.
         """
-        return ClusterOpening(lambda: Cluster.opener(config))
+        return ClusterOpening(lambda: Cluster.opener(config, serve_api))
 
     @abstractmethod
     def is_leader(self) -> bool:

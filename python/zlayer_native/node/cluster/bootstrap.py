@@ -8,13 +8,12 @@ formed, the membership is in the log, and only this server's own address in the 
 from __future__ import annotations
 
 import asyncio
-import platform
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import MembershipChangeRefused, NoLeader, OutcomeUnknown, ZLayerError
 from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions
-from zlayer_native.model.scalars.addresses import is_wildcard, split
-from zlayer_native.node.config import Config, Raft, WorkerTierServer
+from zlayer_native.model.scalars.addresses import split
+from zlayer_native.node.config import Raft, WorkerTierServer
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted
 
@@ -28,17 +27,6 @@ _ANNOUNCE_RETRY_SECS = 1.0
 _HEARTBEATS_PER_ELECTION_TIMEOUT = 7
 
 _log = get_logger("zlayer_native.cluster.bootstrap")
-
-
-def dialable_address(listening: str) -> str:
-    """Convert a listen address to one that others can dial: a wildcard becomes the host name."""
-    host, port = split(listening)
-    return f"{platform.node() or 'localhost'}:{port}" if is_wildcard(host) else listening
-
-
-def api_address(config: Config, listening: str) -> str:
-    """Return the `host:port` at which others reach this server's HTTP API."""
-    return str(config.http.advertise or dialable_address(listening))
 
 
 def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> RaftOptions:
@@ -64,11 +52,6 @@ def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> Raft
         "members": members,
         "heartbeat_ms": (cluster.election_timeout or 0) * 1000 // _HEARTBEATS_PER_ELECTION_TIMEOUT,
     }
-
-
-def has_leader(core: Server) -> bool:
-    """Whether this server is the leader, or is in contact with it."""
-    return bool(core.metrics()["raft_leader"])
 
 
 async def bootstrap_single(core: Server, this_server: MemberOptions) -> None:

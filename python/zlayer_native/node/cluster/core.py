@@ -5,29 +5,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from typing import Any
 
-from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.local_backend import LocalBackend
 from zlayer_native.client.coordination.election import Leadership, campaign
 from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.coordination.lifetime import LockLifetime
 from zlayer_native.client.coordination.lock import Duration, Lock
-from zlayer_native.errors import NoLeader
+from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.errors import NoLeader, NotSupported
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import LeaderInfo
 from zlayer_native.node.cluster.base import Cluster
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.node.serving.membership_watch import non_member_advice
+from zlayer_native.node.serving.operated_server import OperatedServer
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds between read attempts while there is no leader.
 _RETRY_SECS = 0.02
-
-
-def _do_nothing() -> None:
-    return
 
 
 class CoreCluster(Cluster):
@@ -36,42 +32,18 @@ class CoreCluster(Cluster):
     Attributes:
         core: the running core.
         authority: the cluster's CA and token signer.
-        certificates: the certificates of this server's ports.
     """
 
-    def __init__(
-        self,
-        mode: str,
-        node_id: int,
-        core: Server,
-        parts: contextlib.AsyncExitStack,
-        authority: Authority,
-        certificates: ServerCertificates,
-        *,
-        extra_metrics: Callable[[], dict[str, float]] = dict,
-        keep_replicas: Callable[[], None] = _do_nothing,
-    ) -> None:
-        """Wrap a running core.
-
-        Args:
-            mode: name of the mode.
-            node_id: id of this server.
-            core: the running core.
-            parts: stops everything that runs, the core last.
-            authority: the cluster's CA and token signer.
-            certificates: the certificates of this server's ports.
-            extra_metrics: returns counters and gauges to add to the core's, in the same form.
-            keep_replicas: call it before `close` to keep this node's replicas running afterwards.
-        """
-        self.mode = mode
-        self.node_id = node_id
-        self.core = core
-        self.authority = authority
-        self.certificates = certificates
-        self._use(LocalBackend(core, authority.secret_key), KV(core, LockLifetime(core, node_id)))
-        self.extra_metrics = extra_metrics
-        self.keep_replicas = keep_replicas
-        self._parts = parts
+    def __init__(self, operated: OperatedServer, administration: RemoteBackend) -> None:
+        server = operated.server
+        self.mode = server.mode
+        self.node_id = server.node_id
+        self.core = core = server.core
+        self.authority = server.authority
+        self._operated = operated
+        values = KV(core, LockLifetime(core, server.node_id))
+        self._use(LocalBackend(core, server.authority.secret_key), values)
+        self._administer(administration)
 
     def _describe(self) -> str:
         return f"{self.mode} {self.node_id} {self.core.state}"
@@ -107,7 +79,7 @@ class CoreCluster(Cluster):
         status: dict[str, Any] = json.loads(self.core.status())
         others = status["peers"]
         if not others:
-            return "this server belongs to no cluster yet"
+            return non_member_advice(self.node_id, self._operated.raft_addr, in_python=True)
         descriptions = (
             f"{other['id']} at {other['raft_addr']}"
             + (f" ({other['refused']})" if other["refused"] else "")
@@ -127,6 +99,14 @@ class CoreCluster(Cluster):
         """Campaign; see `Cluster.elect`."""
         return campaign(self.core, name, ttl)
 
+    async def ui_link(self, *, read_only: bool = False, ttl: Duration = "12h") -> str:
+        """Return a link to the dashboard; see `Cluster.ui_link`."""
+        if self._operated.served is None:
+            raise NotSupported(
+                "this server has no dashboard: open it with `Cluster.open(…, serve_api=True)`"
+            )
+        return await super().ui_link(read_only=read_only, ttl=ttl)
+
     async def close(self) -> None:
         """Shut down gracefully; see `Cluster.close`."""
-        await self._parts.aclose()
+        await self._operated.stop()

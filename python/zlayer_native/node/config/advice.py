@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.reporting.origins import DEFAULT, Origin, Path, dotted, look_up
 from zlayer_native.model.reporting.problems import Advice, is_null
+from zlayer_native.model.validation.model import Model
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.document import Config
 from zlayer_native.node.config.raft import VOTERS_ADVISED_MAX, Raft
@@ -50,6 +51,37 @@ def advise_ignored(
         text = f"ignored, it belongs to {registry.owners(key, of_mode=type(cluster))}"
         advice.append(Advice(dotted(path), text, origin_of(path)))
     return advice
+
+
+def advise_embedded(
+    config: Config, serves_api: bool, origin_of: Callable[[Path], Origin] = lambda _: DEFAULT
+) -> list[Advice]:
+    """Return a warning for each changed setting that a server inside a program ignores.
+
+    Args:
+        config: a server's configuration.
+        serves_api: whether the server serves the HTTP API.
+        origin_of: returns the origin of a value.
+    """
+    reasons = {"log": "the program configures `logging` itself"}
+    if not serves_api:
+        reasons["http"] = "the HTTP API is served only with `Cluster.open(…, serve_api=True)`"
+    if isinstance(config.cluster, WorkerTierServer):
+        reasons["services"] = reasons["advertise"] = "a server of a worker tier runs no replicas"
+    return [
+        Advice(dotted(path), f"ignored, {reason}", origin_of(path))
+        for key, reason in reasons.items()
+        for path in _changed_keys((key,), getattr(config, key), Config.model_fields[key].default)
+    ]
+
+
+def _changed_keys(path: Path, value: object, default: object) -> Iterator[Path]:
+    """Yield the keys at or below `path` whose values differ from their defaults."""
+    if isinstance(value, Model):
+        for key, item in value:
+            yield from _changed_keys((*path, key), item, getattr(default, key))
+    elif value != default:
+        yield path
 
 
 def advise_missing_mode(cluster: ClusterMode, block_origin: Origin) -> list[Advice]:

@@ -14,7 +14,7 @@ DEFAULT_KEEP = 10
 
 @registry.block("the block backups")
 class BackupsConfig(Model):
-    """Scheduled backups of `zlayerd server`. Setting any of these keys turns them on.
+    """A server's scheduled backups. Setting any of these keys turns them on.
 
     Attributes:
         every: time between backups of the control state and the artifacts; 12 hours if only other

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, parse_dial, split
-from zlayer_native.node.cluster.bootstrap import api_address
+from zlayer_native.node.config.announced import api_address
 from zlayer_native.node.config.peers import RaftPeer
 from zlayer_native.node.daemon.settings import is_chosen
 from zlayer_native.node.enroll.joined_server import JoinedServer

@@ -12,9 +12,9 @@ from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, spli
 from zlayer_native.node.cluster.last_start import LastStart, refuse_copy
 from zlayer_native.node.config import Config, Raft, Static, WorkerTierServer
 from zlayer_native.node.daemon import notify
-from zlayer_native.node.daemon.http.placement import Placement
-from zlayer_native.node.daemon.http.sockets import bind_all, outward_addresses
 from zlayer_native.node.identity.authority_files import CA_PEM, read_cluster_id
+from zlayer_native.node.serving.http.placement import Placement
+from zlayer_native.node.serving.http.sockets import bind_all, outward_addresses
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import RepeatFilter, get_logger
 from zlayer_native.system.time_limits import time_limit

@@ -18,21 +18,6 @@ from zlayer_native.system.log_level import LogLevel
 
 Format = Literal["auto", "text", "json"]
 
-#: Parents of this project's loggers: of the daemon and of the library.
-_PROJECT_LOGGERS = ("zlayer", "zlayer_native")
-
-#: The `logging` level of each level name.
-_LEVEL_NUMBERS = {
-    "trace": 5,
-    "debug": logging.DEBUG,
-    "info": logging.INFO,
-    "warning": logging.WARNING,
-    "error": logging.ERROR,
-    "off": logging.CRITICAL + 1,
-}
-#: Loggers whose level the last call of `set_level` changed.
-_changed: list[str] = []
-
 #: Bootstrap tokens, API secrets and private keys. They should never be logged; as a last line of
 #: defence, they are masked in the finished line.
 _SECRETS = re.compile(
@@ -83,19 +68,9 @@ def set_level(text: str) -> None:
     """
     from zlayer_native._bridge import logs as core_logs  # Only daemons load the core.
 
-    level = LogLevel.parse(text)
-    core_logs.start(level.core_filter())
-    for name in _changed:
-        logging.getLogger(name).setLevel(logging.NOTSET)
-    logging.getLogger().setLevel(logging.INFO if level.base == "debug" else logging.WARNING)
-    levels = {
-        **dict.fromkeys(_PROJECT_LOGGERS, level.base),
-        core_logs.LOGGER: "trace",  # The core has its own filter.
-        **level.modules,
-    }
-    for name, word in levels.items():
-        logging.getLogger(name).setLevel(_LEVEL_NUMBERS[word])
-    _changed[:] = levels
+    core_logs.set_package_level(text)
+    is_debug = LogLevel.parse(text).base == "debug"
+    logging.getLogger().setLevel(logging.INFO if is_debug else logging.WARNING)
 
 
 def _has_colors() -> bool:

@@ -16,10 +16,10 @@ from zlayer_native.node.cluster.known_cluster import check_known_cluster
 from zlayer_native.node.cluster.server_runtime import check_authority
 from zlayer_native.node.config import Config, Raft, Static, WorkerTierServer, WorkerTierWorker
 from zlayer_native.node.config.load import Resolved
-from zlayer_native.node.daemon.admin_token import check_api_tokens
 from zlayer_native.node.identity.passphrase import read_passphrase
 from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.identity.token import decode
+from zlayer_native.node.serving.admin_token import check_api_tokens
 from zlayer_native.replicas.account import account_of
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.token_file import read_token_file
@@ -120,6 +120,6 @@ def _check_token(store: IdentityStore, token_file: Path | None) -> None:
 
 def _check_tls(config: Config) -> None:
     if config.http.cert_file and config.http.key_file:
-        from zlayer_native.node.daemon.http.tls_files import tls_context  # Loads the HTTP server.
+        from zlayer_native.node.serving.http.tls_files import tls_context  # Loads the HTTP server.
 
         tls_context(config.http.cert_file, config.http.key_file)

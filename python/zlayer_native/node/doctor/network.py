@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import covers, is_loopback, is_wildcard, split
-from zlayer_native.node.cluster.bootstrap import dialable_address
 from zlayer_native.node.config import Config, RaftPeer, WorkerTierServer
-from zlayer_native.node.daemon.http.placement import machine_addresses
+from zlayer_native.node.config.announced import dialable_address
 from zlayer_native.node.enroll.dial import Trust
+from zlayer_native.node.serving.http.placement import machine_addresses
 from zlayer_native.node.setup.probes import LOWER_MTU, drops_large_packets, why_closed
 from zlayer_native.replicas.checks.subject import Check, Subject, failed, passed, warned
 from zlayer_native.system.network.own_addresses import is_own, resolve

@@ -11,8 +11,8 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.target import parse_address
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.scalars.addresses import is_loopback, split
-from zlayer_native.node.cluster.bootstrap import dialable_address
 from zlayer_native.node.config import Config, WorkerTierServer
+from zlayer_native.node.config.announced import dialable_address
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup.folders import SERVER_DIR
 from zlayer_native.node.setup.links import make_public_folder

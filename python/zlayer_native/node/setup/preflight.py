@@ -12,9 +12,9 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError, FolderInUse, IdentityError, NotSupported
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.daemon.http.placement import Placement, machine_addresses
-from zlayer_native.node.daemon.http.sockets import bind_all
 from zlayer_native.node.identity.token import decode
+from zlayer_native.node.serving.http.placement import Placement, machine_addresses
+from zlayer_native.node.serving.http.sockets import bind_all
 from zlayer_native.node.setup import folders, joining, systemctl
 from zlayer_native.node.setup.links import without_links
 from zlayer_native.node.setup.request import Request

@@ -16,8 +16,8 @@ from zlayer_native.errors import ApiError, ConfigError, Unreachable, ZLayerError
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import is_wildcard, split
 from zlayer_native.node.config import Config
-from zlayer_native.node.daemon.addresses import Addresses
 from zlayer_native.node.identity.authority_files import CA_PEM
+from zlayer_native.node.serving.addresses import Addresses
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.links import without_links
 from zlayer_native.node.setup.probes import why_closed

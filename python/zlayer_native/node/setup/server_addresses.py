@@ -10,8 +10,8 @@ from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, pars
 from zlayer_native.node.config import RaftPeer, WorkerTierServer
 from zlayer_native.node.config.display.plain import to_data, to_values
 from zlayer_native.node.config.load import Resolved
-from zlayer_native.node.daemon.http.placement import machine_addresses
 from zlayer_native.node.daemon.settings import is_chosen
+from zlayer_native.node.serving.http.placement import machine_addresses
 from zlayer_native.node.setup.daemon import Daemon
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.state import State

@@ -9,7 +9,7 @@ from typing import Any, Self
 import httpx
 
 from zlayer_native.errors import CoreError
-from zlayer_native.node.daemon.addresses import Addresses
+from zlayer_native.node.serving.addresses import Addresses
 from zlayer_native.node.temporary import kept_folder
 from zlayer_native.node.temporary.leftovers import OwnedFolder
 from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer, LocalWorker

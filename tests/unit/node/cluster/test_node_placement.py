@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from tests.unit.api.fake_core import FakeCore
 from tests.unit.cli.fake_state import node_view
-from zlayer_native._bridge.server import Server
+from tests.unit.node.cluster.fake_cluster import cluster
 from zlayer_native.client.following import waits
 from zlayer_native.errors import DrainTimeout, NodeNotFound, NoLeader
-from zlayer_native.node.cluster.core import CoreCluster
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.server_certificates import ServerCertificates
 
 
 class MovingCore(FakeCore):
@@ -35,12 +31,6 @@ class MovingCore(FakeCore):
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waits, "DRAIN_SECS", 0)
-
-
-def cluster(core: FakeCore, root: Path) -> CoreCluster:
-    parts, authority = contextlib.AsyncExitStack(), Authority.create(root / "c")
-    certificates = ServerCertificates(authority, root / "c", 1)
-    return CoreCluster("raft", 1, cast("Server", core), parts, authority, certificates)
 
 
 def commands(core: FakeCore) -> list[dict[str, Any]]:

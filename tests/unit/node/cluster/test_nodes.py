@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 from tests.unit.cli.fake_state import node_view
-from zlayer_native._bridge.server import Server
-from zlayer_native.node.cluster.core import CoreCluster
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.server_certificates import ServerCertificates
+from tests.unit.node.cluster import fake_cluster
 
 NODES = 3500
 
@@ -37,10 +33,7 @@ class Fleet:
 
 async def test_other_tasks_run_between_the_pages(tmp_path: Path) -> None:
     fleet = Fleet()
-    authority = Authority.create(tmp_path / "c")
-    parts = contextlib.AsyncExitStack()
-    certificates = ServerCertificates(authority, tmp_path / "c", 1)
-    cluster = CoreCluster("raft", 1, cast("Server", fleet), parts, authority, certificates)
+    cluster = fake_cluster.cluster(fleet, tmp_path)
 
     async def take_turns() -> None:
         while True:

@@ -17,12 +17,12 @@ from tests.unit.node.config.documents import LEAST, RAFT, SERVER, STATIC, TOKEN,
 from zlayer_native.cli.verbs.daemons.config import app
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.config import CaConfig
-from zlayer_native.node.daemon.http.tls_files import tls_context
 from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.keys import key_pem, new_key
 from zlayer_native.node.identity.passphrase import read_passphrase
 from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.node.serving.http.tls_files import tls_context
 
 
 @pytest.fixture(autouse=True)

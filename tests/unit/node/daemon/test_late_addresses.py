@@ -10,8 +10,9 @@ import httpx
 from starlette.applications import Starlette
 
 from zlayer_native.node.config import Config
-from zlayer_native.node.daemon import api_ports, late_addresses, notify
-from zlayer_native.node.daemon.http.placement import Placement
+from zlayer_native.node.daemon import late_addresses, notify
+from zlayer_native.node.serving import api_ports
+from zlayer_native.node.serving.http.placement import Placement
 
 
 async def test_a_server_of_a_known_cluster_waits_for_its_address(tmp_path, monkeypatch):
@@ -47,7 +48,7 @@ async def test_the_api_serves_at_api_addr_once_that_is_possible(tmp_path, monkey
     try:
         assert f"can't listen at {address}" in ports.notes()[0]
         assert ports.address == address, "the other servers are not told of another one"
-        await ports.keep_trying()
+        await ports.keep_trying(lambda _: None)
         async with httpx.AsyncClient(trust_env=False) as client:
             assert (await client.get(f"http://{address}/")).status_code == 404
         assert ports.notes() == []

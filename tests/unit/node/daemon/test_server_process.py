@@ -25,10 +25,11 @@ class Http:
 @pytest.fixture
 async def parts() -> tuple[ServerProcess, Any, Http]:
     core = SimpleNamespace(failed=asyncio.get_running_loop().create_future())
-    http: Any = Http()
-    tokens: Any = None
-    server: Any = SimpleNamespace(core=core)
-    return ServerProcess(Path(), server, http, tokens), core, http
+    http = Http()
+    operated: Any = SimpleNamespace(
+        server=SimpleNamespace(core=core), served=SimpleNamespace(http=http)
+    )
+    return ServerProcess(Path(), operated), core, http
 
 
 async def test_the_end_of_the_http_part_ends_the_wait(

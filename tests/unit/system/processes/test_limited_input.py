@@ -11,7 +11,7 @@ from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.verbs import debug_bundle
 from zlayer_native.client.http.client import tls_context
 from zlayer_native.errors import ConfigError
-from zlayer_native.node.daemon.http.tls_files import tls_context as server_context
+from zlayer_native.node.serving.http.tls_files import tls_context as server_context
 
 ENDLESS = Path("/dev/zero")
 

@@ -50,7 +50,6 @@ def init(
         zlayerd init -c node.yaml --keys cluster.keys
     """
     from zlayer_native.client.http.target import ADMIN_FILE
-    from zlayer_native.node.daemon.admin_token import api_tokens
     from zlayer_native.node.daemon.server_process import require_server_config
     from zlayer_native.node.daemon.settings import resolve_config, single_server_defaults
     from zlayer_native.node.identity.authority import Authority
@@ -58,6 +57,7 @@ def init(
     from zlayer_native.node.identity.key_file import export_key_file, install_key_file
     from zlayer_native.node.identity.passphrase import read_passphrase
     from zlayer_native.node.identity.server_certificates import ServerCertificates
+    from zlayer_native.node.serving.admin_token import api_tokens
     from zlayer_native.system.files import private_files as files
 
     if keys is not None and cluster_id is not None:

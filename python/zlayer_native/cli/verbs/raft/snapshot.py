@@ -312,9 +312,9 @@ def _restore(
 ) -> None:
     from zlayer_native._bridge.backup import restore_backup
     from zlayer_native.cli.verbs.raft.restored_secrets import RestoredSecrets
-    from zlayer_native.node.daemon.admin_token import api_tokens
     from zlayer_native.node.identity.authority import Authority
     from zlayer_native.node.identity.names import new_cluster_id
+    from zlayer_native.node.serving.admin_token import api_tokens
     from zlayer_native.system.files import private_files as files
 
     header = _inspect(file)

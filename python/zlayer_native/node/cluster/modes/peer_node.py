@@ -13,7 +13,6 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions, StaticOptions
 from zlayer_native.node.cluster import server_runtime
 from zlayer_native.node.cluster.bootstrap import announce_address, bootstrap_single
-from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.cluster.modes.own_address import own_address
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.cluster.replica_material import serve_replica_material
@@ -22,6 +21,7 @@ from zlayer_native.node.config import Config
 from zlayer_native.node.config.private_paths import private_paths
 from zlayer_native.node.config.service_settings import service_settings
 from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.node.serving.running_server import RunningServer
 from zlayer_native.replicas.isolation.bulkhead import end_threads
 from zlayer_native.replicas.settings import runnable
 
@@ -44,8 +44,7 @@ async def start_peer_node(
     raft: RaftOptions | None = None,
     static: StaticOptions | None = None,
     ttl: AdaptiveTtlConfig = _TTL,
-    kind: type[CoreCluster] = CoreCluster,
-) -> CoreCluster:
+) -> RunningServer:
     """Start a server; raises as `Cluster.open`.
 
     Args:
@@ -55,7 +54,6 @@ async def start_peer_node(
         raft: Raft options; None in a mode without Raft.
         static: options for probing the other nodes; None outside mode `static`.
         ttl: how long a node may stay silent.
-        kind: class of the running cluster.
     """
     folder = config.data_dir / "cluster"
     others = (raft["members"] if raft else ()) or (static["peers"] if static else ())
@@ -103,9 +101,14 @@ async def start_peer_node(
             )
         )
         await exits.enter_async_context(server_runtime.background_tasks(*coroutines))
-        parts = exits.pop_all()
-        return kind(
-            mode, node_id, core, parts, authority, certificates, keep_replicas=keep_replicas.set
+        return RunningServer(
+            mode=mode,
+            node_id=node_id,
+            core=core,
+            authority=authority,
+            certificates=certificates,
+            exits=exits.pop_all(),
+            keep_replicas=keep_replicas.set,
         )
 
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from zlayer_native.node.cluster.bootstrap import raft_options
-from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.cluster.modes.peer_node import start_peer_node
 from zlayer_native.node.config import Config, Raft
+from zlayer_native.node.serving.running_server import RunningServer
 
 
-async def start_raft(config: Config, cluster: Raft) -> CoreCluster:
+async def start_raft(config: Config, cluster: Raft) -> RunningServer:
     """Start one of the peers; raises as `Cluster.open`."""
     return await start_peer_node(config, "raft", cluster.node_id, raft=raft_options(cluster, None))

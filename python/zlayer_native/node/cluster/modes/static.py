@@ -4,74 +4,34 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import AsyncIterator
-from typing import NoReturn, cast
 
 from zlayer_native._bridge.lease import AdaptiveTtlConfig
-from zlayer_native.client.coordination.election import Leadership
-from zlayer_native.client.coordination.kv import KV
-from zlayer_native.client.coordination.lock import Duration, Lock
-from zlayer_native.errors import NotSupported
 from zlayer_native.model.generated.server_options import StaticOptions
-from zlayer_native.model.views.locks import LockHolder
-from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.cluster.modes.peer_node import start_peer_node
-from zlayer_native.node.cluster.modes.static_api import StaticApi
 from zlayer_native.node.config import Config, Static, StaticPeer
+from zlayer_native.node.serving.running_server import RunningServer
+from zlayer_native.node.serving.static_api import StaticApi
 
 #: Hex digits of the peer list's hash. It only has to detect mistakes, not attacks.
 _HASH_DIGITS = 16
 
 
-class StaticCluster(CoreCluster):
-    """A running node of mode `static`. Operations that need consensus raise `NotSupported`."""
-
-    def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
-        """Raise `NotSupported`: both sides of a network partition could grant the lock."""
-        _refuse("locks")
-
-    async def lock_holder(self, name: str) -> LockHolder | None:
-        """Refuse: this mode has no locks."""
-        _refuse("locks")
-
-    def elect(self, name: str, ttl: Duration = 15) -> AsyncIterator[Leadership]:
-        """Raise `NotSupported`: both sides of a network partition could elect a leader."""
-        _refuse("elections")
-
-
-class _Unsupported:
-    """Placeholder for a feature that the mode lacks; any use raises `NotSupported`."""
-
-    def __init__(self, what: str) -> None:
-        self._what = what
-
-    def __getattr__(self, name: str) -> NoReturn:
-        _refuse(self._what)
-
-
-def _refuse(what: str) -> NoReturn:
-    raise NotSupported(f"mode static has no {what}, because they need consensus: use mode raft")
-
-
 async def start_static(
     config: Config, cluster: Static, api: StaticApi | None = None
-) -> CoreCluster:
+) -> RunningServer:
     """Start one of the nodes; raises as `Cluster.open`."""
     options = static_options(config, cluster)
     if api is not None:
         options["listen"] = api.listen or options["listen"]
         options["api_socket"] = api.socket
         options["secret_hash"] = api.secret_hash
-    started = await start_peer_node(
+    return await start_peer_node(
         config,
         cluster.mode,
         cluster.node_id,
         static=options,
         ttl=lease_times(cluster),
-        kind=StaticCluster,
     )
-    started.values = cast("KV", _Unsupported("values"))
-    return started
 
 
 def static_options(config: Config, cluster: Static) -> StaticOptions:

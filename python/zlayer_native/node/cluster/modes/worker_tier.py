@@ -14,22 +14,18 @@ from typing import cast
 from zlayer_native._bridge.server import Server
 from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions, ServerLimits
 from zlayer_native.node.cluster import server_runtime
-from zlayer_native.node.cluster.bootstrap import (
-    announce_address,
-    bootstrap_single,
-    dialable_address,
-    raft_options,
-)
+from zlayer_native.node.cluster.bootstrap import announce_address, bootstrap_single, raft_options
 from zlayer_native.node.cluster.ca_rotation import follow_ca_rotation
-from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.cluster.replica_material import serve_replica_material
 from zlayer_native.node.config import Config, WorkerTierServer
+from zlayer_native.node.config.announced import worker_address
 from zlayer_native.node.enroll.control_state import CoreControlState
 from zlayer_native.node.enroll.joined_server import JoinedServer
 from zlayer_native.node.enroll.serve import serve as serve_enrollment
 from zlayer_native.node.enroll.service import EnrollmentPolicy, EnrollmentService, LeaseTerms
 from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.node.serving.running_server import RunningServer
 from zlayer_native.system.files import private_files as files
 
 #: Seconds for closing the sessions gracefully and flushing the log.
@@ -38,7 +34,7 @@ _STOP_SECS = 5.0
 
 async def start_worker_tier(
     config: Config, cluster: WorkerTierServer, *, api_addr: str | None = None
-) -> CoreCluster:
+) -> RunningServer:
     """Start a server; it answers workers when this returns.
 
     Args:
@@ -57,7 +53,7 @@ async def start_worker_tier(
     certificates = ServerCertificates(authority, cluster.worker_ca_dir, cluster.node_id)
     raft: RaftOptions = {
         **raft_options(cluster, api_addr),
-        "worker_addr": str(cluster.worker_advertise or dialable_address(cluster.worker_grpc_addr)),
+        "worker_addr": worker_address(cluster, cluster.worker_grpc_addr),
     }
     async with contextlib.AsyncExitStack() as exits:
         core = await server_runtime.start_core(
@@ -105,13 +101,13 @@ async def start_worker_tier(
                 announce_address(core, this_server),
             )
         )
-        return CoreCluster(
-            "worker-tier",
-            cluster.node_id,
-            core,
-            exits.pop_all(),
-            authority,
-            certificates,
+        return RunningServer(
+            mode="worker-tier",
+            node_id=cluster.node_id,
+            core=core,
+            authority=authority,
+            certificates=certificates,
+            exits=exits.pop_all(),
             extra_metrics=service.metrics,
         )
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
-from zlayer_native.node.daemon.http.gate import Connection, HttpGate, Phase
+from zlayer_native.node.serving.http.gate import Connection, HttpGate, Phase
 
 #: Unanswered retransmissions, and zero-window probes, after which a caller is considered gone:
 #: about half a minute. A caller that merely stops reading, as under `| less`, still acknowledges.

@@ -18,13 +18,13 @@ from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.scalars.addresses import is_loopback, split
 from zlayer_native.model.streams.frames import FRAME_BYTES_MAX
 from zlayer_native.node.config import HttpConfig
-from zlayer_native.node.daemon.http.acceptor import HttpAcceptor
-from zlayer_native.node.daemon.http.gate import TOTAL_MAX, HttpGate
-from zlayer_native.node.daemon.http.handover import Handover
-from zlayer_native.node.daemon.http.issued_tls import IssuedTls
-from zlayer_native.node.daemon.http.protocol import GatedProtocol
-from zlayer_native.node.daemon.http.sockets import bind_all
-from zlayer_native.node.daemon.http.tls_files import TlsFiles
+from zlayer_native.node.serving.http.acceptor import HttpAcceptor
+from zlayer_native.node.serving.http.gate import TOTAL_MAX, HttpGate
+from zlayer_native.node.serving.http.handover import Handover
+from zlayer_native.node.serving.http.issued_tls import IssuedTls
+from zlayer_native.node.serving.http.protocol import GatedProtocol
+from zlayer_native.node.serving.http.sockets import bind_all
+from zlayer_native.node.serving.http.tls_files import TlsFiles
 from zlayer_native.system.supervision import start
 from zlayer_native.system.time_limits import time_limit
 
@@ -39,6 +39,11 @@ _KEEP_ALIVE_SECS = 15
 _GRACE_SECS = 2
 #: Maximum size of a request's line and headers, in bytes.
 _HEAD_BYTES_MAX = 32 * 1024
+
+
+class _UvicornConfig(Config):
+    def configure_logging(self) -> None:
+        """Change no logger: a program that embeds the server may run under uvicorn itself."""
 
 
 class _Uvicorn(Server):
@@ -63,7 +68,7 @@ class _Uvicorn(Server):
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Install no signal handlers, because the daemon handles signals itself."""
+        """Install no signal handlers, because the process handles signals itself."""
         yield
 
 
@@ -151,7 +156,7 @@ class HttpListener:
         Raises:
             ConfigError: certificate or key can't be used.
         """
-        config = Config(
+        config = _UvicornConfig(
             app,
             http="h11",
             ws="none",  # `GatedProtocol` provides its own.
@@ -159,8 +164,6 @@ class HttpListener:
             ws_ping_interval=None,
             ws_per_message_deflate=False,
             lifespan="off",
-            log_config=None,
-            access_log=False,
             server_header=False,
             proxy_headers=False,
             timeout_keep_alive=_KEEP_ALIVE_SECS,

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
-from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.config import Config
-from zlayer_native.node.daemon import notify
-from zlayer_native.node.daemon.addresses import Addresses
-from zlayer_native.node.daemon.http.handover import Handover
-from zlayer_native.node.daemon.http.issued_tls import IssuedTls
-from zlayer_native.node.daemon.http.listener import HttpListener
-from zlayer_native.node.daemon.http.placement import Placement, machine_addresses
-from zlayer_native.node.daemon.http.sockets import outward_addresses
+from zlayer_native.node.serving.addresses import Addresses
+from zlayer_native.node.serving.http.handover import Handover
+from zlayer_native.node.serving.http.issued_tls import IssuedTls
+from zlayer_native.node.serving.http.listener import HttpListener
+from zlayer_native.node.serving.http.placement import Placement, machine_addresses
+from zlayer_native.node.serving.http.sockets import outward_addresses
+from zlayer_native.node.serving.running_server import RunningServer
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 
@@ -105,15 +105,15 @@ class ApiPorts:
         line = f"the HTTP API can't listen at {self.placement.extra}: {self.why_closed}"
         return [line] if self.why_closed else []
 
-    async def keep_trying(self) -> None:
-        """Listen at `api_addr` as soon as that is possible."""
+    async def keep_trying(self, report_status: Callable[[str], None]) -> None:
+        """Listen at `api_addr` as soon as that is possible, and report the progress."""
         while self.why_closed:
-            notify.status(*self.notes())
+            report_status(*self.notes())
             await asyncio.sleep(_RETRY_SECS)
             self.why_closed = await self._listen()
             if not self.why_closed:
                 _log.info("the HTTP API listens at api_addr now", api_addr=self.placement.extra)
-                notify.status(f"the HTTP API listens at {self.placement.extra}")
+                report_status(f"the HTTP API listens at {self.placement.extra}")
 
     async def _listen(self) -> str:
         """Listen on the usable IP addresses of `api_addr`; return "", or why none is usable."""
@@ -135,7 +135,7 @@ class ApiPorts:
         """`host:port` that is announced to other servers; it may be a wildcard."""
         return self.placement.extra or self.listener.address
 
-    def issue_certificate(self, server: CoreCluster) -> IssuedTls | None:
+    def issue_certificate(self, server: RunningServer) -> IssuedTls | None:
         """Issue the API's TLS certificate from the cluster's CA; return None if none is needed."""
         config = self.config
         if config.http.cert_file or not (self.placement.is_open or self.placement.shared):
@@ -148,7 +148,7 @@ class ApiPorts:
             config.data_dir / "run" / "api.pem",
         )
 
-    def remote_urls(self, server: CoreCluster) -> list[str]:
+    def remote_urls(self, server: RunningServer) -> list[str]:
         """Return all servers' URLs for remote clients; none if this server is only local."""
         if self.why_closed or not (self.placement.is_open or self.config.http.advertise):
             return []

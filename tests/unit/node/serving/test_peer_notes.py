@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from zlayer_native import RaftPeer
-from zlayer_native.node.cluster.peer_notes import peer_notes
+from zlayer_native.node.serving.peer_notes import peer_notes
 
 LISTED = [RaftPeer(id=n, raft_addr=f"10.0.0.{n}:1", api_addr=f"10.0.0.{n}:2") for n in (1, 2, 60)]
 

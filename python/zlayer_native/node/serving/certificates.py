@@ -14,9 +14,9 @@ from zlayer_native.errors import IdentityError, ZLayerError
 from zlayer_native.model.certificates import Kind, ShownCertificate
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.identity.certificate import is_issued_by
 from zlayer_native.node.identity.names import server_name
+from zlayer_native.node.serving.running_server import RunningServer
 from zlayer_native.system.network.address_race import first_address
 from zlayer_native.system.time_limits import time_limit
 
@@ -25,7 +25,7 @@ _HANDSHAKE_SECS = 3.0
 
 
 async def shown_certificates(
-    server: CoreCluster, http_not_after: datetime | None, *, is_http_issued: bool = False
+    server: RunningServer, http_not_after: datetime | None, *, is_http_issued: bool = False
 ) -> list[ShownCertificate]:
     """Return the CA certificates, and the certificates that each server presents.
 
@@ -66,7 +66,7 @@ async def shown_certificates(
 
 
 async def _local_certificates(
-    server: CoreCluster, name: str, http_not_after: datetime | None, is_issued: bool
+    server: RunningServer, name: str, http_not_after: datetime | None, is_issued: bool
 ) -> list[ShownCertificate]:
     expiries: dict[Kind, datetime] = {
         kind: pair.not_after for kind, pair in server.certificates.in_use().items()
@@ -82,7 +82,7 @@ async def _local_certificates(
 
 
 async def _remote_certificate(
-    server: CoreCluster, kind: Kind, member: Member, fetch: Awaitable[x509.Certificate]
+    server: RunningServer, kind: Kind, member: Member, fetch: Awaitable[x509.Certificate]
 ) -> list[ShownCertificate]:
     expiry = None
     error = ""
@@ -106,7 +106,7 @@ async def _remote_certificate(
     return [shown]
 
 
-async def _fetch_raft_certificate(server: CoreCluster, addr: str) -> x509.Certificate:
+async def _fetch_raft_certificate(server: RunningServer, addr: str) -> x509.Certificate:
     # Present our certificate, so that the other server does not count a failed handshake.
     context = await asyncio.to_thread(server.certificates.client_context)
     certificate = await _fetch_certificate(addr, server_name(server.authority.cluster_id), context)

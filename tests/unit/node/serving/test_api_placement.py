@@ -9,10 +9,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from zlayer_native.node.config import Config
-from zlayer_native.node.daemon.http import issued_tls
-from zlayer_native.node.daemon.http.issued_tls import IssuedTls
-from zlayer_native.node.daemon.http.placement import Placement
 from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.serving.http import issued_tls
+from zlayer_native.node.serving.http.issued_tls import IssuedTls
+from zlayer_native.node.serving.http.placement import Placement
 
 LOCAL, OWN, ANY = "127.0.0.1:3669", "10.0.0.1:3669", "0.0.0.0:3669"
 

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import Any, cast
 
 from uvicorn.config import Config
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
-from zlayer_native.node.daemon.http.gate import Connection, HttpGate, Phase
+from zlayer_native.node.serving.http.gate import Connection, HttpGate, Phase
+
+#: In place of `uvicorn.error`, which prints in a program that has not configured logging.
+UVICORN_LOGGER = logging.getLogger("zlayer.http")
 
 
 class GatedProtocol(H11Protocol):
@@ -21,6 +25,8 @@ class GatedProtocol(H11Protocol):
         # Lets the application see whether this is a reserve connection.
         shared = {"is_reserve": connection.is_reserve, "note_progress": self._note_progress}
         super().__init__(config, state, shared)
+        self.access_log = False  # The API has its audit log.
+        self.logger = UVICORN_LOGGER
         self._gate = gate
         self._connection = connection
         self._is_head_begun = False
@@ -28,11 +34,12 @@ class GatedProtocol(H11Protocol):
         self.ws_protocol_class = cast("Any", self._upgrade)
 
     def _upgrade(self, **arguments: Any) -> asyncio.Protocol:
-        from zlayer_native.node.daemon.http.websocket import (
+        from zlayer_native.node.serving.http.websocket import (
             GatedSocket,  # Imported late: many servers never need it.
         )
 
         self.refresh = (upgraded := GatedSocket(self._gate, self._connection, **arguments)).refresh  # type: ignore[method-assign]
+        upgraded.logger = UVICORN_LOGGER
         return upgraded
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]

@@ -17,10 +17,10 @@ from tests.unit.cli.certificates import self_signed
 from tests.unit.core_views import server_view
 from zlayer_native._bridge.server import Server
 from zlayer_native.model.certificates import ShownCertificate
-from zlayer_native.node.cluster.certificates import shown_certificates
-from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.node.serving.certificates import shown_certificates
+from zlayer_native.node.serving.running_server import RunningServer
 
 END = datetime(2030, 1, 1, tzinfo=UTC)
 
@@ -35,12 +35,19 @@ class Core:
         return {"items": self._members}
 
 
-def server(authority: Authority, folder: Path, *members: dict[str, Any]) -> CoreCluster:
+def server(authority: Authority, folder: Path, *members: dict[str, Any]) -> RunningServer:
     """Server 1 of a cluster."""
     own = ServerCertificates(authority, folder, 1)
     own.server()
     core = cast("Server", Core(server_view(1, None), *members))
-    return CoreCluster("raft", 1, core, contextlib.AsyncExitStack(), authority, own)
+    return RunningServer(
+        mode="raft",
+        node_id=1,
+        core=core,
+        authority=authority,
+        certificates=own,
+        exits=contextlib.AsyncExitStack(),
+    )
 
 
 @contextlib.asynccontextmanager

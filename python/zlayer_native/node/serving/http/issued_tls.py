@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.node.daemon.http.tls_files import tls_context
 from zlayer_native.node.identity import profiles
 from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.certificate import parse_pem
 from zlayer_native.node.identity.keypair import KeyPair
 from zlayer_native.node.identity.next_ca import CROSS_PEM
+from zlayer_native.node.serving.http.tls_files import tls_context
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 

@@ -11,8 +11,8 @@ import socket
 import ssl
 from collections.abc import Callable
 
-from zlayer_native.node.daemon.http.gate import FIRST_BYTE_SECS, Connection, HttpGate
-from zlayer_native.node.daemon.http.handover import Handover
+from zlayer_native.node.serving.http.gate import FIRST_BYTE_SECS, Connection, HttpGate
+from zlayer_native.node.serving.http.handover import Handover
 from zlayer_native.system.supervision import spawn
 
 #: Connections to accept before yielding to the event loop, so that earlier ones get read.

@@ -18,31 +18,46 @@ def listed_servers(cluster: ClusterMode) -> Sequence[RaftPeer]:
     return ()
 
 
-def peer_notes(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
+def peer_notes(
+    members: MembersView, listed: Sequence[RaftPeer], *, in_python: bool = False
+) -> list[str]:
     """Return a line for each difference, with what to do about it.
 
     Args:
         members: the members, as the core knows them.
         listed: the result of `listed_servers`.
+        in_python: suggest calls of `Cluster` in place of commands.
     """
-    return [*_raft_notes(members, listed), *_static_notes(members)]
+    return [*_raft_notes(members, listed, in_python), *_static_notes(members)]
 
 
-def _raft_notes(members: MembersView, listed: Sequence[RaftPeer]) -> list[str]:
+def removal(server_id: int, *, in_python: bool) -> str:
+    """Return the call or the command that removes a server."""
+    return f"cluster.raft.remove({server_id})" if in_python else f"zlayerd raft remove {server_id}"
+
+
+def _addition(peer: RaftPeer, in_python: bool) -> str:
+    if in_python:
+        addresses = f'raft_addr="{peer.raft_addr}", api_addr="{peer.api_addr}"'
+        return f"cluster.raft.add({peer.id}, {addresses})"
+    return f"zlayerd raft add {peer.id} --raft {peer.raft_addr} --api {peer.api_addr}"
+
+
+def _raft_notes(members: MembersView, listed: Sequence[RaftPeer], in_python: bool) -> list[str]:
     ids = {item["id"] for item in members["items"]}
     if not listed or not ids:
         return []
     known = ids | {server["id"] for server in members.get("joining") or ()}
     retired = members.get("retired", [])
-    notes = [_non_member_note(peer, retired) for peer in listed if peer.id not in known]
+    notes = [_non_member_note(peer, retired, in_python) for peer in listed if peer.id not in known]
     return notes + [
         f"server {server_id} is a member, but not in cluster.peers: list it there before the next"
-        f" start, or run `zlayerd raft remove {server_id}`"
+        f" start, or run `{removal(server_id, in_python=in_python)}`"
         for server_id in sorted(ids - {peer.id for peer in listed})
     ]
 
 
-def _non_member_note(peer: RaftPeer, retired: Sequence[int]) -> str:
+def _non_member_note(peer: RaftPeer, retired: Sequence[int], in_python: bool) -> str:
     start = f"cluster.peers lists server {peer.id}, which is not a member"
     if peer.id in retired:
         return (
@@ -52,8 +67,7 @@ def _non_member_note(peer: RaftPeer, retired: Sequence[int]) -> str:
     # After a restore as a new cluster, the old servers would bring the old cluster back.
     return (
         f"{start}: take it out of the list. If it is a new server, which has no log of an earlier"
-        f" cluster, run `zlayerd raft add {peer.id} --raft {peer.raft_addr} --api {peer.api_addr}`"
-        " once it is up"
+        f" cluster, run `{_addition(peer, in_python)}` once it is up"
     )
 
 

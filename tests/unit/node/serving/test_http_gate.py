@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from zlayer_native.node.daemon.http import gate as http_gate
-from zlayer_native.node.daemon.http.acceptor import source_of
-from zlayer_native.node.daemon.http.gate import Connection, HttpGate, Phase
+from zlayer_native.node.serving.http import gate as http_gate
+from zlayer_native.node.serving.http.acceptor import source_of
+from zlayer_native.node.serving.http.gate import Connection, HttpGate, Phase
 
 
 class Crowd:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from zlayer_native.node.daemon.membership_watch import membership_problem, unreachable_name
+from zlayer_native.node.serving.membership_watch import membership_problem, unreachable_name
 
 ADDR = "10.0.0.1:3671"
 OTHER = {"id": 2, "raft_addr": "10.0.0.2:3671", "refused": None}

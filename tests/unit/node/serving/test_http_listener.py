@@ -26,12 +26,12 @@ from zlayer_native.api import Scope
 from zlayer_native.api.routes import events
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.config import HttpConfig
-from zlayer_native.node.daemon.http import acceptor as http_acceptor
-from zlayer_native.node.daemon.http import gate as http_gate
-from zlayer_native.node.daemon.http import listener as http_listener
-from zlayer_native.node.daemon.http.gate import HttpGate, Phase
-from zlayer_native.node.daemon.http.listener import HttpListener
-from zlayer_native.node.daemon.http.tls_files import tls_context
+from zlayer_native.node.serving.http import acceptor as http_acceptor
+from zlayer_native.node.serving.http import gate as http_gate
+from zlayer_native.node.serving.http import listener as http_listener
+from zlayer_native.node.serving.http.gate import HttpGate, Phase
+from zlayer_native.node.serving.http.listener import HttpListener
+from zlayer_native.node.serving.http.tls_files import tls_context
 
 
 @dataclass

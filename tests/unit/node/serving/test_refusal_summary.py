@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from tests.captured_logs import capture_logs
-from zlayer_native.node.daemon.refusal_summary import summarize_refusals
+from zlayer_native.node.serving.refusal_summary import summarize_refusals
 
 
 async def test_rejections_are_summarized_once_a_minute() -> None:
