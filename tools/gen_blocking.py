@@ -35,6 +35,8 @@ HOLDERS = {
     "Connection": ("library/connection", CLASSES),
     "Administration": ("remote/administration", ADMINISTRATIVE),
 }
+#: The results that have a hand-written blocking class, with its module below `blocking`.
+WRAPPED = {"Mirror": "mirror"}
 HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
 
 from __future__ import annotations
@@ -58,6 +60,8 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     body = f"{'return ' * (returns != 'None')}self._loop.run({call})"
     if returns.startswith("AsyncIterator"):
         body = f"return self._loop.each({call})"
+    elif returns in WRAPPED:
+        body = f"return {returns}({call}, self._loop)"
     elif "AsyncIterator" in returns:
         body = f"now, later = self._loop.run({call})\n        return now, self._loop.each(later)"
     summary = (ast.get_docstring(node) or "").partition("\n")[0]
@@ -69,13 +73,14 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
 def _module(name: str, source: str, attribute: str | None) -> str:
     tree = ast.parse((PACKAGE / f"client/{source}.py").read_text())
     classes = {one.name: one for one in tree.body if isinstance(one, ast.ClassDef)}
-    twins = {"annotations", "Connection", *CLASSES, *ADMINISTRATIVE}
+    twins = {"annotations", "Connection", *CLASSES, *ADMINISTRATIVE, *WRAPPED}
     statements = [node for node in tree.body if isinstance(node, ast.Import | ast.ImportFrom)]
     for statement in statements:
         statement.names = [alias for alias in statement.names if alias.name not in twins]
     imports = [ast.unparse(statement) for statement in statements if statement.names]
     home = f"zlayer_native.client.{source.replace('/', '.')}"
     imports += [f"from {home} import {one}" for one in classes if one != name]
+    imports += [f"from zlayer_native.blocking.{file} import {one}" for one, file in WRAPPED.items()]
     imports.append(f"import {home} as original")
     parts, mark, base = "", "@public_blocking", "ProcessBound"
     summary = f"The same as `zlayer_native.{name}`, without asyncio; usable from any thread."

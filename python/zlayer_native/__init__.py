@@ -23,6 +23,9 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.raft_log import RaftLog as RaftLog
     from zlayer_native._bridge.raft_log import RaftLogRepair as RaftLogRepair
     from zlayer_native.advice import Advice as Advice
+    from zlayer_native.client.coordination.mirror import Mirror as Mirror
+    from zlayer_native.client.coordination.value_types import ChangeBatch as ChangeBatch
+    from zlayer_native.client.coordination.value_types import ValueSnapshot as ValueSnapshot
     from zlayer_native.client.inside.ports import PortForward as PortForward
     from zlayer_native.client.remote.administration import ServerClock as ServerClock
     from zlayer_native.client.remote.api_tokens import ApiToken as ApiToken
@@ -79,6 +82,7 @@ if TYPE_CHECKING:
     from zlayer_native.errors import LoadError as LoadError
     from zlayer_native.errors import LockHeld as LockHeld
     from zlayer_native.errors import LockLost as LockLost
+    from zlayer_native.errors import LockNotHeld as LockNotHeld
     from zlayer_native.errors import LockTimeout as LockTimeout
     from zlayer_native.errors import MembershipChangeRefused as MembershipChangeRefused
     from zlayer_native.errors import NodeNotFound as NodeNotFound

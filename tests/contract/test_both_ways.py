@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import json
 import sys
+import types
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -284,6 +285,37 @@ async def test_values_with_transactions_and_watches(cluster: zl.Connection, name
         assert {await anext(changes), await anext(changes)} == set(later)
     assert await listed(values.items(name)) == [await values.get(b)]
     assert [await values.delete(b, if_revision=both), await values.delete(b)] == [both, 0]
+
+
+async def test_snapshots_mirrors_and_deleted_prefixes(cluster: zl.Connection, name: str) -> None:
+    values, keys = cluster.values, [f"{name}/{number:03}" for number in range(600)]
+    for start in range(0, len(keys), 100):
+        revision = await values.transact(dict.fromkeys(keys[start : start + 100], "old"))
+    snapshot = await values.snapshot(f"{name}/")
+    assert ([item.key for item in snapshot.items], snapshot.revision >= revision) == (keys, True)
+    async with (
+        values.mirror(f"{name}/") as mirror,
+        contextlib.aclosing(values.items(f"{name}/")) as listing,
+    ):
+        assert mirror == dict.fromkeys(keys, b"old")
+        begun = await anext(listing)
+        assert await values.delete_prefix(f"{name}/") == len(keys)
+        assert [begun, *await listed(listing)] == snapshot.items
+        assert (await mirror.changed(PATIENCE), len(mirror)) == (True, 0)
+    with pytest.raises(errors.InvalidRequest):
+        await values.delete_prefix("")
+
+
+async def test_only_the_holder_of_a_lock_writes_under_it(ways: Ways) -> None:
+    values = ways.local.values
+    async with ways.connect() as connection, ways.local.lock("holder") as lock:
+        revision = await values.put("holder/a", "1", if_held=lock)
+        assert await values.delete("holder/a", if_held=lock) == revision
+        with pytest.raises(errors.NotSupported):
+            await connection.values.put("holder/a", "2", if_held=lock)
+        ended = types.SimpleNamespace(held=lock.held)
+    with pytest.raises(errors.LockNotHeld):
+        await values.delete("holder/a", if_held=ended)
 
 
 async def test_nodes_and_their_events(cluster: zl.Connection, name: str) -> None:

@@ -26,6 +26,7 @@ OPERATORS_ONLY = {
     "lock_held",
     "not_granted",
     "binding_ended",
+    "lock_not_held",
     # A server announces its levels once it is a member.
     "feature_level_too_low",
     "feature_level_not_spoken",
@@ -114,6 +115,7 @@ def test_the_reader_of_rust_sees_every_kind_of_variant() -> None:
         "identity_copied",
         "transitioned",
         "written",
+        "deleted",
         "batch",
         "secret_written",
         "secrets_written",

@@ -120,7 +120,9 @@ def call_statuses() -> dict[str, tuple[str, str]]:
     refusals = text.partition("fn code_and_retry_delay(")[2].partition("\n}\n")[0]
     (other,) = re.findall(r"_ => \(Code::(\w+), None\)", refusals)
     # Those that calls meet without an arm of their own.
-    found = dict.fromkeys(("binding_ended", "limit_reached", "revision_mismatch"), (other, ""))
+    found = dict.fromkeys(
+        ("binding_ended", "lock_not_held", "limit_reached", "revision_mismatch"), (other, "")
+    )
     for kinds, code, wait in re.findall(
         r"((?:Refusal::\w+ \{ \.\. \}[\s|]*)+)=> \{?\s*\(Code::(\w+), (None|Some)", refusals
     ):

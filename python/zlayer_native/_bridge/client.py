@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from zlayer_native._bridge.requests import Requests
+from zlayer_native._bridge.settling import once_settled
 from zlayer_native._native import ClusterClient
 from zlayer_native.errors import (
     NodeNotFound,
@@ -15,7 +16,15 @@ from zlayer_native.errors import (
     RevisionMismatch,
     WorkerRemoved,
 )
-from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native.model.values import (
+    KeyCondition,
+    KeyWrite,
+    LockCondition,
+    StoredSnapshot,
+    StoredValue,
+    ValueWrite,
+    WatchPart,
+)
 from zlayer_native.model.views.locks import LockHolder
 
 if TYPE_CHECKING:
@@ -48,8 +57,9 @@ _T = TypeVar("_T")
 class Client(Requests):
     """Owns a `ClusterClient`, on one event loop."""
 
-    def __init__(self, client: ClusterClient) -> None:
+    def __init__(self, client: ClusterClient, cluster_id: str = "") -> None:
         super().__init__(client, "this client")
+        self.cluster_id = cluster_id
         self._client = client
 
     @classmethod
@@ -59,7 +69,7 @@ class Client(Requests):
         Raises:
             CoreError: a certificate, an address or an option can't be used.
         """
-        return cls(ClusterClient.start(json.dumps(options).encode()))
+        return cls(ClusterClient.start(json.dumps(options).encode()), options["cluster_id"])
 
     async def _call(self, send: Callable[[int], None]) -> Any:
         try:
@@ -111,11 +121,16 @@ class Client(Requests):
         return next(iter(cast("list[StoredValue]", values)), None)
 
     async def read_values(self, prefix: str, after: str, *, stale: bool) -> list[StoredValue]:
-        """Return a page of values; see `Coordination.read_values`."""
+        """Return a page of values; see `PagedValues.read_values`."""
         page = await self._request(
             {"list_values": {"prefix": prefix, "after": after, "stale": stale}}
         )
         return cast("list[StoredValue]", page)
+
+    async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
+        """Return all values of a prefix; see `Coordination.snapshot_values`."""
+        snapshot = await self._request({"snapshot_values": {"prefix": prefix, "stale": stale}})
+        return cast("StoredSnapshot", _supported(snapshot, "`snapshot`"))
 
     def put_value(self, key: str, value: bytes, if_revision: int | None) -> Awaitable[int]:
         """Write a value; see `Coordination.put_value`."""
@@ -126,25 +141,43 @@ class Client(Requests):
         writes = [(key, value, None) for key, value in values]
         return await self._await_write(self._writes.write_many(writes))
 
-    async def delete_value(self, key: str, if_revision: int | None) -> int:
+    async def delete_value(
+        self, key: str, if_revision: int | None, if_held: LockCondition | None = None
+    ) -> int:
         """Delete a key; see `Coordination.delete_value`."""
         while True:
             current = await self.read_value(key, stale=False)
             revision = 0 if current is None else current[2]
             expected = revision if if_revision is None else if_revision
-            if current is None and not expected:
+            if current is None and not expected and if_held is None:
                 return 0
             try:
-                await self.transact([(key, None, None)], [(key, expected)])
+                await self.transact([(key, None, None)], [(key, expected)], if_held)
             except RevisionMismatch:
                 if if_revision is not None:
                     raise
             else:
                 return expected
 
-    async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
+    async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
+        """Delete all keys of a prefix; see `Coordination.delete_prefix`."""
+        return await self._write_if_supported((prefix, if_held), "`delete_prefix`")
+
+    async def transact(
+        self,
+        writes: Sequence[KeyWrite],
+        conditions: Sequence[KeyCondition],
+        if_held: LockCondition | None = None,
+    ) -> int:
         """Write several keys; see `Coordination.transact`."""
-        return await self._await_write(self._writes.write((writes, conditions)))
+        write = ((writes, conditions), if_held)
+        if if_held is None:
+            return await self._await_write(self._writes.write(write))
+        return await self._write_if_supported(write, "`if_held`")
+
+    async def _write_if_supported(self, write: ValueWrite, feature: str) -> int:
+        written = await once_settled(lambda: self._await_write(self._writes.write(write)))
+        return _supported(written, feature)
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
         """Wait for changes; see `Coordination.next_changes`."""
@@ -223,3 +256,10 @@ class Client(Requests):
         self._detach()
         self._client.stop()
         self._completions.fail_pending()
+
+
+def _supported(response: _T, feature: str) -> _T:
+    """Return a response, unless the core reports that the server does not know the call."""
+    if response is NotImplemented:
+        raise NotSupported(f"the server is too old for {feature}: upgrade the servers to 0.6.0")
+    return response

@@ -77,6 +77,8 @@ def _refusal_fields(code: str, document: ErrorDocument) -> dict[str, object]:
             names = {"revision"}
         case "lock_held":
             names = {"owner", "fence"}
+        case "lock_not_held":
+            names = {"fence"}
         case _:
             return {}
     return {name: value for name, value in document.items() if name in names}

@@ -47,7 +47,14 @@ from zlayer_native.model.generated.views import (
     ValuesPage,
 )
 from zlayer_native.model.limits import TRANSACTION_BYTES_MAX
-from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native.model.values import (
+    KeyCondition,
+    KeyWrite,
+    LockCondition,
+    StoredSnapshot,
+    StoredValue,
+    WatchPart,
+)
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.system.time_limits import time_limit_at
 
@@ -72,13 +79,15 @@ class Server(Requests, Administers):
 
     Attributes:
         node_id: id of this server.
+        cluster_id: id of its cluster.
         scope: the project that requests and views are limited to; None for the whole cluster.
     """
 
-    def __init__(self, node: ServerNode, node_id: int) -> None:
+    def __init__(self, node: ServerNode, node_id: int, cluster_id: str) -> None:
         super().__init__(node, f"server {node_id}")
         self._node = node
         self.node_id = node_id
+        self.cluster_id = cluster_id
         self.scope: str | None = None
         self._progress = _Progress()
         self._watches: set[int] = set()
@@ -93,7 +102,8 @@ class Server(Requests, Administers):
             CoreError: the address, the data directory, a certificate or an option can't be used.
         """
         payload = json.dumps(options).encode()
-        return cls(await asyncio.to_thread(ServerNode.start, payload), options["node_id"])
+        node = await asyncio.to_thread(ServerNode.start, payload)
+        return cls(node, options["node_id"], options["cluster_id"])
 
     def within(self, project: str | None) -> Server:
         """Return the same server with another scope: one project, or for None the whole cluster.
@@ -183,10 +193,15 @@ class Server(Requests, Administers):
         await self._catch_up(stale=stale)
         return self._node.read_value(key)
 
-    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
-        """Return a page of values; see `Coordination.read_values`."""
+    async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
+        """Return all values of a prefix; see `Coordination.snapshot_values`."""
         await self._catch_up(stale=stale)
-        return self._node.read_values(prefix, after, _VALUES_PAGE)
+        return self._node.snapshot_values(prefix)
+
+    async def snapshot_document(self, prefix: str) -> Document[ValuesPage]:
+        """As `snapshot_values`, in the format of the HTTP API."""
+        await self.read_barrier()
+        return Document(await in_thread(self._node.values_snapshot, prefix))
 
     async def get_value(self, key: str, *, stale: bool) -> Value | None:
         """As `read_value`, in the format of the HTTP API."""
@@ -195,7 +210,7 @@ class Server(Requests, Administers):
         return None if content is None else parse(content)
 
     async def list_values(self, prefix: str, after: str, *, stale: bool) -> list[Value]:
-        """As `read_values`, in the format of the HTTP API."""
+        """Return a page of the values with a prefix, in the format of the HTTP API."""
         await self._catch_up(stale=stale)
         return parse(self.values(prefix, after, _VALUES_PAGE))["items"]
 
@@ -207,18 +222,37 @@ class Server(Requests, Administers):
         """Write several values; see `Coordination.put_values`."""
         return await self._writes.write_many([(key, value, None) for key, value in values])
 
-    async def delete_value(self, key: str, if_revision: int | None) -> int:
+    async def delete_value(
+        self, key: str, if_revision: int | None, if_held: LockCondition | None = None
+    ) -> int:
         """Delete a key; see `Coordination.delete_value`."""
         delete: commands.Delete = {"type": "delete", "key": key, "if_revision": if_revision}
-        return (await self.propose(delete))["revision"]
+        if if_held is None:
+            return (await self.propose(delete))["revision"]
+        name, fence = if_held
+        fenced: commands.IfHeld = {
+            "type": "if_held",
+            "lock": {"name": name, "fence": fence},
+            "write": delete,
+        }
+        return cast("commands.Written", await self.propose(fenced))["revision"]
 
-    async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
+    async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
+        """Delete all keys of a prefix; see `Coordination.delete_prefix`."""
+        return await once_settled(lambda: self._writes.write((prefix, if_held)))
+
+    async def transact(
+        self,
+        writes: Sequence[KeyWrite],
+        conditions: Sequence[KeyCondition],
+        if_held: LockCondition | None = None,
+    ) -> int:
         """Write several keys; see `Coordination.transact`."""
         size = sum(len(value or b"") for _, value, _ in writes)
         if size > TRANSACTION_BYTES_MAX:
             reason = f"writes: {size} bytes of values are too many for one transaction: split it"
             raise InvalidRequest(reason, code="invalid")
-        return await once_settled(lambda: self._writes.write((writes, conditions)))
+        return await once_settled(lambda: self._writes.write(((writes, conditions), if_held)))
 
     async def await_lock(self, name: str, fence: int, timeout: float) -> Claim:
         """Wait at most `timeout` seconds for a waiter to get the lock; return its state."""

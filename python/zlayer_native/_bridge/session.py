@@ -61,9 +61,14 @@ class Session:
     """Owns a `WorkerSession`. Only `next_event` and `leave` need a running event loop."""
 
     def __init__(
-        self, session: WorkerSession, servers: Sequence[str] = (), ca_pem: str = ""
+        self,
+        session: WorkerSession,
+        servers: Sequence[str] = (),
+        ca_pem: str = "",
+        cluster_id: str = "",
     ) -> None:
         self._session = session
+        self._cluster_id = cluster_id
         #: The CAs that the session currently trusts.
         self.ca_pem = ca_pem
         #: The servers that the session was started with.
@@ -88,7 +93,8 @@ class Session:
             CoreError: a certificate, an address or an option can't be used.
         """
         servers = [*options["servers"], *options.get("learned", ())]
-        return cls(WorkerSession.start(json.dumps(options).encode()), servers, options["ca_pem"])
+        session = WorkerSession.start(json.dumps(options).encode())
+        return cls(session, servers, options["ca_pem"], options["cluster_id"])
 
     def state(self) -> SessionState:
         """What the session is doing now."""
@@ -164,7 +170,7 @@ class Session:
         """Return a client for the running loop. It shares the session's connection and lifetime."""
         from zlayer_native._bridge.client import Client  # Imported late: few workers use it.
 
-        return Client(self._session.client())
+        return Client(self._session.client(), self._cluster_id)
 
     async def thread_answers(self) -> None:
         """Wait until the session's thread responds. No server is contacted."""

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from zlayer_native.blocking.generated.values import KV as KV
     from zlayer_native.blocking.generated.volumes import ClusterVolumes as ClusterVolumes
     from zlayer_native.blocking.locks import Lock as Lock
+    from zlayer_native.blocking.mirror import Mirror as Mirror
     from zlayer_native.blocking.remote import RemoteConnection as RemoteConnection
     from zlayer_native.blocking.remote import connect as connect
 

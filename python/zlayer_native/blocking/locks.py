@@ -75,6 +75,10 @@ class Lock(ProcessBound):
         return self._lock.held
 
     @property
+    def _cluster_id(self) -> str:
+        return self._lock._cluster_id
+
+    @property
     def lost(self) -> threading.Event:
         """Event that is set when the lock is lost; stop the work that it protects."""
         self._loop.check_process()

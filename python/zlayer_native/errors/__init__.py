@@ -26,6 +26,7 @@
     │   ├── FeatureLevelHeld
     │   ├── RevisionMismatch              .revision: revision of the key
     │   ├── LockHeld                      .owner .fence: the holder
+    │   ├── LockNotHeld (LockLost)        .fence: the lock in `if_held` has ended
     │   ├── LimitReached
     │   ├── NotGranted
     │   ├── BindingEnded
@@ -147,6 +148,7 @@ from zlayer_native.errors.refusals import (
     LabelNotPermitted,
     LimitReached,
     LockHeld,
+    LockNotHeld,
     NodeNotFound,
     NotAssigned,
     NotGranted,
@@ -218,6 +220,7 @@ __all__ = [
     "LoadError",
     "LockHeld",
     "LockLost",
+    "LockNotHeld",
     "LockTimeout",
     "MembershipChangeRefused",
     "NoLeader",

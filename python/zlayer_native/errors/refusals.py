@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from zlayer_native.errors.base import ZLayerError
+from zlayer_native.errors.cluster import LockLost
 
 
 class Refused(ZLayerError):
@@ -92,6 +93,19 @@ class NotGranted(Refused):
 
 class BindingEnded(Refused):
     """The lease or lock that a value was to be bound to has ended."""
+
+
+class LockNotHeld(Refused, LockLost):
+    """The lock or term in `if_held` has ended, or was never acquired; nothing was written.
+
+    `fence` is the fencing token that the write came with, or None if the lock had none.
+    """
+
+    def __init__(
+        self, message: str, *, code: str = "lock_not_held", fence: int | None = None
+    ) -> None:
+        super().__init__(message, code=code)
+        self.fence = fence
 
 
 class LockHeld(Refused):
@@ -187,6 +201,7 @@ REFUSALS: dict[str, type[Refused]] = {
     "revision_mismatch": RevisionMismatch,
     "not_granted": NotGranted,
     "binding_ended": BindingEnded,
+    "lock_not_held": LockNotHeld,
     "lock_held": LockHeld,
     "feature_level_too_low": FeatureLevelTooLow,
     "feature_level_not_spoken": FeatureLevelNotSpoken,

@@ -9,7 +9,14 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from zlayer_native.model.generated.coordination import LockRequest
-from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native.model.values import (
+    KeyCondition,
+    KeyWrite,
+    LockCondition,
+    StoredSnapshot,
+    StoredValue,
+    WatchPart,
+)
 
 #: Source of unique watch ids.
 watch_numbers = itertools.count(1)
@@ -37,8 +44,12 @@ class Values(Protocol):
     async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
         """Return a value, or None. A `stale` read is local, and may miss the latest writes."""
 
-    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
-        """Return a page of the values whose keys begin with `prefix`, after the key `after`."""
+    async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
+        """Return the values whose keys begin with `prefix`, all at one revision.
+
+        Raises:
+            NotSupported: the server is older than 0.6.0. The core then implements `PagedValues`.
+        """
 
     def put_value(self, key: str, value: bytes, if_revision: int | None) -> Awaitable[int]:
         """Write a value; return its revision."""
@@ -46,10 +57,20 @@ class Values(Protocol):
     async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
         """Write several values independently; return their revisions."""
 
-    async def delete_value(self, key: str, if_revision: int | None) -> int:
+    async def delete_value(
+        self, key: str, if_revision: int | None, if_held: LockCondition | None = None
+    ) -> int:
         """Delete a key; return the revision that it had, 0 if there was no such key."""
 
-    async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
+    async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
+        """Delete all keys that begin with `prefix` atomically; return their number."""
+
+    async def transact(
+        self,
+        writes: Sequence[KeyWrite],
+        conditions: Sequence[KeyCondition],
+        if_held: LockCondition | None = None,
+    ) -> int:
         """Write several keys atomically if all conditions hold; return their revision."""
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
@@ -65,8 +86,18 @@ class Values(Protocol):
         """End a watch."""
 
 
+class PagedValues(Protocol):
+    """The listing of a server that is too old for snapshots."""
+
+    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
+        """Return a page of the values whose keys begin with `prefix`, after the key `after`."""
+
+
 class Coordination(Values, Protocol):
     """The additional operations that locks and elections need; the same errors apply."""
+
+    #: Id of the cluster. Locks of two clusters can have the same name and fence.
+    cluster_id: str
 
     async def acquire_lock(self, wanted: LockRequest) -> LockLease:
         """Acquire a lock, which Rust renews from then on.

@@ -16,10 +16,17 @@ ChangedValue: TypeAlias = tuple[str, bytes | None, int]
 KeyWrite: TypeAlias = tuple[str, bytes | None, str | None]
 #: A key, and the revision that it must have; 0 means that it must not exist.
 KeyCondition: TypeAlias = tuple[str, int]
-#: A put (key, value, and the revision that the key must have, or None), or a transaction.
+#: The name of a lock, and the fence with which it must be held.
+LockCondition: TypeAlias = tuple[str, int]
+#: The writes of a transaction, and its conditions.
+Transaction: TypeAlias = tuple[Sequence[KeyWrite], Sequence[KeyCondition]]
+#: A put (key, value, and the revision that the key must have, or None); or a transaction or a
+#: prefix to delete, with the lock that it requires.
 ValueWrite: TypeAlias = (
-    tuple[str, bytes, int | None] | tuple[Sequence[KeyWrite], Sequence[KeyCondition]]
+    tuple[str, bytes, int | None] | tuple[Transaction | str, LockCondition | None]
 )
+#: All values with a prefix in the order of their keys, and the revision at which they were read.
+StoredSnapshot: TypeAlias = tuple[Sequence[StoredValue], int]
 
 
 class WatchPart(NamedTuple):

@@ -168,6 +168,7 @@ mod tests {
             Refusal::Invalid { field: key.clone(), why: "5".into() },
             Refusal::LimitReached { what: "keys".into(), limit: 3 },
             Refusal::BindingEnded { key: key.clone(), to: "lock a".into() },
+            Refusal::LockNotHeld { name: "7".into(), fence: 9 },
             Refusal::NotGranted { node_id: 1_000, grant },
             Refusal::NotAssigned { node_id: 1_000, fence: 7 },
             Refusal::FeatureLevelTooLow { command: key, needed: 3, level: 2 },

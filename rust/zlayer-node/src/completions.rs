@@ -156,8 +156,14 @@ impl PendingWrites {
     pub(crate) fn complete(mut self, results: Vec<Result<AdminResponse, AdminError>>) {
         self.results = results;
         for result in &mut self.results {
-            if let Ok(AdminResponse::Outcome(Outcome::Written { revision })) = *result {
-                *result = Ok(ValueAnswer::Revision(revision).into());
+            match *result {
+                Ok(AdminResponse::Outcome(Outcome::Written { revision })) => {
+                    *result = Ok(ValueAnswer::Revision(revision).into());
+                }
+                Ok(AdminResponse::Outcome(Outcome::Deleted { count })) => {
+                    *result = Ok(ValueAnswer::Deleted(count).into());
+                }
+                _ => {}
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::{CoreError, LoadError};
 use crate::owner_process::OwnerProcess;
 use crate::session::duration;
-use crate::values::{ValueTuple, send_writes, value_tuple};
+use crate::values::{ValueTuple, send_writes, value_tuple, value_tuples};
 
 /// Core of a server: worker port, sessions, leases and control log, all on Rust threads.
 #[pyclass(frozen, module = "zlayer_native._native")]
@@ -132,16 +132,14 @@ impl ServerNode {
         Ok(self.node.stored_value(key).map(|stored| value_tuple(py, stored)))
     }
 
-    fn read_values<'py>(
+    fn snapshot_values<'py>(
         &self,
         py: Python<'py>,
         prefix: &str,
-        after: &str,
-        limit: usize,
-    ) -> PyResult<Vec<ValueTuple<'py>>> {
-        let read = || Ok::<_, PyErr>(self.node.stored_values(prefix, after, limit));
-        let page = self.owner.run_detached(py, read)?;
-        Ok(page.into_iter().map(|stored| value_tuple(py, stored)).collect())
+    ) -> PyResult<(Vec<ValueTuple<'py>>, u64)> {
+        let read = || Ok::<_, PyErr>(self.node.stored_values(prefix));
+        let (values, revision) = self.owner.run_detached(py, read)?;
+        Ok((value_tuples(py, values), revision))
     }
 
     fn close_watch(&self, watch: u64) {
@@ -332,6 +330,10 @@ impl ServerNode {
 
     fn values(&self, py: Python<'_>, prefix: &str, after: &str, limit: usize) -> PyResult<Vec<u8>> {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.values_json(prefix, after, limit)))
+    }
+
+    fn values_snapshot(&self, py: Python<'_>, prefix: &str) -> PyResult<Vec<u8>> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.values_snapshot_json(prefix)))
     }
 
     fn lock(&self, name: &str) -> PyResult<Option<Vec<u8>>> {

@@ -5,7 +5,7 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBool, PyBytes, PyTuple};
-use zlayer_core::command::{Condition, Write};
+use zlayer_core::command::{Condition, HeldLock, Write};
 use zlayer_core::record::Value;
 use zlayer_node::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
 
@@ -30,18 +30,27 @@ pub(crate) fn send_writes(
     invalid
 }
 
-/// Converts `(key, value, if_revision)` to a put, or `(writes, conditions)` to a transaction.
+/// Converts `(key, value, if_revision)` to a put, `(prefix, lock)` to the deletion of a prefix, and
+/// `((writes, conditions), lock)` to a transaction.
 fn value_write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
+    type Any<'py> = Bound<'py, PyAny>;
     if fields.len() == 3 {
-        let (name, value, expected): (Bound<'_, PyAny>, PyBackedBytes, Option<Bound<'_, PyAny>>) =
+        let (name, value, expected): (Any<'_>, PyBackedBytes, Option<Any<'_>>) =
             fields.extract()?;
         let if_revision = expected.as_ref().map(revision).transpose()?;
         return Ok(ValueWrite::Put { key: key(&name)?, value: Value(value.to_vec()), if_revision });
     }
-    let (writes, conditions): (Vec<Bound<'_, PyAny>>, Vec<Bound<'_, PyAny>>) = fields.extract()?;
-    Ok(ValueWrite::Transact {
-        conditions: conditions.iter().map(condition).collect::<PyResult<_>>()?,
-        writes: writes.iter().map(key_write).collect::<PyResult<_>>()?,
+    let (write, lock): (Any<'_>, Option<(String, u64)>) = fields.extract()?;
+    let lock = lock.map(|(name, fence)| HeldLock { name, fence });
+    if let Ok(prefix) = write.extract() {
+        return Ok(ValueWrite::DeletePrefix { prefix, lock });
+    }
+    let (writes, conditions): (Vec<Any<'_>>, Vec<Any<'_>>) = write.extract()?;
+    let conditions = conditions.iter().map(condition).collect::<PyResult<_>>()?;
+    let writes = writes.iter().map(key_write).collect::<PyResult<_>>()?;
+    Ok(match lock {
+        Some(lock) => ValueWrite::TransactIfHeld { conditions, writes, lock },
+        None => ValueWrite::Transact { conditions, writes },
     })
 }
 
@@ -77,14 +86,22 @@ pub(crate) fn value_tuple(py: Python<'_>, stored: StoredValue) -> ValueTuple<'_>
     (stored.key, PyBytes::new(py, &stored.value.0), stored.revision, stored.created_revision)
 }
 
+/// Converts stored values.
+pub(crate) fn value_tuples(py: Python<'_>, values: Vec<StoredValue>) -> Vec<ValueTuple<'_>> {
+    values.into_iter().map(|stored| value_tuple(py, stored)).collect()
+}
+
 /// Converts a response. The result is never `bytes`, because `bytes` in a completion mean JSON.
 pub(crate) fn response(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, PyAny>> {
     match answer {
-        ValueAnswer::Revision(revision) => revision.into_bound_py_any(py),
-        ValueAnswer::Found(values) => {
-            let values: Vec<_> = values.into_iter().map(|stored| value_tuple(py, stored)).collect();
-            values.into_bound_py_any(py)
+        ValueAnswer::Revision(number) | ValueAnswer::Deleted(number) => {
+            number.into_bound_py_any(py)
         }
+        ValueAnswer::Found(values) => value_tuples(py, values).into_bound_py_any(py),
+        ValueAnswer::Snapshot { values, revision } => {
+            (value_tuples(py, values), revision).into_bound_py_any(py)
+        }
+        ValueAnswer::Unsupported => Ok(py.NotImplemented().into_bound(py)),
         ValueAnswer::Changes { changes, revision, reset, more, reopened } => {
             let change = |ChangedValue { key, value, revision }| {
                 (key, value.map(|value| PyBytes::new(py, &value.0)), revision)

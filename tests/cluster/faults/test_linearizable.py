@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.long_runs.linearizable import failure, run
+from tests.cluster.long_runs.linearizable import caught_plants, failure, run
 from tests.cluster.support.coordination_load import Load
 from tests.cluster.support.linearizability import by_key
 
@@ -17,7 +17,10 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 def check(load: Load) -> None:
     """Checks what the clients saw, and that it was enough to see anything."""
-    assert failure(load.calls) is None
+    assert failure(load.all_calls()) is None
+    assert not load.counter_violations()
+    assert load.counter.of_kind("refused")
+    assert len({view.first for view in load.readers.mirrored}) > 1
     assert not load.resource.violations
     assert Counter(call.kind for call in load.calls).keys() == {"read", "put", "delete", "refused"}
     assert len(set(load.resource.holders.values())) > 1
@@ -26,12 +29,18 @@ def check(load: Load) -> None:
 @pytest.fixture(scope="module")
 def recorded(tmp_path_factory: pytest.TempPathFactory) -> Load:
     """A short run."""
-    load, _ = run(tmp_path_factory.mktemp("linearizable"), seconds=8, seed=1, clients=5)
+    folder = tmp_path_factory.mktemp("linearizable")
+    load, _ = run(folder, seconds=8, seed=1, clients=5, has_plants=True)
     return load
 
 
 def test_values_and_locks_are_linearizable_while_servers_are_lost(recorded: Load):
     check(recorded)
+
+
+@pytest.mark.parametrize("feature", ["if_held", "snapshot", "mirror"])
+def test_a_planted_bug_is_caught(recorded: Load, feature: str):
+    assert caught_plants(recorded)[feature]
 
 
 def test_a_stale_read_is_found_in_a_recorded_history(recorded: Load):

@@ -1,4 +1,4 @@
-"""Clients that use a few keys and one lock all the time, and what they saw."""
+"""Clients that use a few keys, a lock and a fenced counter all the time, and what they saw."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import zlayer_native as zl
+from tests.cluster.support.fenced_counter import FencedCounter, Readers, with_planted_bugs
 from tests.cluster.support.linearizability import Call
+from tests.harness import eventually
+from tests.patience import PATIENCE
 
 #: Keys that are used at the same time.
 KEYS = 3
@@ -64,10 +67,18 @@ class Load:
     Args:
         servers: `host:port` each.
         token: a file with a token for so many clients.
+        has_plants: also run programs with planted bugs, on keys of their own or only reading.
     """
 
     def __init__(
-        self, servers: Sequence[str], token: Path, root: Path, count: int, seed: int
+        self,
+        servers: Sequence[str],
+        token: Path,
+        root: Path,
+        count: int,
+        seed: int,
+        *,
+        has_plants: bool = False,
     ) -> None:
         self._options = [
             {
@@ -83,6 +94,10 @@ class Load:
         #: Calls that were certainly not done, and locks that were not acquired or lost, by error.
         self.failed: Counter[str] = Counter()
         self.resource = Resource()
+        self.counter, self.readers = FencedCounter("counter/"), Readers("counter/")
+        self._has_plants = has_plants
+        self.unfenced_counter = FencedCounter("unfenced/", is_fenced=False)
+        self.planted_readers = Readers("counter/")
 
     def stop(self) -> None:
         """Lets the clients read all keys once more, and end."""
@@ -98,11 +113,51 @@ class Load:
                 await stack.enter_async_context(zl.Client(**options)) for options in self._options
             ]
             async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._use_counter(clients))
                 for number, client in enumerate(clients):
                     tasks.create_task(self._use_keys(client, number))
                     tasks.create_task(self._use_lock(client, number))
             for key in sorted({call.key for call in self.calls}):
                 await self._read(random.Random(key).choice(clients).values, key)
+
+    # --- the fenced counter -------------------------------------------------------------------
+
+    async def _use_counter(self, clients: Sequence[zl.Client]) -> None:
+        counters = [self.counter, *[self.unfenced_counter] * self._has_plants]
+        reading = [self.readers.follow(clients[0].values)]
+        reading += [self.readers.take_snapshots(client.values) for client in clients[-2:]]
+        if self._has_plants:
+            planted = with_planted_bugs(clients[0].values)
+            reading += [self.planted_readers.follow(planted)]
+            reading += [self.planted_readers.take_snapshots(planted)]
+        async with asyncio.TaskGroup() as tasks:
+            readers = [*map(tasks.create_task, reading)]
+            async with contextlib.AsyncExitStack() as holders:
+                for counter in counters:
+                    await holders.enter_async_context(counter.held(self._options[0], self._seed))
+                await asyncio.to_thread(self._stop.wait)
+            final = await self.readers.take_snapshot(clients[0].values)
+            await asyncio.to_thread(
+                eventually,
+                lambda: [view.first for view in self.readers.mirrored[-1:]] == [final.first],
+                within=PATIENCE,
+                what="the mirror catches up",
+            )
+            for reader in readers:
+                reader.cancel()
+
+    def counter_violations(self) -> list[str]:
+        """Returns what fenced writes, snapshots and mirrors must never do."""
+        views = self.readers.snapshots + self.readers.mirrored
+        return [
+            *self.counter.lost_updates(),
+            *self.counter.wrong_views(views),
+            *self.readers.mirror_setbacks(),
+        ]
+
+    def all_calls(self) -> list[Call]:
+        """Returns the calls on all keys, with the counter's writes and snapshots."""
+        return [*self.calls, *self.counter.calls(), *self.readers.calls]
 
     # --- keys ---------------------------------------------------------------------------------
 

@@ -57,6 +57,13 @@ class Faults:
             self.of_leaders += is_leader
         self._running.leader()
 
+    def kill_leader(self) -> None:
+        """Kills and restarts the leader, whatever the seed has chosen so far."""
+        self._kill(self._running.leader())
+        self.done["killed"] += 1
+        self.of_leaders += 1
+        self._running.leader()
+
     def _last(self) -> None:
         """Lets the fault last: how long is what is tested."""
         time.sleep(self._random.uniform(0, LONGEST))

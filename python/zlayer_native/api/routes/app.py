@@ -191,6 +191,21 @@ def create_app(
         ),
         _shared_route("POST", "/api/v1/values", Scope.OPERATE, values.transact),
         _shared_route(
+            "DELETE",
+            "/api/v1/values",
+            Scope.OPERATE,
+            values.delete_prefix,
+            grant=needed_grants.write_values,
+        ),
+        _shared_route(
+            "GET",
+            "/api/v1/value-snapshot",
+            Scope.OPERATE,
+            values.snapshot,
+            Reads.LINEARIZABLE,
+            grant=needed_grants.read_values,
+        ),
+        _shared_route(
             "GET",
             value,
             Scope.OPERATE,

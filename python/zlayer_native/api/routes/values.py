@@ -23,6 +23,7 @@ from zlayer_native.api.security import access
 from zlayer_native.errors import PASSING
 from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.generated.coordination import ValueDocument, ValuesNews
+from zlayer_native.model.generated.views import ValuesPage
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 
 #: Maximum length of a value in base64.
@@ -39,6 +40,20 @@ class ValuesParameters(Marks):
     #: Only changes since this revision. For streams only; the `Last-Event-ID` header takes
     #: precedence.
     after_revision: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
+
+
+class SnapshotParameters(parsing.Parameters):
+    """Query parameters for a snapshot of values."""
+
+    #: Only keys with this prefix.
+    prefix: str = ""
+
+
+class PrefixParameters(parsing.Parameters):
+    """Query parameters for deleting a prefix."""
+
+    #: The prefix of the keys to delete; not empty.
+    prefix: str
 
 
 class ValueParameters(parsing.Parameters):
@@ -75,6 +90,13 @@ class Transacted(TypedDict):
     revision: int
 
 
+class PrefixDeleted(TypedDict):
+    """The result of deleting a prefix."""
+
+    #: Number of keys that were deleted.
+    deleted: int
+
+
 class ValuesAnswer(TypedDict):
     """A page of values, sorted by key. An empty page marks the end."""
 
@@ -100,6 +122,8 @@ class Values:
         self, request: Request, query: ValuesParameters
     ) -> Json[ValuesAnswer] | EventStream:
         """List values, as a stream if the caller accepts one.
+
+        Each page is read at its own revision; `/api/v1/value-snapshot` reads all at one.
 
         A stream starts with the existing values. Each message has `event` (`put` or `deleted`) and
         `data` (the change). After a `reset` event, all values are sent again; any key not among
@@ -136,6 +160,10 @@ class Values:
         finally:
             self._core.close_watch(watch)
 
+    async def snapshot(self, request: Request, query: SnapshotParameters) -> Json[ValuesPage]:
+        """Get all values with a prefix, as they were at one revision."""
+        return Json(await self._core.snapshot_document(query.prefix))
+
     async def show(self, request: Request) -> Json[ValueDocument]:
         """Get a value."""
         key = request.path_params["key"]
@@ -165,6 +193,10 @@ class Values:
         key = request.path_params["key"]
         revision = await self._core.delete_value(key, query.if_revision)
         return Json({"key": key, "revision": revision})
+
+    async def delete_prefix(self, request: Request, query: PrefixParameters) -> Json[PrefixDeleted]:
+        """Delete all keys with a prefix atomically. Needs feature level 9."""
+        return Json({"deleted": await self._core.delete_prefix(query.prefix)})
 
 
 def _frames(

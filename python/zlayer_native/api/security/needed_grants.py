@@ -30,6 +30,11 @@ def read_values(request: Request) -> str:
     return f"kv:r:{request.query_params.get('prefix', '')}"
 
 
+def write_values(request: Request) -> str:
+    """Return the grant for deleting the requested key prefix."""
+    return f"kv:rw:{request.query_params.get('prefix', '')}"
+
+
 def read_value(request: Request) -> str:
     """Return the grant for reading the requested key."""
     return f"kv:r:{request.path_params['key']}"

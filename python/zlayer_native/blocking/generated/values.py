@@ -8,7 +8,14 @@ from typing import Any
 import zlayer_native.client.coordination.kv as original
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.coordination.kv import Bound, KeyValue, ValueChange
+from zlayer_native.blocking.mirror import Mirror
+from zlayer_native.client.coordination.kv import Bound
+from zlayer_native.client.coordination.value_types import (
+    ChangeBatch,
+    KeyValue,
+    ValueChange,
+    ValueSnapshot,
+)
 from zlayer_native.system.process_bound import ProcessBound
 
 
@@ -34,31 +41,55 @@ class KV(ProcessBound):
         *,
         if_revision: int | None = None,
         bound: bool | Bound = False,
+        if_held: Bound | None = None,
     ) -> int:
         """Write a value; it is durable on a majority when this returns."""
-        return self._loop.run(self._inner.put(key, value, if_revision=if_revision, bound=bound))
+        return self._loop.run(
+            self._inner.put(key, value, if_revision=if_revision, bound=bound, if_held=if_held)
+        )
 
     def put_many(self, values: Mapping[str, bytes | str]) -> dict[str, int]:
         """Write any number of values, and return the new revision of each key; raises as `put`."""
         return self._loop.run(self._inner.put_many(values))
 
-    def delete(self, key: str, *, if_revision: int | None = None) -> int:
-        """Delete a key; raises as `put`."""
-        return self._loop.run(self._inner.delete(key, if_revision=if_revision))
+    def delete(
+        self, key: str, *, if_revision: int | None = None, if_held: Bound | None = None
+    ) -> int:
+        """Delete a key; the arguments and errors are those of `put`."""
+        return self._loop.run(self._inner.delete(key, if_revision=if_revision, if_held=if_held))
+
+    def delete_prefix(self, prefix: str, *, if_held: Bound | None = None) -> int:
+        """Delete all keys that start with `prefix` atomically; raises as `put` with `if_held`."""
+        return self._loop.run(self._inner.delete_prefix(prefix, if_held=if_held))
 
     def transact(
         self,
         writes: Mapping[str, bytes | str | None],
         *,
         if_revisions: Mapping[str, int] | None = None,
+        if_held: Bound | None = None,
     ) -> int:
         """Write several keys atomically if all conditions hold; raises as `put`."""
-        return self._loop.run(self._inner.transact(writes, if_revisions=if_revisions))
+        return self._loop.run(
+            self._inner.transact(writes, if_revisions=if_revisions, if_held=if_held)
+        )
+
+    def snapshot(self, prefix: str = "", *, stale: bool = False) -> ValueSnapshot:
+        """Return the keys that start with `prefix`, all read at one revision."""
+        return self._loop.run(self._inner.snapshot(prefix, stale=stale))
 
     def items(self, prefix: str = "", *, stale: bool = False) -> Iterator[KeyValue]:
-        """Yield the keys that start with `prefix`, in sorted order. Raises as `get`."""
+        """Yield the keys that start with `prefix`, sorted and at one revision. Raises as `get`."""
         return self._loop.each(self._inner.items(prefix, stale=stale))
 
     def watch(self, prefix: str = "", *, after: int = 0) -> Iterator[ValueChange]:
         """Yield the current values, then every change."""
         return self._loop.each(self._inner.watch(prefix, after=after))
+
+    def watch_batches(self, prefix: str = "", *, after: int = 0) -> Iterator[ChangeBatch]:
+        """Yield the current values in one batch, then batches of whole transactions."""
+        return self._loop.each(self._inner.watch_batches(prefix, after=after))
+
+    def mirror(self, prefix: str = "") -> Mirror:
+        """Return a local copy of the keys that start with `prefix`, which stays up to date."""
+        return Mirror(self._inner.mirror(prefix), self._loop)

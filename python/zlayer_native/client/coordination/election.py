@@ -10,7 +10,7 @@ from typing import Self
 
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration, Lock
-from zlayer_native.errors import PASSING, LockLost, ZLayerError
+from zlayer_native.errors import PASSING, LockLost, LockNotHeld, ZLayerError
 from zlayer_native.model.coordination import Coordination
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.system.log import get_logger
@@ -57,6 +57,10 @@ class Leadership(ProcessBound):
         """The lock of this term; values bound to it are deleted when the term ends."""
         return self._lock.held
 
+    @property
+    def _cluster_id(self) -> str:
+        return self._lock._cluster_id
+
     async def __aenter__(self) -> Self:
         """Enter the term, which is already won; losing it cancels the current task."""
         self._lock.guard()
@@ -68,13 +72,17 @@ class Leadership(ProcessBound):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> bool | None:
-        """End the term. A body cancelled by the loss of leadership exits without an error."""
+        """End the term.
+
+        A body that the loss of leadership has ended exits without an error, whether it was
+        cancelled or a write with `if_held` was refused.
+        """
         self._is_over = True
         try:
             await self._lock.__aexit__(kind, error, trace)
         except LockLost:
             return True
-        return None
+        return isinstance(error, LockNotHeld) and error.fence == self.fence
 
     async def resign(self) -> None:
         """Give up the leadership. Does nothing if the term has ended."""

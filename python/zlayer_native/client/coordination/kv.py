@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
-import base64
+import contextlib
 import json
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
-from typing import Protocol
+from itertools import starmap
+from typing import Protocol, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.coordination.known_values import KnownValues
 from zlayer_native.client.coordination.lifetime import Lifetime
-from zlayer_native.errors import WatchCompacted
-from zlayer_native.model.coordination import Values, watch_numbers
-from zlayer_native.model.generated.coordination import Binding, HeldLock, ValueDocument
+from zlayer_native.client.coordination.local_copy import LocalCopy
+from zlayer_native.client.coordination.mirror import Mirror
+from zlayer_native.client.coordination.value_types import (
+    ChangeBatch,
+    KeyValue,
+    ValueChange,
+    ValueSnapshot,
+)
+from zlayer_native.client.coordination.value_watch import whole_batches
+from zlayer_native.errors import InvalidRequest, NotSupported
+from zlayer_native.model.coordination import PagedValues, Values
+from zlayer_native.model.generated.coordination import Binding, HeldLock
+from zlayer_native.model.values import LockCondition, StoredValue
 from zlayer_native.system.process_bound import ProcessBound
 
 #: Maximum writes that `put_many` has in flight; this many fit into one log entry.
@@ -21,52 +31,10 @@ _PUTS_IN_FLIGHT = 128
 
 
 class Bound(Protocol):
-    """What a value can be bound to: a lock or a leadership, also of `zlayer_native.blocking`."""
+    """A lock or a leadership, also of `zlayer_native.blocking`: for `if_held` and `bound`."""
 
     @property
     def held(self) -> HeldLock: ...  # noqa: D102
-
-
-@public
-@dataclass(frozen=True)
-class KeyValue:
-    """A key with its value.
-
-    Attributes:
-        key: 1..256 bytes of printable ASCII.
-        value: at most 64 KiB.
-        revision: cluster-wide revision of the key's last write; what `if_revision` compares with.
-        created_revision: revision of the write that created the key.
-    """
-
-    key: str
-    value: bytes
-    revision: int
-    created_revision: int
-
-    @classmethod
-    def of(cls, record: ValueDocument) -> KeyValue:
-        """Create an instance from a value in the HTTP API's format."""
-        value = base64.b64decode(record["value"])
-        return cls(record["key"], value, record["revision"], record["created_revision"])
-
-
-@public
-@dataclass(frozen=True)
-class ValueChange:
-    """A change of a key.
-
-    Attributes:
-        key: the key.
-        value: its new value; None if the key was deleted.
-        revision: revision of the change; a watch that starts after this revision does not repeat
-            it. The changes of a transaction share one, and the values that a watch begins with come
-            in the order of their keys, not of their revisions.
-    """
-
-    key: str
-    value: bytes | None
-    revision: int
 
 
 @public
@@ -100,6 +68,7 @@ class KV(ProcessBound):
         *,
         if_revision: int | None = None,
         bound: bool | Bound = False,
+        if_held: Bound | None = None,
     ) -> int:
         """Write a value; it is durable on a majority when this returns.
 
@@ -109,6 +78,8 @@ class KV(ProcessBound):
             if_revision: write only if the key's revision is this; 0: only if there is no such key.
             bound: delete the key when this process is gone (for a worker, when its lease ends), or
                 when the given lock or leadership ends.
+            if_held: write only if this lock or leadership is still held. The servers check that in
+                the same step as the write, and the value outlasts the lock.
 
         Returns:
             The new revision.
@@ -116,18 +87,22 @@ class KV(ProcessBound):
         Raises:
             RevisionMismatch: the key has a different revision, given in `.revision`; nothing was
                 changed.
+            LockNotHeld: the lock or leadership in `if_held` has ended; nothing was changed.
             BindingEnded: the lease, lock or leadership in `bound` has ended.
-            InvalidRequest: the key or the value is not valid.
+            InvalidRequest: the key or the value is not valid, or a lock is another cluster's.
             LimitReached: the store is full.
+            NotSupported: `if_held` is given, and the server is older than 0.6.0.
+            FeatureLevelTooLow: `if_held` is given, and the cluster's upgrade is not finished.
             NoLeader: there is no leader; nothing was changed.
             OutcomeUnknown: it may have been written: read before you write again.
         """
         content = _encoded(value)
-        if bound is False:
+        if bound is False and if_held is None:
             return await self._core.put_value(key, content, if_revision)
-        binding = json.dumps(await self._binding(bound))
+        lock = self._lock_condition(if_held)
+        binding = None if bound is False else json.dumps(await self._binding(bound))
         condition = [] if if_revision is None else [(key, if_revision)]
-        return await self._core.transact([(key, content, binding)], condition)
+        return await self._core.transact([(key, content, binding)], condition, lock)
 
     async def put_many(self, values: Mapping[str, bytes | str]) -> dict[str, int]:
         """Write any number of values, and return the new revision of each key; raises as `put`.
@@ -145,21 +120,61 @@ class KV(ProcessBound):
     async def _binding(self, bound: bool | Bound) -> Binding:
         if isinstance(bound, bool):
             return await self._lifetime.binding()
-        return {"lock": bound.held}
+        return {"lock": self._held_lock(bound, "bound")}
 
-    async def delete(self, key: str, *, if_revision: int | None = None) -> int:
-        """Delete a key; raises as `put`.
+    def _lock_condition(self, if_held: Bound | None) -> LockCondition | None:
+        if if_held is None:
+            return None
+        held = self._held_lock(if_held, "if_held")
+        return held["name"], held["fence"]
+
+    def _held_lock(self, lock: Bound, parameter: str) -> HeldLock:
+        """Return the name and fence of a lock, after checking that it belongs to this cluster."""
+        if (held := getattr(lock, "held", None)) is None:
+            raise TypeError(
+                f"{parameter}: expected a lock or a term, as in `with client.lock(name) as lock`;"
+                f" got {lock!r}"
+            )
+        # Only `connect()` has no `cluster_id`, and it refuses all locks.
+        own_cluster = getattr(self._core, "cluster_id", None)
+        if own_cluster and (cluster := getattr(lock, "_cluster_id", own_cluster)) != own_cluster:
+            raise InvalidRequest(
+                f"{parameter}: lock {held['name']} is held in cluster {cluster}, and these values"
+                f" are in cluster {own_cluster}: acquire the lock in this cluster",
+                code="invalid",
+            )
+        return cast("HeldLock", held)
+
+    async def delete(
+        self, key: str, *, if_revision: int | None = None, if_held: Bound | None = None
+    ) -> int:
+        """Delete a key; the arguments and errors are those of `put`.
 
         Returns:
             The key's last revision, or 0 if it did not exist.
         """
-        return await self._core.delete_value(key, if_revision)
+        return await self._core.delete_value(key, if_revision, self._lock_condition(if_held))
+
+    async def delete_prefix(self, prefix: str, *, if_held: Bound | None = None) -> int:
+        """Delete all keys that start with `prefix` atomically; raises as `put` with `if_held`.
+
+        Args:
+            prefix: 1..256 bytes of printable ASCII. An empty prefix is refused.
+            if_held: as for `put`.
+
+        Returns:
+            The number of deleted keys.
+        """
+        return await self._core.delete_prefix(
+            _checked_prefix(prefix), self._lock_condition(if_held)
+        )
 
     async def transact(
         self,
         writes: Mapping[str, bytes | str | None],
         *,
         if_revisions: Mapping[str, int] | None = None,
+        if_held: Bound | None = None,
     ) -> int:
         """Write several keys atomically if all conditions hold; raises as `put`.
 
@@ -167,6 +182,7 @@ class KV(ProcessBound):
             writes: new values by key; None deletes. At most 128.
             if_revisions: required revisions by key, including keys that are not written; 0 means
                 that the key must not exist.
+            if_held: as for `put`.
 
         Returns:
             The revision shared by all writes.
@@ -177,15 +193,27 @@ class KV(ProcessBound):
                 for key, value in writes.items()
             ],
             list((if_revisions or {}).items()),
+            self._lock_condition(if_held),
         )
 
+    async def snapshot(self, prefix: str = "", *, stale: bool = False) -> ValueSnapshot:
+        """Return the keys that start with `prefix`, all read at one revision.
+
+        Raises:
+            NoLeader: there is no leader, and `stale` is not set.
+            NotSupported: the server is older than 0.6.0.
+        """
+        values, revision = await self._core.snapshot_values(_checked_prefix(prefix), stale=stale)
+        return ValueSnapshot([*starmap(KeyValue, values)], revision)
+
     async def items(self, prefix: str = "", *, stale: bool = False) -> AsyncIterator[KeyValue]:
-        """Yield the keys that start with `prefix`, in sorted order. Raises as `get`."""
-        after = ""
-        while page := await self._core.read_values(prefix, after, stale=stale):
-            for record in page:
-                yield KeyValue(*record)
-            after = page[-1][0]
+        """Yield the keys that start with `prefix`, sorted and at one revision. Raises as `get`."""
+        try:
+            values, _ = await self._core.snapshot_values(prefix, stale=stale)
+        except NotSupported:
+            values = await _read_pages(cast("PagedValues", self._core), prefix, stale=stale)
+        for record in values:
+            yield KeyValue(*record)
 
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncIterator[ValueChange]:
         """Yield the current values, then every change.
@@ -198,35 +226,67 @@ class KV(ProcessBound):
 
         Args:
             prefix: watch only keys with this prefix.
-            after: yield only changes after this revision, taken from an earlier change or write.
+            after: yield only changes after this revision, taken from a snapshot, a write or a batch
+                of `watch_batches`.
 
         Raises:
             WatchCompacted: changes since `after` were compacted, or the cluster was restored to a
                 time before it: watch from the beginning.
         """
-        watch = next(watch_numbers)
         known = KnownValues()
-        seen = after
-        try:
-            while True:
-                news = await self._core.next_changes(watch, prefix, seen)
-                changes, parts = news.changes, news
-                while parts.more:
-                    parts = await self._core.next_changes(watch, prefix, seen)
-                    if parts.reset or parts.reopened:
-                        news, changes = parts, []  # The watch has reconnected, and starts over.
-                    changes += parts.changes
-                if news.reset and after:
-                    raise WatchCompacted(f"changes since revision {after} are no longer kept")
-                seen = news.revision
-                if news.reset:
+        async with contextlib.aclosing(whole_batches(self._core, prefix, after)) as batches:
+            async for batch in batches:
+                changes = batch.changes
+                if batch.reset:
                     deleted = known.missing_from({key for key, _, _ in changes})
-                    changes = [*((key, None, seen) for key in deleted), *changes]
+                    changes = [*((key, None, batch.revision) for key in deleted), *changes]
                 for change in changes:
                     if known.is_news(*change):
                         yield ValueChange(*change)
-        finally:
-            self._core.close_watch(watch)
+
+    async def watch_batches(
+        self, prefix: str = "", *, after: int = 0
+    ) -> AsyncIterator[ChangeBatch]:
+        """Yield the current values in one batch, then batches of whole transactions.
+
+        Use this instead of `watch` to apply transactions atomically, or to resume later: a watch
+        `after` a batch's revision continues exactly where that batch ended.
+
+        Without `after`, a reader that has fallen far behind, or whose cluster was restored, gets
+        another listing. The arguments and errors are those of `watch`.
+        """
+        batches = whole_batches(self._core, _checked_prefix(prefix), _checked_revision(after))
+        async with contextlib.aclosing(batches):
+            async for batch in batches:
+                changes = [*starmap(ValueChange, batch.changes)]
+                yield ChangeBatch(changes, batch.revision, batch.reset)
+
+    def mirror(self, prefix: str = "") -> Mirror:
+        """Return a local copy of the keys that start with `prefix`, which stays up to date.
+
+        `async with values.mirror("conf/") as conf: …  # conf["conf/limit"]`
+        """
+        return Mirror(LocalCopy(self._core, _checked_prefix(prefix)))
+
+
+async def _read_pages(core: PagedValues, prefix: str, *, stale: bool) -> list[StoredValue]:
+    """List values on a server without snapshots, which reads each page at another revision."""
+    values: list[StoredValue] = []
+    while page := await core.read_values(prefix, values[-1][0] if values else "", stale=stale):
+        values += page
+    return values
+
+
+def _checked_prefix(prefix: object) -> str:
+    if not isinstance(prefix, str):
+        raise TypeError(f"prefix: expected text, such as 'conf/'; got {prefix!r}")
+    return prefix
+
+
+def _checked_revision(after: object) -> int:
+    if type(after) is not int or not 0 <= after < 1 << 64:
+        raise TypeError(f"after: expected a revision, which is a whole number; got {after!r}")
+    return after
 
 
 def _encoded(value: bytes | str) -> bytes:

@@ -19,7 +19,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from zlayer_native._public import public
-from zlayer_native.errors import LockHeld, LockLost, LockTimeout, ZLayerError
+from zlayer_native.errors import LockHeld, LockLost, LockNotHeld, LockTimeout, ZLayerError
 from zlayer_native.model.coordination import Coordination, LockLease
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.scalars.durations import parse_duration
@@ -106,11 +106,20 @@ class Lock(ProcessBound):
 
     @property
     def held(self) -> HeldLock:
-        """The cluster's record of the lock. Raises as `fence`, and after a release too."""
-        fence = self.fence
+        """The cluster's record of the lock.
+
+        Raises:
+            LockNotHeld: the lock has not been acquired, or has been released.
+            ForkedProcess: this is a forked child.
+        """
+        self._check_process()
         if self._held is None:
-            raise ZLayerError(f"lock {self.name} is not held")
-        return {"name": self.name, "fence": fence}
+            raise LockNotHeld(f"lock {self.name} is not held", fence=self._fence)
+        return {"name": self.name, "fence": self._held.fence}
+
+    @property
+    def _cluster_id(self) -> str:
+        return self._core.cluster_id
 
     @property
     def is_lost(self) -> bool:

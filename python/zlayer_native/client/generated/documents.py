@@ -966,6 +966,12 @@ class PortRange(TypedDict):
     last: int
 
 
+class PrefixDeleted(TypedDict):
+    """The result of deleting a prefix."""
+
+    deleted: int
+
+
 class Profile(TypedDict):
     """What a machine reports about itself at enrolment; 0 and "" mean unknown."""
 
@@ -2418,6 +2424,17 @@ class SupersededShown(TypedDict):
     spec: Service | None
 
 
+class Value(TypedDict):
+    """A key and its value."""
+
+    key: str
+    value: str
+    revision: int
+    created_revision: int
+    changed_ms: int
+    binding: NotRequired[BindingNode | BindingLock]
+
+
 class ValueDocument(TypedDict):
     """A key and its value."""
 
@@ -2433,6 +2450,14 @@ class ValuesAnswer(TypedDict):
     """A page of values, sorted by key. An empty page marks the end."""
 
     items: list[ValueDocument]
+
+
+class ValuesPage(TypedDict):
+    """Values by key."""
+
+    revision: int
+    consistency: NotRequired[Literal["stale"]]
+    items: list[Value]
 
 
 class VersionShown(TypedDict):

@@ -368,6 +368,18 @@ class Operations(JsonRequests):
         "Write and delete several keys at once, if all conditions hold."
         return cast("documents.Transacted", self.post(paths.VALUES, body))
 
+    def values_delete_prefix(self, *, prefix: str | None = None) -> documents.PrefixDeleted:
+        "Delete all keys with a prefix atomically. Needs feature level 9."
+        return cast(
+            "documents.PrefixDeleted", self.delete(paths.VALUES, query_of({"prefix": prefix}))
+        )
+
+    def values_snapshot(self, *, prefix: str | None = None) -> documents.ValuesPage:
+        "Get all values with a prefix, as they were at one revision."
+        return cast(
+            "documents.ValuesPage", self.get(paths.VALUE_SNAPSHOT, query_of({"prefix": prefix}))
+        )
+
     def values_show(self, key: str) -> documents.ValueDocument:
         "Get a value."
         return cast("documents.ValueDocument", self.get(paths.value_path(key)))

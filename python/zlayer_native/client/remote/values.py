@@ -5,14 +5,23 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import AsyncGenerator, Sequence
+import contextlib
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from zlayer_native.client.generated.paths import VALUES
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.errors import ApiError, NotSupported
-from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, WatchPart
+from zlayer_native.model.values import (
+    KeyCondition,
+    KeyWrite,
+    LockCondition,
+    StoredSnapshot,
+    StoredValue,
+    WatchPart,
+)
 from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
@@ -45,6 +54,11 @@ class RemoteValues:
         page = await self._backend.read(Api.values_index, prefix=prefix, after=after)
         return [*map(_to_stored_value, page["items"])]
 
+    async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
+        with _needs_0_6("`snapshot`"):
+            snapshot = await self._backend.send(Api.values_snapshot, prefix=prefix)
+        return [*map(_to_stored_value, snapshot["items"])], snapshot["revision"]
+
     async def put_value(self, key: str, value: bytes, if_revision: int | None) -> int:
         body: NewValue = {"value": _text(value)}
         if if_revision is not None:
@@ -54,11 +68,25 @@ class RemoteValues:
     async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
         return [await self.put_value(key, value, None) for key, value in values]
 
-    async def delete_value(self, key: str, if_revision: int | None) -> int:
+    async def delete_value(
+        self, key: str, if_revision: int | None, if_held: LockCondition | None = None
+    ) -> int:
+        _refuse_lock(if_held)
         deleted = await self._backend.send(Api.values_delete, key, if_revision=if_revision)
         return deleted["revision"]
 
-    async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
+    async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
+        _refuse_lock(if_held)
+        with _needs_0_6("`delete_prefix`"):
+            return (await self._backend.send(Api.values_delete_prefix, prefix=prefix))["deleted"]
+
+    async def transact(
+        self,
+        writes: Sequence[KeyWrite],
+        conditions: Sequence[KeyCondition],
+        if_held: LockCondition | None = None,
+    ) -> int:
+        _refuse_lock(if_held)
         if any(binding for _, _, binding in writes):
             await self.binding()
         values = {key: None if value is None else _text(value) for key, value, _ in writes}
@@ -92,6 +120,20 @@ class RemoteValues:
     def close_watch(self, watch: int) -> None:
         if watch in self._watches:
             start(self._watches.pop(watch)[1].aclose())
+
+
+def _refuse_lock(if_held: LockCondition | None) -> None:
+    if if_held is not None:
+        raise NotSupported("a connection holds no locks: write with the lock's own `Client`")
+
+
+@contextlib.contextmanager
+def _needs_0_6(feature: str) -> Iterator[None]:
+    try:
+        yield
+    except OlderServer:
+        message = f"the server is too old for {feature}: upgrade the servers to 0.6.0"
+        raise NotSupported(message) from None
 
 
 def _text(value: bytes) -> str:

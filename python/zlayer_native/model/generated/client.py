@@ -94,6 +94,13 @@ class ClientRequestListValuesFields(TypedDict):
     """As in `GetValue`."""
 
 
+class ClientRequestSnapshotValuesFields(TypedDict):
+    prefix: str
+    """Only keys with this prefix."""
+    stale: NotRequired[bool]
+    """As in `GetValue`."""
+
+
 class ClientRequestGetLockFields(TypedDict):
     name: str
     """Name of the lock."""
@@ -215,6 +222,15 @@ class ClientRequestListValues(TypedDict):
     list_values: ClientRequestListValuesFields
 
 
+class ClientRequestSnapshotValues(TypedDict):
+    """
+    Read all values with a prefix at one revision. Answered by a list of them, and the
+    revision.
+    """
+
+    snapshot_values: ClientRequestSnapshotValuesFields
+
+
 class ClientRequestGetLock(TypedDict):
     """Read who holds a lock. Answered by a document."""
 
@@ -286,6 +302,7 @@ class ClientRequestReplicaMaterial(TypedDict):
 ClientRequest: TypeAlias = (
     ClientRequestGetValue
     | ClientRequestListValues
+    | ClientRequestSnapshotValues
     | ClientRequestGetLock
     | ClientRequestListNodes
     | ClientRequestReplicaMaterial

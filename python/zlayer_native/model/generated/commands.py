@@ -179,6 +179,14 @@ class Transact(TypedDict):
     """Revisions that keys must have."""
 
 
+class DeletePrefix(TypedDict):
+    """Deletes all keys that begin with a prefix. Returns `Deleted`. Requires feature level 9."""
+
+    type: Literal["delete_prefix"]
+    prefix: str
+    """The prefix; not empty."""
+
+
 class AcquireLock(TypedDict):
     """
     Acquires a lock that is free, or waits in its queue. Returns `Locked` or `Queued`;
@@ -466,6 +474,14 @@ class Written(TypedDict):
     """Revision of the key, or of the service."""
 
 
+class Deleted(TypedDict):
+    """Outcome of `DeletePrefix`."""
+
+    type: Literal["deleted"]
+    count: int
+    """Number of keys that were deleted."""
+
+
 class SecretWritten(TypedDict):
     """Outcome of `PutSecret`."""
 
@@ -737,6 +753,7 @@ Outcome: TypeAlias = (
     | IdentityCopied
     | Transitioned
     | Written
+    | Deleted
     | SecretWritten
     | SecretsWritten
     | Locked
@@ -1178,6 +1195,8 @@ Command: TypeAlias = Union[
     Put,
     Delete,
     Transact,
+    DeletePrefix,
+    "IfHeld",
     AcquireLock,
     ReleaseLocks,
     CorrectClock,
@@ -1232,6 +1251,19 @@ class ByLeader(TypedDict):
     """Whether the leader saw a majority of the nodes alive."""
     command: Command
     """The command."""
+
+
+class IfHeld(TypedDict):
+    """
+    Applies a write of values only while a lock is held. Returns the write's outcome. Requires
+    feature level 9.
+    """
+
+    type: Literal["if_held"]
+    lock: HeldLock
+    """The lock, and the fence with which it must be held."""
+    write: Command
+    """`Put`, `Delete`, `Transact` or `DeletePrefix`."""
 
 
 class By(TypedDict):

@@ -13,9 +13,9 @@ from zlayer_native._lazy_exports import LazyExports
 if TYPE_CHECKING:
     from zlayer_native.client.coordination.election import Leadership as Leadership
     from zlayer_native.client.coordination.kv import KV as KV
-    from zlayer_native.client.coordination.kv import KeyValue as KeyValue
-    from zlayer_native.client.coordination.kv import ValueChange as ValueChange
     from zlayer_native.client.coordination.lock import Lock as Lock
+    from zlayer_native.client.coordination.value_types import KeyValue as KeyValue
+    from zlayer_native.client.coordination.value_types import ValueChange as ValueChange
     from zlayer_native.client.library.applications import ClusterApps as ClusterApps
     from zlayer_native.client.library.connection import Connection as Connection
     from zlayer_native.client.library.endpoints import Endpoint as Endpoint

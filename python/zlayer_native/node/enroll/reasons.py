@@ -56,6 +56,7 @@ class Reason(StrEnum):
     WRONG_NODE_ID = "wrong_node_id"
     # Calls on locks and values.
     BINDING_ENDED = "binding_ended"
+    LOCK_NOT_HELD = "lock_not_held"
     FEATURE_LEVEL_TOO_LOW = "feature_level_too_low"
     LOCK_HELD = "lock_held"
     NOT_ASSIGNED = "not_assigned"

@@ -15,7 +15,8 @@ from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.client.library.endpoints import Endpoint
 from zlayer_native.client.library.events import EventsCompacted, NodeEvent
 from zlayer_native.client.library.service_watch import ServiceState
-from zlayer_native.errors import ZLayerError
+from zlayer_native.errors import LockNotHeld, ZLayerError
+from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.node.cluster.access import ClusterAccess
@@ -36,6 +37,20 @@ class WorkerLock(ProcessBound):
     def _describe(self) -> str:
         lock = self._blocking or self._lock
         return f"{self._arguments[0]!r} not held" if lock is None else lock._describe()
+
+    @property
+    def held(self) -> HeldLock:
+        """The cluster's record of the lock, so that this object works as `if_held` too."""
+        return self._used_lock().held
+
+    @property
+    def _cluster_id(self) -> str:
+        return self._used_lock()._cluster_id
+
+    def _used_lock(self) -> blocking.Lock | Lock:
+        if (lock := self._blocking or self._lock) is None:
+            raise LockNotHeld(f"lock {self._arguments[0]} is not held")
+        return lock
 
     def __enter__(self) -> blocking.Lock:
         """Acquire the lock, blocking the caller. Raises as `Lock.__aenter__`."""

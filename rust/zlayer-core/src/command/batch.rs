@@ -1,6 +1,6 @@
 //! Which commands may share a log entry, and how they are grouped.
 
-use crate::command::{Command, Write};
+use crate::command::{Command, HeldLock, Write};
 use crate::level_range::FeatureLevel;
 use crate::record::Binding;
 
@@ -19,7 +19,17 @@ pub const BATCH_BYTES_MAX: usize = 128 * 1024;
 const FIELDS_BYTES: usize = 96;
 
 impl Command {
-    /// Return an upper bound of the size in the log, if the command writes values and nothing else.
+    /// Make a write of values conditional on a held lock, if there is one. The result is never part
+    /// of a batch.
+    #[must_use]
+    pub fn if_held(self, lock: Option<HeldLock>) -> Self {
+        match lock {
+            Some(lock) => Self::IfHeld { lock, write: Box::new(self) },
+            None => self,
+        }
+    }
+
+    /// Return an upper bound of the size in the log, if the command may be part of a batch.
     pub fn write_bytes(&self) -> Option<usize> {
         let bytes = match self {
             Self::Put { key, value, .. } => key.len() + value.0.len(),

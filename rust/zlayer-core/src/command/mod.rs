@@ -285,6 +285,19 @@ pub enum Command {
         /// The writes; at most one for each key.
         writes: Vec<Write>,
     },
+    /// Deletes all keys that begin with a prefix. Returns `Deleted`. Requires feature level 9.
+    DeletePrefix {
+        /// The prefix; not empty.
+        prefix: String,
+    },
+    /// Applies a write of values only while a lock is held. Returns the write's outcome. Requires
+    /// feature level 9.
+    IfHeld {
+        /// The lock, and the fence with which it must be held.
+        lock: HeldLock,
+        /// `Put`, `Delete`, `Transact` or `DeletePrefix`.
+        write: Box<Command>,
+    },
     /// Applies writes of values in order, each as if it had an entry of its own: with its own index
     /// and outcome. Returns `Batch`. Requires feature level 4.
     #[cfg_attr(feature = "schema", schemars(skip))]

@@ -38,6 +38,11 @@ pub enum Outcome {
         /// Revision of the key, or of the service.
         revision: u64,
     },
+    /// Outcome of `DeletePrefix`.
+    Deleted {
+        /// Number of keys that were deleted.
+        count: u64,
+    },
     /// Outcome of `Batch`.
     #[cfg_attr(feature = "schema", schemars(skip))]
     Batch {

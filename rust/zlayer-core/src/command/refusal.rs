@@ -115,6 +115,14 @@ pub enum Refusal {
         /// Description of the lease or lock.
         to: String,
     },
+    /// The lock that a write requires is not held with that fence.
+    #[error("lock {name} is no longer held with fence {fence}: acquire it again, and read again")]
+    LockNotHeld {
+        /// Name of the lock.
+        name: String,
+        /// The fencing token that the write came with.
+        fence: u64,
+    },
     /// Somebody else holds the lock.
     #[error("lock {name} is held by {owner} (fence {fence})")]
     LockHeld {

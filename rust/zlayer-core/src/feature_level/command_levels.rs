@@ -96,6 +96,8 @@ impl Command {
             Self::Put { .. } => ("put", 1),
             Self::Delete { .. } => ("delete", 1),
             Self::Transact { .. } => ("transact", 3),
+            Self::DeletePrefix { .. } => ("delete_prefix", 9),
+            Self::IfHeld { write, .. } => ("if_held", write.min_level().max(9)),
             Self::Batch { .. } => ("batch", BATCH_LEVEL),
             Self::AcquireLock { queue: true, .. } => ("acquire_lock", 3),
             Self::AcquireLock { .. } => ("acquire_lock", 1),

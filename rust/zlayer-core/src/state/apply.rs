@@ -131,6 +131,8 @@ impl State {
             Command::Put { key, value, if_revision } => self.put(key, value, *if_revision),
             Command::Delete { key, if_revision } => self.delete(key, *if_revision),
             Command::Transact { conditions, writes } => self.transact(conditions, writes),
+            Command::DeletePrefix { prefix } => self.delete_prefix(prefix),
+            Command::IfHeld { lock, write } => self.write_if_held(lock, write),
             Command::Batch { .. } => Err(rules::invalid("command", "a batch can't be nested")),
             Command::AcquireLock { name, holder, owner, ttl_ms, queue } => {
                 let holder = holder.clone();

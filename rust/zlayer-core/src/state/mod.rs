@@ -34,6 +34,7 @@ mod snapshot;
 mod tests;
 mod value_changes;
 mod value_cursor;
+mod value_listing;
 mod value_store;
 mod volume_warnings;
 
@@ -63,4 +64,5 @@ pub use rules::{PROFILE_TEXT_MAX, USES_MAX_LIMIT};
 pub use shared_store::{RESERVE_LEVEL, SharedStore, share_of_disk};
 pub use value_changes::ValueChange;
 pub use value_cursor::{ValueCursor, ValuesNews};
+pub use value_listing::ValueListing;
 pub use volume_warnings::VolumeWarning;

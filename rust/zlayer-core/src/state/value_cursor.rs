@@ -7,14 +7,12 @@
 
 use std::collections::VecDeque;
 use std::mem;
-use std::ops::Bound;
-use std::sync::Arc;
 
 use super::control_state::State;
 use super::limits::STREAM_PART_BYTES;
 use super::value_changes::{ValueChange, checksum};
-use crate::record::{Binding, ValueRecord};
-use crate::state::shared_map::SharedMap;
+use super::value_listing::ValueListing;
+use crate::record::Binding;
 
 /// The mark (checksum of the watched records) when there are no records. It is not 0, because 0
 /// means that a reader has no mark.
@@ -39,14 +37,6 @@ pub struct ValuesNews {
     pub more: bool,
 }
 
-/// Values that are still to be listed. The map is shared with the state, so a listing takes no memory of its own.
-#[derive(Debug)]
-struct Listing {
-    records: SharedMap<String, Arc<ValueRecord>>,
-    /// The first key that was not sent yet.
-    from: String,
-}
-
 /// Position of a watch of the values whose keys begin with a prefix.
 #[derive(Debug)]
 pub struct ValueCursor {
@@ -55,7 +45,7 @@ pub struct ValueCursor {
     mark: u64,
     /// The next part begins a listing.
     reset: bool,
-    listing: Option<Listing>,
+    listing: Option<ValueListing>,
     changes: VecDeque<ValueChange>,
 }
 
@@ -81,15 +71,13 @@ impl ValueCursor {
         if self.revision == 0 || self.revision > state.applied_index() {
             return None;
         }
-        let since = state.value_changes(self.revision)?;
+        let since = state.value_changes(&self.prefix, self.revision)?;
         let now = state.values(&self.prefix, "").map(checksum).fold(EMPTY_MARK, u64::wrapping_add);
-        let since = since.filter(|change| change.key.starts_with(&self.prefix));
         Some(since.fold(now, |mark, change| mark.wrapping_sub(change.mark_step)))
     }
 
     fn begin_listing(&mut self, state: &State) {
-        let records = state.values.records.clone();
-        self.listing = Some(Listing { records, from: self.prefix.clone() });
+        self.listing = Some(ValueListing::new(state, &self.prefix));
         self.revision = state.applied_index();
         self.mark = EMPTY_MARK;
         self.reset = true;
@@ -115,39 +103,30 @@ impl ValueCursor {
         if self.has_news() {
             return;
         }
-        let Some(since) = state.value_changes(self.revision) else {
+        let since = state.value_changes(&self.prefix, self.revision);
+        let Some(changes) = since.map(|since| since.cloned().collect()) else {
             return self.begin_listing(state);
         };
-        self.changes =
-            since.filter(|change| change.key.starts_with(&self.prefix)).cloned().collect();
+        self.changes = changes;
         self.revision = self.revision.max(state.values_revision());
     }
 
     /// Take the next part, of at most [`STREAM_PART_BYTES`]. If nothing has changed, it carries
     /// only the position.
     pub fn take_part(&mut self) -> ValuesNews {
-        let mut changes = Vec::new();
         let mut bytes = 0;
         let mut fits = |change: &ValueChange| {
+            let is_first = bytes == 0;
             bytes += message_bytes(change);
-            bytes <= STREAM_PART_BYTES
+            is_first || bytes <= STREAM_PART_BYTES
         };
-        if let Some(Listing { records, from }) = self.listing.take() {
-            let remaining = records.range_from(Bound::Included(from.as_str()));
-            let mut next = None;
-            for (key, record) in remaining.take_while(|(key, _)| key.starts_with(&self.prefix)) {
-                let change = ValueChange::put(record, None);
-                if !fits(&change) && !changes.is_empty() {
-                    next = Some(key.clone());
-                    break;
-                }
-                changes.push(change);
-            }
-            self.listing = next.map(|from| Listing { records, from });
+        let changes: Vec<_> = if let Some(listing) = &mut self.listing {
+            listing.take_part(|record| Some(ValueChange::put(record, None)).filter(&mut fits))
         } else {
-            let count = self.changes.iter().take_while(|change| fits(change)).count().max(1);
-            changes.extend(self.changes.drain(..count.min(self.changes.len())));
-        }
+            let count = self.changes.iter().take_while(|change| fits(change)).count();
+            self.changes.drain(..count).collect()
+        };
+        self.listing.take_if(|listing| listing.is_finished());
         self.mark =
             changes.iter().fold(self.mark, |mark, change| mark.wrapping_add(change.mark_step));
         let more = self.has_news();

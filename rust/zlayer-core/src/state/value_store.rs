@@ -54,6 +54,18 @@ impl ValueStore {
         }
     }
 
+    /// Remove any number of keys at `revision`; they must be sorted. Returns the removed records.
+    pub(super) fn remove_all(&mut self, keys: &[String], revision: u64) -> Vec<Arc<ValueRecord>> {
+        let removed: Vec<_> =
+            keys.iter().filter_map(|key| self.records.remove(key.as_str())).collect();
+        for record in &removed {
+            self.forget(record);
+        }
+        let deletions = removed.iter().map(|record| ValueChange::deletion(record, revision));
+        self.changes.push_bulk_deletion(deletions.collect());
+        removed
+    }
+
     /// Subtract a replaced or removed record from the total size and the index of bindings.
     fn forget(&mut self, record: &ValueRecord) {
         self.bytes -= size(record);

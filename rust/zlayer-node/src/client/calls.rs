@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 use zlayer_raft::ProposeError;
 use zlayer_wire::v1::{ListServersRequest, TransactRequest};
 
@@ -15,7 +15,7 @@ use crate::requests::{AdminError, AdminResponse};
 use crate::session::channel::{Channel, Client, ConnectionNumber};
 
 /// Time for which a call is retried. It covers several elections, as on a server.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for the response to a write. A server waits up to 5 s for a leader, and 12 s for the
 /// leader's response.
@@ -198,6 +198,16 @@ impl Calls {
             }
             wait *= 2;
         }
+    }
+}
+
+/// Turn the status of a server that is too old to know the call into the response `None`.
+pub(super) fn unless_unimplemented<T>(
+    result: Result<Response<T>, Status>,
+) -> Result<Response<Option<T>>, Status> {
+    match result {
+        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+        result => result.map(|response| response.map(Some)),
     }
 }
 

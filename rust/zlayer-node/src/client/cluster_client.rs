@@ -214,12 +214,10 @@ impl ClusterClient {
     /// a response under its own ticket.
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (mut pending, writes) = self.completions.begin_all(writes);
-        for group in transactions::groups(writes) {
+        for call in transactions::write_calls(writes) {
             let calls = self.calls.clone();
-            let group_pending = pending.take_first(group.transactions.len());
-            self.spawn(async move {
-                group_pending.complete(transactions::transact(&calls, group).await);
-            });
+            let call_pending = pending.take_first(call.write_count());
+            self.spawn(async move { call_pending.complete(call.send(&calls).await) });
         }
     }
 

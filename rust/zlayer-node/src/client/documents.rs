@@ -13,15 +13,15 @@ use crate::answers::service_watch::{
 };
 use crate::requests::{AdminResponse, ChangedValue, StoredValue, ValueAnswer};
 
+/// Convert a value.
+pub(super) fn stored_value(value: v1::Value) -> StoredValue {
+    let v1::Value { key, value, revision, created_revision, .. } = value;
+    StoredValue { key, value: Bytes(value), revision, created_revision }
+}
+
 /// Convert the values that a read has found.
 pub(super) fn values(values: impl IntoIterator<Item = v1::Value>) -> AdminResponse {
-    let stored = |v1::Value { key, value, revision, created_revision, .. }| StoredValue {
-        key,
-        value: Bytes(value),
-        revision,
-        created_revision,
-    };
-    ValueAnswer::Found(values.into_iter().map(stored).collect()).into()
+    ValueAnswer::Found(values.into_iter().map(stored_value).collect()).into()
 }
 
 /// Convert a part of a watch of values. `reopened` means that the previous part's stream has ended,

@@ -12,6 +12,8 @@ mod connector;
 mod documents;
 mod remote_locks;
 mod requests;
+mod single_writes;
+mod snapshots;
 mod transactions;
 mod watches;
 

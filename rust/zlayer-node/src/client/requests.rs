@@ -1,13 +1,12 @@
 //! A client's requests other than writes, locks and watches.
 
 use serde::Deserialize;
-use tonic::{Code, Response};
 use zlayer_core::record::Value;
 use zlayer_wire::v1;
 use zlayer_wire::v1::get_replica_material_request::Wanted;
 
-use super::calls::{Calls, Failed, Repeat};
-use super::documents;
+use super::calls::{Calls, Failed, Repeat, unless_unimplemented};
+use super::{documents, snapshots};
 use crate::answers::client::{LockHolderDocument, LockLookup, NodeDocuments, UnlistedLanes};
 use crate::requests::{AdminError, AdminResponse, ValueAnswer};
 
@@ -30,6 +29,14 @@ pub enum ClientRequest {
         prefix: String,
         /// Only keys after this one.
         after: String,
+        /// As in `GetValue`.
+        #[serde(default)]
+        stale: bool,
+    },
+    /// Read all values with a prefix at one revision. Answered by a list of them, and the revision.
+    SnapshotValues {
+        /// Only keys with this prefix.
+        prefix: String,
         /// As in `GetValue`.
         #[serde(default)]
         stale: bool,
@@ -94,12 +101,7 @@ impl Calls {
     async fn get_lock(&self, name: String) -> Result<LockLookup, Failed> {
         let read = self.call(Repeat::Idempotent, |mut client| {
             let request = v1::GetLockRequest { name: name.clone() };
-            async move {
-                match client.get_lock(request).await {
-                    Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                    response => response.map(|response| response.map(Some)),
-                }
-            }
+            async move { unless_unimplemented(client.get_lock(request).await) }
         });
         let response = read.await?;
         let is_supported = response.is_some();
@@ -130,6 +132,9 @@ impl Calls {
                     async move { client.list_values(request).await }
                 });
                 documents::values(read.await?.values)
+            }
+            ClientRequest::SnapshotValues { prefix, stale } => {
+                snapshots::read(self, prefix, stale).await?.into()
             }
             ClientRequest::GetLock { name } => AdminResponse::document(&self.get_lock(name).await?),
             ClientRequest::ReplicaMaterial { fence, wanted } => {

@@ -10,6 +10,7 @@ use zlayer_wire::Message;
 use zlayer_wire::v1::{self, TransactBatchRequest, TransactRequest, binding::To};
 
 use super::calls::{Calls, RETRY_INTERVAL, Repeat, deadline};
+use super::single_writes::{SingleWrite, lock_message};
 use crate::batcher::{BYTES_MAX, Batched, ITEMS_MAX};
 use crate::call_refusal;
 use crate::requests::{AdminError, AdminResponse, ValueWrite};
@@ -19,30 +20,85 @@ type Answer = Result<AdminResponse, AdminError>;
 
 /// Transactions that fit into one call.
 pub(super) struct Group {
-    pub(super) transactions: Vec<TransactRequest>,
+    transactions: Vec<TransactRequest>,
     bytes: usize,
 }
 
-/// Split writes into groups, keeping their order.
-pub(super) fn groups(writes: Vec<ValueWrite>) -> Vec<Group> {
-    let mut groups = Vec::<Group>::new();
-    for transaction in writes.into_iter().map(message) {
-        let bytes = transaction.encoded_len();
-        match groups.last_mut() {
-            Some(last)
-                if last.transactions.len() < ITEMS_MAX && last.bytes + bytes <= BYTES_MAX =>
-            {
-                last.transactions.push(transaction);
-                last.bytes += bytes;
-            }
-            _ => groups.push(Group { transactions: vec![transaction], bytes }),
+/// What one call carries.
+pub(super) enum WriteCall {
+    /// Plain transactions.
+    Group(Group),
+    /// A write of another kind.
+    Single(SingleWrite),
+}
+
+impl WriteCall {
+    /// Return the number of writes.
+    pub(super) fn write_count(&self) -> usize {
+        match self {
+            Self::Group(group) => group.transactions.len(),
+            Self::Single(_) => 1,
         }
     }
-    groups
+
+    /// Carry out each write, at most once. Returns their answers in order.
+    pub(super) async fn send(self, calls: &Calls) -> Vec<Answer> {
+        match self {
+            Self::Group(group) => transact(calls, group).await,
+            Self::Single(write) => {
+                let sent = Box::pin(write.send(calls)).await;
+                vec![sent.map_or_else(|failed| failed, |answer| Ok(answer.into()))]
+            }
+        }
+    }
+}
+
+/// Split writes into calls, keeping their order.
+pub(super) fn write_calls(writes: Vec<ValueWrite>) -> Vec<WriteCall> {
+    let mut calls = Vec::new();
+    for write in writes {
+        match write {
+            ValueWrite::Put { key, value, if_revision } => {
+                let condition =
+                    if_revision.map(|revision| Condition { key: key.clone(), revision });
+                let write = Write { key, value: Some(value), binding: None };
+                add_to_group(&mut calls, message(condition.into_iter().collect(), vec![write]));
+            }
+            ValueWrite::Transact { conditions, writes } => {
+                add_to_group(&mut calls, message(conditions, writes));
+            }
+            ValueWrite::TransactIfHeld { conditions, writes, lock } => {
+                let request = v1::TransactIfHeldRequest {
+                    if_held: Some(lock_message(lock)),
+                    transaction: Some(message(conditions, writes)),
+                };
+                calls.push(WriteCall::Single(SingleWrite::TransactIfHeld(request)));
+            }
+            ValueWrite::DeletePrefix { prefix, lock } => {
+                let request = v1::DeletePrefixRequest { prefix, if_held: lock.map(lock_message) };
+                calls.push(WriteCall::Single(SingleWrite::DeletePrefix(request)));
+            }
+        }
+    }
+    calls
+}
+
+/// Add a transaction to the last call if it fits there, and otherwise to a new call.
+fn add_to_group(calls: &mut Vec<WriteCall>, transaction: TransactRequest) {
+    let bytes = transaction.encoded_len();
+    match calls.last_mut() {
+        Some(WriteCall::Group(last))
+            if last.transactions.len() < ITEMS_MAX && last.bytes + bytes <= BYTES_MAX =>
+        {
+            last.transactions.push(transaction);
+            last.bytes += bytes;
+        }
+        _ => calls.push(WriteCall::Group(Group { transactions: vec![transaction], bytes })),
+    }
 }
 
 /// Carry out each transaction of a group, at most once. Returns their answers in order.
-pub(super) async fn transact(calls: &Calls, Group { transactions, bytes }: Group) -> Vec<Answer> {
+async fn transact(calls: &Calls, Group { transactions, bytes }: Group) -> Vec<Answer> {
     let give_up = deadline();
     let count = transactions.len();
     let connection = calls.channel.number();
@@ -139,15 +195,7 @@ async fn send_batch(
     }
 }
 
-fn message(write: ValueWrite) -> TransactRequest {
-    let (conditions, writes) = match write {
-        ValueWrite::Put { key, value, if_revision } => {
-            let condition = if_revision.map(|revision| Condition { key: key.clone(), revision });
-            let write = Write { key, value: Some(value), binding: None };
-            (condition.into_iter().collect(), vec![write])
-        }
-        ValueWrite::Transact { conditions, writes } => (conditions, writes),
-    };
+fn message(conditions: Vec<Condition>, writes: Vec<Write>) -> TransactRequest {
     let conditions = conditions
         .into_iter()
         .map(|Condition { key, revision }| v1::Condition { key, revision })

@@ -84,6 +84,8 @@ pub(crate) fn classify_command(command: &Command) -> (Effect, InStaticMode) {
         Command::Put { .. }
         | Command::Delete { .. }
         | Command::Transact { .. }
+        | Command::DeletePrefix { .. }
+        | Command::IfHeld { .. }
         | Command::Batch { .. } => (Effect::Once, NeedsConsensus("values")),
         Command::By { command, .. } | Command::ByLeader { command, .. } => {
             classify_command(command)

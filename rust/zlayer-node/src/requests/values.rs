@@ -1,10 +1,10 @@
 //! Writes and reads of values between the core and the program that embeds it. Their contents are
 //! bytes, so they are not JSON.
 
-use zlayer_core::command::{Command, Condition, Write};
+use zlayer_core::command::{Command, Condition, HeldLock, Write};
 use zlayer_core::record::{Value, ValueRecord};
 
-/// A write of values. The response is [`ValueAnswer::Revision`], or a refusal.
+/// A write of values. The response is [`ValueAnswer::Revision`], [`ValueAnswer::Deleted`] or a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ValueWrite {
     /// Write one key.
@@ -23,6 +23,22 @@ pub enum ValueWrite {
         /// What to write.
         writes: Vec<Write>,
     },
+    /// As `Transact`, but only while a lock is held.
+    TransactIfHeld {
+        /// Revisions that keys must have.
+        conditions: Vec<Condition>,
+        /// What to write.
+        writes: Vec<Write>,
+        /// The lock that must be held.
+        lock: HeldLock,
+    },
+    /// Delete all keys that begin with a prefix.
+    DeletePrefix {
+        /// The prefix.
+        prefix: String,
+        /// The lock that must be held, if any.
+        lock: Option<HeldLock>,
+    },
 }
 
 impl From<ValueWrite> for Command {
@@ -30,6 +46,12 @@ impl From<ValueWrite> for Command {
         match write {
             ValueWrite::Put { key, value, if_revision } => Self::Put { key, value, if_revision },
             ValueWrite::Transact { conditions, writes } => Self::Transact { conditions, writes },
+            ValueWrite::TransactIfHeld { conditions, writes, lock } => {
+                Self::Transact { conditions, writes }.if_held(Some(lock))
+            }
+            ValueWrite::DeletePrefix { prefix, lock } => {
+                Self::DeletePrefix { prefix }.if_held(lock)
+            }
         }
     }
 }
@@ -70,8 +92,19 @@ pub struct ChangedValue {
 pub enum ValueAnswer {
     /// The revision of a write.
     Revision(u64),
+    /// The number of keys that the deletion of a prefix has deleted.
+    Deleted(u64),
     /// The values that were found, in the order of their keys.
     Found(Vec<StoredValue>),
+    /// All values with a prefix at one revision.
+    Snapshot {
+        /// In the order of their keys.
+        values: Vec<StoredValue>,
+        /// The revision.
+        revision: u64,
+    },
+    /// The server is too old to know the call, and has done nothing.
+    Unsupported,
     /// A part of a watch.
     Changes {
         /// In order.

@@ -61,6 +61,7 @@ use zlayer_core::access::scope::Scope;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::EventsQuery;
+use zlayer_core::state::ValueListing;
 use zlayer_raft::ControlLog;
 
 use crate::answers::material::MaterialOrder;
@@ -238,12 +239,12 @@ impl ServerNode {
         self.shared().common.state.with_state(|state| state.value(key).map(StoredValue::from))
     }
 
-    /// Read a page of the values whose keys begin with `prefix`, after the key `after`, from this
-    /// server's state.
-    pub fn stored_values(&self, prefix: &str, after: &str, limit: usize) -> Vec<StoredValue> {
-        self.shared().common.state.with_state(|state| {
-            views::values_page(state, prefix, after, limit).map(StoredValue::from).collect()
-        })
+    /// Read all values whose keys begin with `prefix` from this server's state, and the revision
+    /// of that state.
+    pub fn stored_values(&self, prefix: &str) -> (Vec<StoredValue>, u64) {
+        let listing =
+            self.shared().common.state.with_state(|state| ValueListing::new(state, prefix));
+        (listing.remaining().map(|record| record.as_ref().into()).collect(), listing.revision())
     }
 
     /// Wait for the next changes of a watch on the keys that begin with `prefix`. A new watch
@@ -434,6 +435,11 @@ impl ServerNode {
     /// `{"items": […], "revision": index}`.
     pub fn values_json(&self, prefix: &str, after: &str, limit: usize) -> Vec<u8> {
         views::values(self.admin(), prefix, after, limit)
+    }
+
+    /// All keys that begin with `prefix`, at one revision, in the format of a page.
+    pub fn values_snapshot_json(&self, prefix: &str) -> Vec<u8> {
+        views::values_snapshot(self.admin(), prefix)
     }
 
     /// The locks that are held: `{"items": […], "revision": index of the last change}`.

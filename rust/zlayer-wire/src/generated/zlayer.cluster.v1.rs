@@ -1659,9 +1659,32 @@ pub struct ListValuesResponse {
     /// Sorted by key. An empty page marks the end of the list.
     #[prost(message, repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<Value>,
-    /// Revision to pass as a watch's `after_revision`, once all pages are read.
+    /// Revision at which this page was read. Pass the first page's as a watch's `after_revision`.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
+}
+/// Which values to read at one revision.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotValuesRequest {
+    /// Only keys with this prefix.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// As in GetValueRequest.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+/// A part of a snapshot.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SnapshotValuesResponse {
+    /// Sorted by key.
+    #[prost(message, repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<Value>,
+    /// Revision of the snapshot, the same in all parts; pass it as a watch's `after_revision`.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// Another part follows. If the stream ends first, discard all parts.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
 }
 /// Conditions, and what to write if all of them hold.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1736,6 +1759,40 @@ pub mod transact_result {
         #[prost(bytes, tag = "2")]
         Status(::prost::alloc::vec::Vec<u8>),
     }
+}
+/// A transaction, and the lock that protects it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactIfHeldRequest {
+    /// The lock that must be held with this fence. Required.
+    #[prost(message, optional, tag = "1")]
+    pub if_held: ::core::option::Option<HeldLock>,
+    /// What to write.
+    #[prost(message, optional, tag = "2")]
+    pub transaction: ::core::option::Option<TransactRequest>,
+}
+/// The result of a successful transaction under a lock.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactIfHeldResponse {
+    /// Revision of all keys that it wrote.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+}
+/// Which keys to delete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletePrefixRequest {
+    /// 1 to 256 bytes of printable ASCII without spaces.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// If set, the lock that must be held with this fence.
+    #[prost(message, optional, tag = "2")]
+    pub if_held: ::core::option::Option<HeldLock>,
+}
+/// The result of deleting a prefix.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletePrefixResponse {
+    /// Number of keys that were deleted.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
 }
 /// Which values to watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2402,6 +2459,38 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Streams all values with a prefix as they were at one revision, in the order of their keys.
+        ///
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server before 0.6.0.
+        pub async fn snapshot_values(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SnapshotValuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SnapshotValuesResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/SnapshotValues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "SnapshotValues",
+                    ),
+                );
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Writes several keys atomically if all conditions hold; otherwise writes nothing.
         ///
         /// Errors: FAILED_PRECONDITION `revision_mismatch` or `binding_ended`, UNAVAILABLE `outcome_unknown` (the write may
@@ -2462,6 +2551,71 @@ pub mod coordination_service_client {
                     GrpcMethod::new(
                         "zlayer.cluster.v1.CoordinationService",
                         "TransactBatch",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// As Transact, but only while a lock is held. Also needs the grant of AcquireLock.
+        ///
+        /// Errors: those of Transact, FAILED_PRECONDITION `lock_not_held` or `feature_level_too_low`, and UNIMPLEMENTED from a
+        /// server before 0.6.0.
+        pub async fn transact_if_held(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactIfHeldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactIfHeldResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/TransactIfHeld",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "TransactIfHeld",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes all keys with a prefix atomically.
+        ///
+        /// Errors: as for TransactIfHeld.
+        pub async fn delete_prefix(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeletePrefixRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeletePrefixResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/DeletePrefix",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "DeletePrefix",
                     ),
                 );
             self.inner.unary(req, path, codec).await
@@ -2752,6 +2906,22 @@ pub mod coordination_service_server {
             tonic::Response<super::ListValuesResponse>,
             tonic::Status,
         >;
+        /// Server streaming response type for the SnapshotValues method.
+        type SnapshotValuesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SnapshotValuesResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams all values with a prefix as they were at one revision, in the order of their keys.
+        ///
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server before 0.6.0.
+        async fn snapshot_values(
+            &self,
+            request: tonic::Request<super::SnapshotValuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::SnapshotValuesStream>,
+            tonic::Status,
+        >;
         /// Writes several keys atomically if all conditions hold; otherwise writes nothing.
         ///
         /// Errors: FAILED_PRECONDITION `revision_mismatch` or `binding_ended`, UNAVAILABLE `outcome_unknown` (the write may
@@ -2773,6 +2943,27 @@ pub mod coordination_service_server {
             request: tonic::Request<super::TransactBatchRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransactBatchResponse>,
+            tonic::Status,
+        >;
+        /// As Transact, but only while a lock is held. Also needs the grant of AcquireLock.
+        ///
+        /// Errors: those of Transact, FAILED_PRECONDITION `lock_not_held` or `feature_level_too_low`, and UNIMPLEMENTED from a
+        /// server before 0.6.0.
+        async fn transact_if_held(
+            &self,
+            request: tonic::Request<super::TransactIfHeldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactIfHeldResponse>,
+            tonic::Status,
+        >;
+        /// Deletes all keys with a prefix atomically.
+        ///
+        /// Errors: as for TransactIfHeld.
+        async fn delete_prefix(
+            &self,
+            request: tonic::Request<super::DeletePrefixRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeletePrefixResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the WatchValues method.
@@ -3251,6 +3442,53 @@ pub mod coordination_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/zlayer.cluster.v1.CoordinationService/SnapshotValues" => {
+                    #[allow(non_camel_case_types)]
+                    struct SnapshotValuesSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::ServerStreamingService<super::SnapshotValuesRequest>
+                    for SnapshotValuesSvc<T> {
+                        type Response = super::SnapshotValuesResponse;
+                        type ResponseStream = T::SnapshotValuesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SnapshotValuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::snapshot_values(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SnapshotValuesSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/zlayer.cluster.v1.CoordinationService/Transact" => {
                     #[allow(non_camel_case_types)]
                     struct TransactSvc<T: CoordinationService>(pub Arc<T>);
@@ -3327,6 +3565,101 @@ pub mod coordination_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransactBatchSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/TransactIfHeld" => {
+                    #[allow(non_camel_case_types)]
+                    struct TransactIfHeldSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::UnaryService<super::TransactIfHeldRequest>
+                    for TransactIfHeldSvc<T> {
+                        type Response = super::TransactIfHeldResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactIfHeldRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::transact_if_held(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransactIfHeldSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/DeletePrefix" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeletePrefixSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::UnaryService<super::DeletePrefixRequest>
+                    for DeletePrefixSvc<T> {
+                        type Response = super::DeletePrefixResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeletePrefixRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::delete_prefix(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeletePrefixSvc(inner);
                         let codec = crate::codec::SmallCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4560,6 +4893,8 @@ pub enum Reason {
     FeatureLevelTooLow = 84,
     /// The replica is not assigned to the caller, or its service does not declare the requested item.
     NotAssigned = 85,
+    /// The lock that a write requires is not held with that fence.
+    LockNotHeld = 86,
 }
 impl Reason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4613,6 +4948,7 @@ impl Reason {
             Self::BindingEnded => "REASON_BINDING_ENDED",
             Self::FeatureLevelTooLow => "REASON_FEATURE_LEVEL_TOO_LOW",
             Self::NotAssigned => "REASON_NOT_ASSIGNED",
+            Self::LockNotHeld => "REASON_LOCK_NOT_HELD",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4663,6 +4999,7 @@ impl Reason {
             "REASON_BINDING_ENDED" => Some(Self::BindingEnded),
             "REASON_FEATURE_LEVEL_TOO_LOW" => Some(Self::FeatureLevelTooLow),
             "REASON_NOT_ASSIGNED" => Some(Self::NotAssigned),
+            "REASON_LOCK_NOT_HELD" => Some(Self::LockNotHeld),
             _ => None,
         }
     }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import os
 import sys
 from errno import EFBIG
@@ -17,6 +18,7 @@ from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.values.value_changes import follow_values
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError
 from zlayer_native.system.files.limited_input import read_limited
@@ -162,6 +164,8 @@ _KEYS: Listing[ValueDocument] = Listing(
 
 
 def _list(api: Api, prefix: str) -> list[ValueDocument]:
+    with contextlib.suppress(OlderServer):
+        return [*api.values_snapshot(prefix=prefix)["items"]]
     items: list[ValueDocument] = []
     while True:
         after = items[-1]["key"] if items else ""

@@ -371,6 +371,8 @@ pub fn key_of(command: &Command) -> Option<ItemKey> {
         | Command::Put { .. }
         | Command::Delete { .. }
         | Command::Transact { .. }
+        | Command::DeletePrefix { .. }
+        | Command::IfHeld { .. }
         | Command::Batch { .. }
         | Command::AcquireLock { .. }
         | Command::ReleaseLocks { .. }

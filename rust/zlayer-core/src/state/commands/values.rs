@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use zlayer_collections::SortedSet;
 
-use crate::command::{Condition, Outcome, Refusal, Write};
+use crate::command::{Command, Condition, HeldLock, Outcome, Refusal, Write};
 use crate::project::DEFAULT;
 use crate::record::{Binding, Liveness, Value, ValueRecord};
 use crate::state::control_state::{Applied, State};
@@ -79,6 +79,30 @@ impl State {
             binding: binding.as_ref(),
         });
         self.write(&writes.collect::<Vec<_>>())
+    }
+
+    pub(in crate::state) fn delete_prefix(&mut self, prefix: &str) -> Applied {
+        // An empty prefix is refused: an unset variable must not delete the whole store.
+        check_key("prefix", prefix)?;
+        let keys: Vec<_> = self.values(prefix, "").map(|record| record.key.clone()).collect();
+        self.delete_all(&keys);
+        Ok(Outcome::Deleted { count: keys.len() as u64 })
+    }
+
+    /// Apply a write of values if the lock is held with this fence. A waiter's fence does not count.
+    pub(in crate::state) fn write_if_held(&mut self, lock: &HeldLock, write: &Command) -> Applied {
+        let (Command::Put { .. }
+        | Command::Delete { .. }
+        | Command::Transact { .. }
+        | Command::DeletePrefix { .. }) = write
+        else {
+            return Err(rules::invalid("write", "must be a write of values"));
+        };
+        check_key("if_held", &lock.name)?;
+        if self.lock(&lock.name).is_none_or(|held| held.fence != lock.fence) {
+            return Err(Refusal::LockNotHeld { name: lock.name.clone(), fence: lock.fence });
+        }
+        self.apply_command(write, "")
     }
 
     /// Return a key's revision, or a refusal if it differs from `expected`.
@@ -181,8 +205,13 @@ impl State {
 
     /// Delete the values that are bound to a lease or lock that has just ended.
     pub(in crate::state) fn delete_bound(&mut self, ended: &Binding) {
-        for key in self.values.bound_to(ended) {
-            self.write_one(&WriteRef { key: &key, value: None, binding: None });
+        self.delete_all(&self.values.bound_to(ended));
+    }
+
+    /// Delete any number of keys, which must be sorted.
+    fn delete_all(&mut self, keys: &[String]) {
+        for record in self.values.remove_all(keys, self.applied_index) {
+            self.digest.fold(&(&record.key, record.revision));
         }
     }
 
@@ -210,10 +239,14 @@ impl State {
         self.values.changes.revision()
     }
 
-    /// Return the changes after `revision`, oldest first; `None` if some of them are no longer
-    /// retained.
-    pub fn value_changes(&self, revision: u64) -> Option<impl Iterator<Item = &ValueChange>> {
-        self.values.changes.since(revision)
+    /// Return the changes after `revision` of the keys that begin with `prefix`, oldest first;
+    /// `None` if some of them may no longer be retained.
+    pub fn value_changes<'a>(
+        &'a self,
+        prefix: &'a str,
+        revision: u64,
+    ) -> Option<impl Iterator<Item = &'a ValueChange>> {
+        self.values.changes.since(prefix, revision)
     }
 
     /// Return the number of keys.

@@ -1,6 +1,8 @@
 //! Keys and values: revisions, conditions, limits.
 
-use super::super::{KEY_BYTES_MAX, State, TRANSACTION_MAX, VALUE_BYTES_MAX, ValueCursor};
+use super::super::{
+    KEY_BYTES_MAX, State, TRANSACTION_MAX, VALUE_BYTES_MAX, ValueCursor, ValueListing,
+};
 use super::Log;
 use crate::command::{Command, Condition, HeldLock, Outcome, Refusal, Write};
 use crate::record::{Binding, Liveness, Reason, Value};
@@ -183,7 +185,7 @@ fn changes_are_kept_from_a_revision_on() {
     written(&mut log, put("b", "1", None));
     written(&mut log, delete("a", None));
     let since = |log: &Log, revision| -> Option<Vec<(String, bool)>> {
-        let changes = log.state.value_changes(revision)?;
+        let changes = log.state.value_changes("", revision)?;
         Some(changes.map(|change| (change.key.to_string(), change.record.is_some())).collect())
     };
     assert_eq!(since(&log, first), Some(vec![("b".into(), true), ("a".into(), false)]));
@@ -240,4 +242,118 @@ fn a_watch_resumes_only_if_the_history_of_its_values_matches() {
     restored.now += 1;
     written(&mut restored, put("a/1", "5", None));
     assert!(resets(&restored.state), "the same key under the same revision");
+}
+
+/// Acquire the lock `l` or join its queue; return the claim.
+fn claim_lock(log: &mut Log, holder: u32) -> HeldLock {
+    let acquire = Command::AcquireLock {
+        name: "l".into(),
+        holder: format!("{holder:032x}"),
+        owner: String::new(),
+        ttl_ms: 9_000,
+        queue: true,
+    };
+    let (Outcome::Locked { fence } | Outcome::Queued { fence, .. }) = log.apply(acquire) else {
+        panic!("the queue is short")
+    };
+    HeldLock { name: "l".into(), fence }
+}
+
+fn delete_prefix(prefix: &str) -> Command {
+    Command::DeletePrefix { prefix: prefix.into() }
+}
+
+fn keys(log: &Log) -> Vec<&str> {
+    log.state.values("", "").map(|record| record.key.as_str()).collect()
+}
+
+/// Write keys in transactions.
+fn fill(log: &mut Log, prefix: &str, count: usize, binding: Option<&Binding>) {
+    let write = |number| written_to(&format!("{prefix}{number}"), Some(""), binding.cloned());
+    for writes in (0..count).map(write).collect::<Vec<_>>().chunks(TRANSACTION_MAX) {
+        written(log, transact(&[], writes.to_vec()));
+    }
+}
+
+#[test]
+fn only_the_current_holder_of_a_lock_can_write_under_it() {
+    let mut log = Log::at_level(9);
+    let first = claim_lock(&mut log, 1);
+    let second = claim_lock(&mut log, 2);
+    written(&mut log, put("a", "1", None).if_held(Some(first.clone())));
+    let assert_refused = |log: &mut Log, lock: &HeldLock| {
+        let deletion = transact(&[], vec![written_to("a", None, None)]);
+        for write in [put("b", "2", None), delete("a", None), deletion, delete_prefix("a")] {
+            let refusal = Refusal::LockNotHeld { name: "l".into(), fence: lock.fence };
+            assert_eq!(log.refused(write.if_held(Some(lock.clone()))), refusal);
+        }
+        assert_eq!(keys(log), ["a"]);
+    };
+    assert_refused(&mut log, &second);
+    log.apply(Command::ReleaseLocks { items: vec![first.clone()] });
+    assert_refused(&mut log, &first);
+    let stale_revision = put("a", "3", Some(0)).if_held(Some(second.clone()));
+    assert!(matches!(log.refused(stale_revision), Refusal::RevisionMismatch { .. }));
+    let no_write = Command::ReleaseLocks { items: Vec::new() }.if_held(Some(second.clone()));
+    assert!(matches!(log.refused(no_write), Refusal::Invalid { .. }));
+    log.apply(Command::ReleaseLocks { items: vec![second.clone()] });
+    assert_refused(&mut log, &second);
+}
+
+#[test]
+fn fenced_writes_and_prefix_deletions_need_level_9_and_are_never_batched() {
+    let mut log = Log::at_level(8);
+    let lock = claim_lock(&mut log, 1);
+    for write in [put("a", "1", None).if_held(Some(lock)), delete_prefix("a")] {
+        assert_eq!(write.write_bytes(), None, "a batch has level 4, whatever it holds");
+        assert!(matches!(log.refused(write), Refusal::FeatureLevelTooLow { needed: 9, .. }));
+    }
+}
+
+#[test]
+fn deleting_a_prefix_deletes_its_keys_at_one_revision() {
+    let mut log = Log::at_level(9);
+    for key in ["a", "a/1", "a/2", "a0", "b/1"] {
+        written(&mut log, put(key, "1", None));
+    }
+    let mut cursor = ValueCursor::new(&log.state, "a/2".into(), log.index, 0);
+    assert!(matches!(log.refused(delete_prefix("")), Refusal::Invalid { .. }));
+    assert_eq!(log.apply(delete_prefix("a/")), Outcome::Deleted { count: 2 });
+    assert_eq!(keys(&log), ["a", "a0", "b/1"]);
+    cursor.follow(&log.state);
+    let part = cursor.take_part();
+    let changes: Vec<_> =
+        part.changes.iter().map(|change| (&*change.key, change.revision)).collect();
+    assert_eq!(changes, [("a/2", log.index)]);
+    assert_eq!(part.mark, ValueCursor::new(&log.state, "a/2".into(), 0, 0).take_part().mark);
+    assert_eq!(log.apply(delete_prefix("a/")), Outcome::Deleted { count: 0 });
+}
+
+#[test]
+fn a_bulk_deletion_resets_no_unrelated_watch() {
+    let mut log = Log::at_level(9);
+    let lock = claim_lock(&mut log, 1);
+    let binding = Binding::Lock { name: "l".into(), fence: lock.fence };
+    fill(&mut log, "bound/", 12_000, Some(&binding));
+    fill(&mut log, "tmp/", 12_000, None);
+    let before = log.index;
+    written(&mut log, put("conf/a", "1", None));
+    log.apply(delete_prefix("tmp/"));
+    log.apply(Command::ReleaseLocks { items: vec![lock] });
+    let count = |prefix| log.state.value_changes(prefix, before).map(Iterator::count);
+    assert_eq!(["conf/", "tmp/", "bound/"].map(count), [Some(1), Some(12_000), Some(12_000)]);
+}
+
+#[test]
+fn a_listing_keeps_its_revision_while_the_state_changes() {
+    let mut log = Log::at_level(9);
+    fill(&mut log, "a/", 3, None);
+    written(&mut log, put("b", "1", None));
+    let revision = log.index;
+    let mut listing = ValueListing::new(&log.state, "a/");
+    let first = listing.take_part(|record| (record.key == "a/0").then(|| record.key.clone()));
+    assert_eq!((first, listing.is_finished()), (vec!["a/0".to_owned()], false));
+    log.apply(delete_prefix("a/"));
+    assert_eq!(listing.take_part(|record| Some(record.key.clone())), ["a/1", "a/2"]);
+    assert_eq!((listing.revision(), listing.is_finished()), (revision, true));
 }

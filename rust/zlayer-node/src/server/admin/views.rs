@@ -9,7 +9,7 @@ use zlayer_core::access::scope::Scope;
 use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord, TokenRole};
 use zlayer_core::resources::{Affinity, Amounts};
 use zlayer_core::service::Kind;
-use zlayer_core::state::{ClassCount, EventsQuery, State};
+use zlayer_core::state::{ClassCount, EventsQuery, State, ValueListing};
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{CommitStages, LogHealth, Role};
 use zlayer_scheduler::verdict::{self, Disk};
@@ -366,7 +366,7 @@ pub(crate) fn lock(admin: &Admin, name: &str) -> Option<Vec<u8>> {
 }
 
 /// The records of a page of keys that begin with `prefix`, after `after`.
-pub(crate) fn values_page<'a>(
+fn values_page<'a>(
     state: &'a zlayer_core::state::State,
     prefix: &'a str,
     after: &'a str,
@@ -384,6 +384,14 @@ pub(crate) fn values(admin: &Admin, prefix: &str, after: &str, limit: usize) -> 
     let (items, revision) = admin.common.state.with_state(|state| {
         (values_page(state, prefix, after, limit).cloned().collect(), state.applied_index())
     });
+    bytes(&ValuesPage(Page { items, revision, consistency: consistency(admin) }))
+}
+
+/// All keys that begin with `prefix`, at one revision.
+pub(crate) fn values_snapshot(admin: &Admin, prefix: &str) -> Vec<u8> {
+    let listing = admin.common.state.with_state(|state| ValueListing::new(state, prefix));
+    let items = listing.remaining().map(|record| record.as_ref().clone()).collect();
+    let revision = listing.revision();
     bytes(&ValuesPage(Page { items, revision, consistency: consistency(admin) }))
 }
 

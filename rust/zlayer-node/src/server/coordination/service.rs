@@ -10,7 +10,7 @@ use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::events::record::EventClass;
 use zlayer_core::selector::Selector;
-use zlayer_core::state::{State, TRANSACTION_BYTES_MAX};
+use zlayer_core::state::{State, TRANSACTION_BYTES_MAX, ValueListing};
 use zlayer_wire::v1;
 use zlayer_wire::v1::coordination_service_server::{
     CoordinationService, CoordinationServiceServer,
@@ -174,6 +174,24 @@ impl Coordination {
             Some(command) => revision(self.propose(command).await?),
             None => Ok(self.sessions.common.state.with_state(State::applied_index)),
         }
+    }
+
+    /// Carry out a write if the caller has the `needed` grants. With `lock`, the caller also needs
+    /// the grant for that lock, and the lock must be held.
+    async fn write_if_held(
+        &self,
+        caller: &Caller,
+        needed: Vec<Grant>,
+        write: Command,
+        lock: Option<v1::HeldLock>,
+    ) -> Result<Outcome, Status> {
+        for needed in needed {
+            caller.check(needed).await?;
+        }
+        if let Some(lock) = &lock {
+            caller.check_lock(&lock.name).await?;
+        }
+        self.propose(write.if_held(lock.map(lock_from_message))).await
     }
 
     /// As [`Coordination::write`] for each transaction. Those that are allowed go to the leader
@@ -344,6 +362,43 @@ impl CoordinationService for Coordination {
             revision: state.applied_index(),
         };
         self.read(&caller, stale, lookup).await
+    }
+
+    type SnapshotValuesStream = Responses<v1::SnapshotValuesResponse>;
+
+    async fn snapshot_values(
+        &self,
+        request: Request<v1::SnapshotValuesRequest>,
+    ) -> Result<Response<Self::SnapshotValuesStream>, Status> {
+        let (caller, v1::SnapshotValuesRequest { prefix, stale }) = self.begin(request)?;
+        caller.check(Grant::ReadValues(prefix.clone())).await?;
+        let listing = self.read(&caller, stale, |state| ValueListing::new(state, &prefix)).await?;
+        Ok(listing.map(values::snapshot_parts))
+    }
+
+    async fn transact_if_held(
+        &self,
+        request: Request<v1::TransactIfHeldRequest>,
+    ) -> Result<Response<v1::TransactIfHeldResponse>, Status> {
+        let (caller, request) = self.begin(request)?;
+        let lock = request.if_held.ok_or_else(|| invalid("if_held", &"is required"))?;
+        let (needed, write) = transaction(&caller, request.transaction.unwrap_or_default())
+            .map_err(|refusal| call_refusal::status_from_refusal(&refusal))?;
+        let revision = revision(self.write_if_held(&caller, needed, write, Some(lock)).await?)?;
+        Ok(Response::new(v1::TransactIfHeldResponse { revision }))
+    }
+
+    async fn delete_prefix(
+        &self,
+        request: Request<v1::DeletePrefixRequest>,
+    ) -> Result<Response<v1::DeletePrefixResponse>, Status> {
+        let (caller, v1::DeletePrefixRequest { prefix, if_held }) = self.begin(request)?;
+        let needed = vec![Grant::WriteValues(prefix.clone())];
+        match self.write_if_held(&caller, needed, Command::DeletePrefix { prefix }, if_held).await?
+        {
+            Outcome::Deleted { count } => Ok(Response::new(v1::DeletePrefixResponse { count })),
+            other => Err(Status::internal(format!("{other:?}"))),
+        }
     }
 
     async fn transact(

@@ -1,11 +1,15 @@
 //! Converts values, locks and transactions between the core's types and protobuf messages.
 
+use futures_util::stream;
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Condition, HeldLock, Refusal, Write};
 use zlayer_core::record::{self, NodeId, Value, ValueRecord};
+use zlayer_core::state::ValueListing;
 use zlayer_wire::v1::{self, binding::To};
 
 use super::caller::Caller;
+use super::message_budget::MessageBudget;
+use super::watching::Responses;
 
 /// Convert the core's record of a value.
 pub(super) fn message(record: &ValueRecord) -> v1::Value {
@@ -20,6 +24,20 @@ pub(super) fn message(record: &ValueRecord) -> v1::Value {
         created_revision: record.created_revision,
         binding: to.map(|to| v1::Binding { to: Some(to) }),
     }
+}
+
+/// Return the responses of a snapshot. Each part is converted only when the caller is ready for it.
+pub(super) fn snapshot_parts(mut listing: ValueListing) -> Responses<v1::SnapshotValuesResponse> {
+    Box::pin(stream::iter(std::iter::from_fn(move || {
+        if listing.is_finished() {
+            return None;
+        }
+        let mut budget = MessageBudget::default();
+        let values =
+            listing.take_part(|record| Some(message(record)).filter(|value| budget.try_add(value)));
+        let more = !listing.is_finished();
+        Some(Ok(v1::SnapshotValuesResponse { values, revision: listing.revision(), more }))
+    })))
 }
 
 /// Convert a lock from its protobuf message.

@@ -112,6 +112,8 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     """Not all servers support the call yet: the cluster is being upgraded."""
     REASON_NOT_ASSIGNED: _Reason.ValueType  # 85
     """The replica is not assigned to the caller, or its service does not declare the requested item."""
+    REASON_LOCK_NOT_HELD: _Reason.ValueType  # 86
+    """The lock that a write requires is not held with that fence."""
 
 class Reason(_Reason, metaclass=_ReasonEnumTypeWrapper):
     """The names of the reasons."""
@@ -206,4 +208,6 @@ REASON_FEATURE_LEVEL_TOO_LOW: Reason.ValueType  # 84
 """Not all servers support the call yet: the cluster is being upgraded."""
 REASON_NOT_ASSIGNED: Reason.ValueType  # 85
 """The replica is not assigned to the caller, or its service does not declare the requested item."""
+REASON_LOCK_NOT_HELD: Reason.ValueType  # 86
+"""The lock that a write requires is not held with that fence."""
 Global___Reason: _TypeAlias = Reason  # noqa: Y015
