@@ -32,12 +32,12 @@ def test_a_service_keeps_its_addresses_alias_and_port(commit: str, tmp_path: Pat
 @pytest.mark.parametrize("commit", sorted({*RELEASES} - BEFORE_0_5))
 def test_a_held_update_is_finished(commit: str, tmp_path: Path) -> None:
     require(cc="gcc", ip="iproute2")
-    written = unpack(RECORDED / commit / STORED, tmp_path / "data")
+    unpack(RECORDED / commit / STORED, tmp_path / "data")
     with network.own_network(), site(TODAY, tmp_path / "data", tmp_path, READ_S) as running:
         for name in ("first", "joined"):
             running.start_server(name)
         running.wait("first")
-        held_update.check(running, written["held_update"])
+        held_update.check(running)
 
 
 @pytest.mark.parametrize("commit", sorted({*RELEASES} - BEFORE_0_5))

@@ -1,4 +1,4 @@
-"""A stop-first update that a release has held halfway: one of three slots has the new version."""
+"""A stop-first update that a release has held halfway: the first of three slots is updated."""
 
 from __future__ import annotations
 
@@ -20,36 +20,40 @@ _FIRST_VERSION = {
 _SECOND_PROGRAM = '[ "$ZLAYER_SLOT" != 1 ] || command -v go-on || exit 7; exec sleep 600'
 
 
-def write(running: Site, token_file: str) -> dict[str, int]:
-    """Runs the update on a worker of its own, and kills that; returns each slot's version."""
+def write(running: Site, token_file: str) -> None:
+    """Runs the update on a worker of its own, and kills that."""
     running.start_worker(_WORKER, "--token-file", token_file)
     running.send("first", "PUT", f"services/{_NAME}", _FIRST_VERSION)
     _wait_for_phase(running, "done")
     second_version = _FIRST_VERSION | {"exec": ["sh", "-c", _SECOND_PROGRAM]}
     running.send("first", "PUT", f"services/{_NAME}", second_version)
     _wait_for_phase(running, "held")
-    versions = _versions(running)
-    assert sorted(versions.values()) == [1, 2, 2], versions
+    _assert_halfway(running)
     running.kill(_WORKER)
-    return versions
 
 
-def check(running: Site, versions: dict[str, int]) -> None:
+def check(running: Site) -> None:
     """Asserts that a later release keeps the hold, and finishes the update after `resume`."""
     _wait_for_phase(running, "held")
-    assert _versions(running) == versions
+    _assert_halfway(running)
     (running.root / "bin").mkdir()
     (running.root / "bin/go-on").touch(0o700)
     running.start_worker(_WORKER)
     running.as_admin("service", "resume", _NAME)
     _wait_for_phase(running, "done")
-    assert _versions(running) == dict.fromkeys(versions, 2)
+    assert _versions(running) == {0: 2, 1: 2, 2: 2}
     assert running.get("first", f"services/{_NAME}")["ready"] == 3
 
 
-def _versions(running: Site) -> dict[str, int]:
+def _assert_halfway(running: Site) -> None:
+    """The middle slot, whose new replica has failed, may be back at the first version."""
+    versions = _versions(running)
+    assert (versions[0], versions[2]) == (2, 1), running.as_admin("service", "ps", _NAME)
+
+
+def _versions(running: Site) -> dict[int, int]:
     replicas = running.get("first", f"services/{_NAME}")["replicas"]
-    return {str(replica["slot"]): replica["version"] for replica in replicas}
+    return {replica["slot"]: replica["version"] for replica in replicas}
 
 
 def _wait_for_phase(running: Site, phase: str) -> None:

@@ -157,7 +157,7 @@ def _cluster(running: Site, written: dict[str, Any], is_later: bool) -> None:
     has_schedule = "backups.every" in running.zlayerd("config", "reference")
     if has_schedule:
         token = _token(running, "ledger", labels=held_update.LABELS)
-        written["held_update"] = held_update.write(running, token)
+        held_update.write(running, token)
 
     running.kill("first")
     filled = _fill(running, "first", "joined")
