@@ -238,6 +238,7 @@ lint-sources: $(VENV)/.dev-installed
 	  '$(BIN)/ruff format --check .' \
 	  '$(BIN)/ruff check .' \
 	  'PYTHONPATH=python $(BIN)/lint-imports --no-cache' \
+	  '$(BIN)/python tools/gen_exports.py --check' \
 	  '$(BIN)/python tools/layers.py' \
 	  '$(BIN)/python tools/circles.py' \
 	  '$(BIN)/buf lint' \
@@ -271,8 +272,12 @@ fix: $(VENV)/.dev-installed ## Format and apply the safe fixes
 protos: $(VENV)/.dev-installed ## Regenerate the protobuf code of both languages
 	$(BIN)/python tools/gen_protos.py
 
+.PHONY: exports
+exports: ## Regenerate the table of the packages' public names
+	$(PYTHON) tools/gen_exports.py
+
 .PHONY: bridge
-bridge: build $(VENV)/.dev-installed ## Regenerate Python's types and constants from the Rust types, the blocking classes, the models' keywords and the stub's docstrings
+bridge: exports build $(VENV)/.dev-installed ## Regenerate Python's types and constants from the Rust types, the blocking classes, the models' keywords and the stub's docstrings
 	$(BIN)/python tools/gen_bridge.py
 	$(BIN)/python tools/gen_blocking.py
 	$(BIN)/python tools/gen_keys.py

@@ -7,14 +7,14 @@ PYTEST_DONT_REWRITE: otherwise pytest warns a program that imports this package 
 """
 
 from zlayer_native import _moved
-from zlayer_native._lazy_exports import LazyExports
+from zlayer_native._lazy_exports import export_lazily
 
 # Defined here because importing `typing` is slow. Type checkers recognize the name.
 TYPE_CHECKING = False
 
 __version__: str
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native import blocking as blocking
     from zlayer_native._bridge.lease import AdaptiveTtlConfig as AdaptiveTtlConfig
     from zlayer_native._bridge.lease import ExpiredLease as ExpiredLease
@@ -225,4 +225,4 @@ if TYPE_CHECKING:
     from zlayer_native.testing import ManualClock as ManualClock
 
 _moved.install()
-_EXPORTS = LazyExports(globals())
+export_lazily(globals())

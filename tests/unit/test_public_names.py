@@ -79,9 +79,9 @@ def test_programs_meet_no_other_errors():
 def test_every_public_class_names_the_package():
     """Asked of the defining module, in a process that has not used the package's name for it."""
     code = (
-        "import importlib, pickle, zlayer_native\n"
-        "for name, (home, original) in zlayer_native._EXPORTS.homes().items():\n"
-        "    value = getattr(importlib.import_module(home), original)\n"
+        "import pickle, pkgutil, zlayer_native._export_table as table\n"
+        "for name, target in table.EXPORTS['zlayer_native'].items():\n"
+        "    value = pkgutil.resolve_name(target)\n"
         "    if isinstance(value, type):\n"
         "        assert value.__module__ == 'zlayer_native', (name, value.__module__)\n"
         "        assert pickle.loads(pickle.dumps(value)) is value, name\n"
@@ -96,7 +96,7 @@ def test_a_package_exports_what_type_checkers_see(below):
     package = importlib.import_module(f"zlayer_native{below}")
     (block,) = (one for one in ast.parse(inspect.getsource(package)).body if type(one) is ast.If)
     seen = [alias.asname for line in block.body for alias in line.names]
-    assert sorted(seen) == package.__all__
+    assert sorted(seen) == package.__all__, "run `make exports`"
     for name in seen:
         assert getattr(package, name) is not None, name
 

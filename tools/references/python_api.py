@@ -10,6 +10,7 @@ from typing import Any
 
 import zlayer_native
 from references.markdown import docstring
+from zlayer_native._export_table import EXPORTS
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 #: Headings, each with the packages that define what stands below it.
@@ -36,13 +37,13 @@ def page() -> str:
     """Return the page."""
     about = (inspect.getdoc(zlayer_native) or "").partition("\n\nPYTEST_DONT_REWRITE")[0]
     parts = [f"# Python API\n\n{docstring(about)}"]
-    homes = zlayer_native._EXPORTS.homes()
+    targets = EXPORTS["zlayer_native"]
     names = [name for name in dir(zlayer_native) if name not in ("__version__", "blocking")]
     stubs = _stubs()
     for title, packages in _GROUPS.items():
         parts.append(f"## {title}\n\n")
         for name in names:
-            if homes[name][0].removeprefix("zlayer_native.").startswith(packages):
+            if targets[name].removeprefix("zlayer_native.").startswith(packages):
                 parts += _of(name, stubs.get(name, getattr(zlayer_native, name)))
     parts.append(f"## Without asyncio\n\n{docstring(inspect.getdoc(zlayer_native.blocking) or '')}")
     for name in dir(zlayer_native.blocking):

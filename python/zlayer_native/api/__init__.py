@@ -6,9 +6,9 @@ Starlette. `protocol` has the interfaces to the rest of the server.
 
 from typing import TYPE_CHECKING
 
-from zlayer_native._lazy_exports import LazyExports
+from zlayer_native._lazy_exports import export_lazily
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native._bridge.server import Server as Core  # noqa: F401
     from zlayer_native.api.protocol import ApiOptions as ApiOptions
     from zlayer_native.api.protocol import TokenIssuer as TokenIssuer
@@ -19,4 +19,4 @@ if TYPE_CHECKING:
     from zlayer_native.api.security.auth import new_secret as new_secret
     from zlayer_native.api.security.caller import Callers as Callers
 
-LazyExports(globals())
+export_lazily(globals())

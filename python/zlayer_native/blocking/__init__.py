@@ -7,9 +7,9 @@ leaving the block raises `LockLost` if the lock was lost.
 
 from typing import TYPE_CHECKING
 
-from zlayer_native._lazy_exports import LazyExports
+from zlayer_native._lazy_exports import export_lazily
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.blocking.access import Client as Client
     from zlayer_native.blocking.access import ClusterAccess as ClusterAccess
     from zlayer_native.blocking.cluster import Cluster as Cluster
@@ -33,4 +33,4 @@ if TYPE_CHECKING:
     from zlayer_native.blocking.remote import RemoteConnection as RemoteConnection
     from zlayer_native.blocking.remote import connect as connect
 
-LazyExports(globals())
+export_lazily(globals())

@@ -120,7 +120,7 @@ def test_the_plugin_loads_nothing_until_a_cluster_is_asked_for(tmp_path: Path):
 import sys, pytest
 def test_modules():
     loaded = {name for name in sys.modules if name.startswith("zlayer_native")}
-    light = ("", "._lazy_exports", "._moved", ".pytest_plugin")
+    light = ("", "._export_table", "._lazy_exports", "._moved", ".pytest_plugin")
     assert loaded == {f"zlayer_native{one}" for one in light}
 @pytest.mark.zlayer_cluster(server=3)
 def test_typo(zlayer_cluster): ...

@@ -8,9 +8,9 @@ Public names are imported on first use.
 
 from typing import TYPE_CHECKING
 
-from zlayer_native._lazy_exports import LazyExports
+from zlayer_native._lazy_exports import export_lazily
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.client.coordination.election import Leadership as Leadership
     from zlayer_native.client.coordination.kv import KV as KV
     from zlayer_native.client.coordination.lock import Lock as Lock
@@ -74,4 +74,4 @@ if TYPE_CHECKING:
     from zlayer_native.node.cluster.compat import Values as Values
     from zlayer_native.node.cluster.modes.open import Cluster as Cluster
 
-LazyExports(globals())
+export_lazily(globals())

@@ -9,9 +9,9 @@ once and reports all problems together. Public names are imported lazily, becaus
 
 from typing import TYPE_CHECKING
 
-from zlayer_native._lazy_exports import LazyExports
+from zlayer_native._lazy_exports import export_lazily
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.model.reporting.origins import Origin as Origin
     from zlayer_native.model.reporting.problems import Advice as Advice
     from zlayer_native.node.config.advice import advise as advise
@@ -48,4 +48,4 @@ if TYPE_CHECKING:
     from zlayer_native.node.config.worker_tier import WorkerTierWorker as WorkerTierWorker
 
 # All modes and blocks are registered once `load` is imported.
-LazyExports(globals(), first="zlayer_native.node.config.load")
+export_lazily(globals(), first="zlayer_native.node.config.load")

@@ -8,12 +8,12 @@ Heartbeats are sent by the Rust session; grpc is never imported into the process
 
 from typing import TYPE_CHECKING
 
-from zlayer_native._lazy_exports import LazyExports
+from zlayer_native._lazy_exports import export_lazily
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.node.worker.compat import NodeRemoved as NodeRemoved
     from zlayer_native.node.worker.compat import Phase as Phase
     from zlayer_native.node.worker.compat import Worker as Worker
     from zlayer_native.node.worker.compat import WorkerState as WorkerState
 
-LazyExports(globals())
+export_lazily(globals())
