@@ -34,7 +34,7 @@ _DROPPED = re.compile(r"[0-9]+ bytes of output were dropped")
 
 def raw_bytes_of(record: LogLine) -> bytes:
     """Return the bytes of a record that came over a stream; empty for a polled record."""
-    return cast("bytes", record.get("raw", b""))
+    return cast("dict[str, bytes]", record).get("raw", b"")
 
 
 class ReplicaOutput:
