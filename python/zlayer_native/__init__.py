@@ -49,12 +49,16 @@ if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.client.remote.tokens import ClusterTokens as ClusterTokens
     from zlayer_native.client.remote.tokens import JoinToken as JoinToken
     from zlayer_native.client.remote.tokens import NewJoinToken as NewJoinToken
+    from zlayer_native.client.replicated.model import Replicated as Replicated
+    from zlayer_native.client.replicated.model import command as command
     from zlayer_native.errors import ApiError as ApiError
     from zlayer_native.errors import ApplicationNotFound as ApplicationNotFound
     from zlayer_native.errors import ArtifactError as ArtifactError
     from zlayer_native.errors import BindingEnded as BindingEnded
+    from zlayer_native.errors import ClassMismatch as ClassMismatch
     from zlayer_native.errors import Closed as Closed
     from zlayer_native.errors import ConfigError as ConfigError
+    from zlayer_native.errors import CopyDiverged as CopyDiverged
     from zlayer_native.errors import CoreError as CoreError
     from zlayer_native.errors import CoreStopped as CoreStopped
     from zlayer_native.errors import DrainTimeout as DrainTimeout
@@ -108,6 +112,8 @@ if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.errors import RaftLogReadOnly as RaftLogReadOnly
     from zlayer_native.errors import Refused as Refused
     from zlayer_native.errors import RemovedFromCluster as RemovedFromCluster
+    from zlayer_native.errors import ReplicationError as ReplicationError
+    from zlayer_native.errors import ResultLost as ResultLost
     from zlayer_native.errors import RevisionMismatch as RevisionMismatch
     from zlayer_native.errors import RolloutFailed as RolloutFailed
     from zlayer_native.errors import RolloutTimeout as RolloutTimeout

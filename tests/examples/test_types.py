@@ -60,6 +60,23 @@ zl.RaftLog("a").append(1, "text")  # wrong
 zl.RaftLog("a").append_many([(1, "text")])  # wrong
 zl.LeaseTable().grant(now_ms=0, window_ms=timedelta(1))
 zl.LeaseTable().grant(now_ms=0.5, window_ms=1)  # wrong
+class Seats(zl.Replicated):
+    @zl.command
+    def book(self, count: int) -> bool:
+        return count > 0
+class BlockingSeats(Seats, zl.blocking.Replicated): ...
+async with zl.Client().replicated("a", Seats) as seats:
+    is_booked: bool = await seats.book(count=2)
+    await seats.sync()
+    await seats.book("2")  # wrong
+    text: str = await seats.book(2)  # wrong
+    seats.cancel()  # wrong
+with zl.blocking.Client().start().replicated("a", BlockingSeats) as blocking_seats:
+    is_booked = blocking_seats.book(2)
+    blocking_seats.changed(timeout=1)
+    blocking_seats.book()  # wrong
+with zl.Worker(servers=["a:1"]).replicated("a", BlockingSeats) as worker_seats:
+    text = worker_seats.book(2)  # wrong
 """
 
 

@@ -32,5 +32,6 @@ if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.blocking.mirror import Mirror as Mirror
     from zlayer_native.blocking.remote import RemoteConnection as RemoteConnection
     from zlayer_native.blocking.remote import connect as connect
+    from zlayer_native.blocking.replicated import Replicated as Replicated
 
 export_lazily(globals())

@@ -12,6 +12,7 @@ from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.values import KV
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.blocking.opener import ObjectOpener
 from zlayer_native.client.library.endpoints import Endpoint
 from zlayer_native.client.library.events import EventsCompacted, NodeEvent
 from zlayer_native.client.library.service_watch import ServiceState
@@ -21,7 +22,7 @@ from zlayer_native.system.process_bound import ProcessBound, check_process
 
 
 @public_blocking
-class ClusterAccess(Locks):
+class ClusterAccess(Locks, ObjectOpener):
     """A worker's or client's access to its cluster; see `zlayer_native.ClusterAccess`.
 
     Thread-safe. A call blocks only the calling thread.

@@ -10,6 +10,7 @@ from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.administration import Administration
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native.blocking.opener import ObjectOpener
 from zlayer_native.errors import CoreStopped, ZLayerError
 from zlayer_native.model.views.nodes import LeaderInfo
 from zlayer_native.node.cluster.base import ClusterOpening as AsyncOpening
@@ -94,7 +95,7 @@ class ClusterOpening(ProcessBound):
 
 
 @public_blocking
-class Cluster(Locks, Administration):
+class Cluster(Locks, Administration, ObjectOpener):
     """A running cluster, usable from any thread; see `zlayer_native.Cluster`."""
 
     def __init__(self, cluster: AsyncCluster, loop: EventLoopThread) -> None:

@@ -53,6 +53,10 @@
     ├── WatchCompacted                    the changes that a watch needs are no longer kept
     ├── LockLost                          a lock was lost, and its block was cancelled
     ├── LockTimeout (TimeoutError)        .owner .fence: another process held the lock
+    ├── ReplicationError                  of replicated objects
+    │   ├── CopyDiverged                  a copy differs from a snapshot, and has stopped
+    │   ├── ClassMismatch                 a copy's class does not fit the stored object
+    │   └── ResultLost                    a command was applied, but its result is not JSON
     ├── RolloutFailed                     .phase: an update was rolled back, or is held
     ├── RolloutTimeout (TimeoutError)     a rollout is not done yet, and continues
     ├── JobFailed                         .run .state: a run failed or was cancelled
@@ -173,6 +177,12 @@ from zlayer_native.errors.refusals import (
     VolumeInUse,
     VolumeNotFound,
 )
+from zlayer_native.errors.replicated import (
+    ClassMismatch,
+    CopyDiverged,
+    ReplicationError,
+    ResultLost,
+)
 from zlayer_native.errors.workloads import (
     ArtifactError,
     DrainTimeout,
@@ -191,8 +201,10 @@ __all__ = [
     "ApplicationNotFound",
     "ArtifactError",
     "BindingEnded",
+    "ClassMismatch",
     "Closed",
     "ConfigError",
+    "CopyDiverged",
     "CoreError",
     "CoreStopped",
     "DrainTimeout",
@@ -246,6 +258,8 @@ __all__ = [
     "RaftLogReadOnly",
     "Refused",
     "RemovedFromCluster",
+    "ReplicationError",
+    "ResultLost",
     "RevisionMismatch",
     "RolloutFailed",
     "RolloutTimeout",

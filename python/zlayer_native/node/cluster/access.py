@@ -14,6 +14,7 @@ from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.client.library.endpoints import Endpoint, follow_endpoints, read_endpoints
 from zlayer_native.client.library.events import EventsCompacted, EventsPart, NodeEvent, follow
 from zlayer_native.client.library.service_watch import ServiceState, follow_services
+from zlayer_native.client.replicated.opener import ObjectOpener
 from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.generated.services import ServicesNews
 from zlayer_native.model.views.locks import LockHolder
@@ -22,7 +23,7 @@ from zlayer_native.system.process_bound import ProcessBound
 
 
 @public
-class ClusterAccess(ProcessBound):
+class ClusterAccess(ObjectOpener, ProcessBound):
     """Locks, elections, values, nodes and services, for a worker or a client.
 
     Belongs to one event loop. A call raises `NotGranted` if a required grant is missing; give

@@ -12,6 +12,7 @@ from zlayer_native._public import public
 from zlayer_native.client.coordination.election import Leadership, election_lock
 from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.client.remote.administration import Administration
+from zlayer_native.client.replicated.opener import ObjectOpener
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import LeaderInfo
@@ -59,7 +60,7 @@ class ClusterOpening(ProcessBound):
 
 
 @public
-class Cluster(Administration, ABC):
+class Cluster(Administration, ObjectOpener, ABC):
     """This process as a server of its cluster. It also has every method of `Connection`.
 
     It administers the cluster as a `RemoteConnection` with the scope `admin` does, and needs

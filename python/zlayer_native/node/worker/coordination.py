@@ -7,7 +7,7 @@ import contextlib
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from zlayer_native import blocking
 from zlayer_native.blocking.access import LazyAccess
@@ -15,12 +15,18 @@ from zlayer_native.client.coordination.lock import Duration, Lock
 from zlayer_native.client.library.endpoints import Endpoint
 from zlayer_native.client.library.events import EventsCompacted, NodeEvent
 from zlayer_native.client.library.service_watch import ServiceState
+from zlayer_native.client.replicated.opener import WorkerObject
 from zlayer_native.errors import LockNotHeld, ZLayerError
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.node.cluster.access import ClusterAccess
 from zlayer_native.system.process_bound import ProcessBound
+
+if TYPE_CHECKING:
+    from zlayer_native.client.replicated.model import Replicated
+
+_Model = TypeVar("_Model", bound="Replicated")
 
 
 class WorkerLock(ProcessBound):
@@ -165,6 +171,13 @@ class WorkerCoordination(ProcessBound, ABC):
     def values(self) -> blocking.KV:
         """The replicated key-value store."""
         return self.in_threads().values
+
+    def replicated(self, name: str, kind: type[_Model]) -> WorkerObject[_Model]:
+        """Open a replicated object, by `with` or `async with`; see `ClusterAccess.replicated`."""
+        return WorkerObject(
+            lambda: self.in_threads().replicated(name, kind),
+            lambda: self.client().replicated(name, kind),
+        )
 
     def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:
         """Return the nodes, sorted by id; see `ClusterAccess.nodes`."""

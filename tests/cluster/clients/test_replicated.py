@@ -1,0 +1,120 @@
+"""Replicated objects on real servers: every way to open one, grants, sizes and a restore."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+import zlayer_native as zl
+from tests import clusters
+from tests.harness import Cluster, cluster
+from tests.patience import PATIENCE
+from tests.unit.client.replicated.classes import Journal, SoldOut, append_many
+from zlayer_native import blocking
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with cluster(tmp_path_factory.mktemp("replicated")) as found:
+        yield found
+
+
+def settings(running: Cluster, folder: Path, grant: str, role: str = "client"):
+    return {
+        "servers": [f"127.0.0.1:{running.worker_port}"],
+        "token_file": running.token(args=["--role", role, "--allow", grant]),
+        "data_dir": folder,
+    }
+
+
+def test_threads_of_a_client_and_a_worker_share_an_object(running: Cluster, tmp_path: Path):
+    async def append_in_a_coroutine():
+        async with worker.replicated("shared", Journal) as journal:
+            return await journal.append("async")
+
+    with (
+        blocking.Client(**settings(running, tmp_path / "a", "kv:rw:shared/")) as client,
+        zl.Worker(**settings(running, tmp_path / "b", "kv:rw:shared/", "worker")) as worker,
+        client.replicated("shared", Journal) as first,
+        worker.replicated("shared", Journal) as second,
+        ThreadPoolExecutor(8) as threads,
+    ):
+        positions = threads.map(lambda journal: journal.append("x"), [first, second] * 100)
+        assert sorted(positions) == list(range(1, 201))
+        assert asyncio.run(append_in_a_coroutine()) == 201
+        first.wait_for(lambda: first.entries[-1] == "async", timeout=PATIENCE)
+        with pytest.raises(TimeoutError):
+            first.changed(timeout=0.01)
+        with pytest.raises(SoldOut):
+            first.append_and_fail("last")
+        second.sync()
+        assert second.between_commands(lambda: list(second.entries)) == first.entries
+    assert len(first.entries) == 202
+    with pytest.raises(zl.Closed):
+        first.append("closed")
+
+
+async def test_a_read_grant_follows_an_object_until_the_client_closes(running, tmp_path: Path):
+    async with (
+        zl.Client(**settings(running, tmp_path / "a", "kv:rw:granted/")) as writer,
+        zl.Client(**settings(running, tmp_path / "b", "kv:r:granted/")) as reader,
+        reader.replicated("granted", Journal) as followed,
+        writer.replicated("granted", Journal) as journal,
+    ):
+        await asyncio.gather(followed.changed(PATIENCE), journal.append("a"))
+        with pytest.raises(zl.NotGranted):
+            await followed.append("b")
+        with pytest.raises(zl.NotGranted):
+            await reader.replicated("other", Journal).__aenter__()
+        await followed.sync()
+        assert followed.entries == ["a"]
+        waiting = asyncio.create_task(followed.changed())
+        await reader.close()
+        with pytest.raises(zl.Closed):
+            await waiting
+
+
+async def test_a_state_of_8_mib_survives_snapshots_and_a_full_store(tmp_path: Path):
+    entry = "x" * 60_000
+    async with clusters.running("single-node", tmp_path) as (server,):
+        async with server.replicated("large", Journal) as journal:
+            await append_many(journal, 150, entry)
+        assert len((await server.values.snapshot("large/.object/log/")).items) < 75
+        async with server.replicated("large", Journal) as journal:
+            with pytest.raises(zl.LimitReached):  # noqa: PT012
+                for number in range(2000):
+                    await server.values.put(f"filler/{number}", entry)
+            with pytest.raises(zl.LimitReached):
+                await append_many(journal, 150, entry)
+            count = len(journal.entries)
+            await server.values.delete_prefix("filler/")
+            assert await journal.append("fits") == count + 1
+        async with server.replicated("large", Journal) as journal:
+            assert journal.entries == [entry] * count + ["fits"]
+
+
+def test_an_open_copy_loads_the_state_of_a_restored_cluster(tmp_path: Path):
+    with (
+        cluster(tmp_path) as running,
+        blocking.Client(**settings(running, tmp_path / "client", "kv:rw:")) as client,
+        client.replicated("restored", Journal) as journal,
+    ):
+        journal.append("kept")
+        running.cli("raft", "snapshot", "save", str(tmp_path / "backup"))
+        for _ in range(150):
+            journal.append("lost")
+        running.server.kill()
+        shutil.rmtree(running.data / "control")
+        where = ("--data-dir", str(running.data), "--same-cluster", "--even-if-reachable")
+        running.cli("raft", "snapshot", "restore", str(tmp_path / "backup"), *where)
+        running.start_server()
+        journal.sync()
+        assert journal.entries == ["kept"]
+        assert journal.append("new") == 2
