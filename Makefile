@@ -376,6 +376,10 @@ bench-idle: build-release ## Memory, processor time and threads of servers and a
 bench-raft-compare: build-release etcd $(VENV)/.bench-installed ## The same commits and leader kills on etcd and PySyncObj, in turns
 	$(BIN)/python benches/peers/raft.py
 
+.PHONY: bench-replicated-compare
+bench-replicated-compare: build-release $(VENV)/.bench-installed ## Calls of a replicated object, ours and PySyncObj's, in turns
+	$(BIN)/python benches/peers/replicated.py
+
 .PHONY: bench-clients-compare
 bench-clients-compare: build-release etcd ## Durable puts and one lock by clients in other processes, ours and etcd's, in turns
 	$(BIN)/python benches/peers/clients.py
