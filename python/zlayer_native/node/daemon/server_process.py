@@ -19,6 +19,9 @@ from zlayer_native.node.config import (
 )
 from zlayer_native.node.daemon import log_queue, logs, notify, stop_time
 from zlayer_native.node.identity.hardening import forbid_core_dumps
+
+# An embedded server loads these on demand. A daemon that lacks their libraries must not start.
+from zlayer_native.node.serving import application, served_api  # noqa: F401
 from zlayer_native.node.serving.host import Host
 from zlayer_native.node.serving.operated_server import OperatedServer
 from zlayer_native.system.files import private_files as files
