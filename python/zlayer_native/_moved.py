@@ -127,6 +127,7 @@ MOVED = {
     "node.daemon.http": "node.serving.http",
     "node.daemon.membership_watch": "node.serving.membership_watch",
     "node.daemon.refusal_summary": "node.serving.refusal_summary",
+    "node.setup.mounts": "system.machine.fstab",
     "operations": "api.operations",
     "process": "system.processes",
     "process.addresses": "node.serving.addresses",

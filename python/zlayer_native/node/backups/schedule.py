@@ -17,6 +17,8 @@ from zlayer_native.api.operations.backup_scratch import BACKUP_PREFIX
 from zlayer_native.errors import ArtifactError, CoreStopped, ZLayerError
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import text
+from zlayer_native.node.backups.disk import BackupDisk
+from zlayer_native.node.backups.lineage import Lineage
 from zlayer_native.node.backups.store import Backup, BackupStore, check_room
 from zlayer_native.node.config import Config
 from zlayer_native.node.config.backups import DEFAULT_EVERY_SECS, DEFAULT_KEEP
@@ -31,6 +33,8 @@ _RETRY_MAX_SECS = 60
 _OVERDUE_MIN_SECS = 60
 _OVERDUE_MAX_SECS = 3600
 _LEADER_POLL_SECS = 0.25
+#: Seconds between comparisons of the newest backup with the cluster, and checks of its disk.
+_LINEAGE_POLL_SECS, _DISK_POLL_SECS = 1, 10
 
 _REMEDIES = {
     errno.ENOENT: "create or mount it",
@@ -53,7 +57,10 @@ class BackupSchedule:
         self._keep = settings.keep or DEFAULT_KEEP
         self._store = BackupStore(settings.folder(config.data_dir), cluster_id, server_id)
         self._scratch = config.data_dir.absolute() / "run"
+        self._disk = BackupDisk(self._store.folder, self._scratch / "mounts-of-backups.json")
         self._newest: Backup | None = None
+        #: The lineage of the newest backup; None if that backup is missing or damaged.
+        self._lineage: Lineage | None = None
         #: When the next backup is due, by the monotonic clock.
         self._due_at = 0.0
         self._error: str | None = None
@@ -66,7 +73,10 @@ class BackupSchedule:
         return gauges
 
     async def run(self) -> None:
-        """Keep the schedule until cancelled. A restart neither adds nor postpones a backup."""
+        """Keep the schedule until cancelled. A restart neither adds nor postpones a backup.
+
+        A backup is also due once the newest is useless, as after a CA rotation or a restore.
+        """
         if not self._is_enabled:
             return
         await self._report(None)
@@ -76,8 +86,29 @@ class BackupSchedule:
             self._due_at = time.monotonic() + self._every_secs - age
         while True:
             if self._is_newest_complete():
-                await asyncio.sleep(self._due_at - time.monotonic())
+                await self._wait_until_due()
             await self._until_done(self._catch_up)
+
+    async def _wait_until_due(self) -> None:
+        check_disk_at = time.monotonic() + _DISK_POLL_SECS
+        while not self._is_due():
+            await asyncio.sleep(min(self._due_at - time.monotonic(), _LINEAGE_POLL_SECS))
+            if time.monotonic() >= check_disk_at:
+                await self._until_done(partial(in_thread, self._disk.check))
+                check_disk_at = time.monotonic() + _DISK_POLL_SECS
+            if await self._is_newest_useless():
+                self._due_at = 0.0
+
+    async def _is_newest_useless(self) -> bool:
+        if self._lineage == Lineage.of_cluster(self._core):
+            return False
+        try:
+            await self._core.read_barrier()  # A server that is catching up sees an earlier state.
+        except CoreStopped:
+            raise
+        except ZLayerError:
+            return False  # Without a leader, there can be no backup either.
+        return self._lineage != Lineage.of_cluster(self._core)
 
     def _is_newest_complete(self) -> bool:
         return self._newest is not None and self._newest.is_complete
@@ -86,14 +117,20 @@ class BackupSchedule:
         return time.monotonic() >= self._due_at
 
     async def _open(self) -> None:
+        await in_thread(self._disk.check)
         now = time.time()
         with contextlib.suppress(FileNotFoundError):
             backups = await in_thread(partial(self._store.backups, now))
             self._newest = max((item for item in backups if item.made_at <= now), default=None)
+        if self._newest is not None:
+            self._lineage = await in_thread(partial(Lineage.of_backup, self._newest.state))
         await in_thread(self._store.prepare)
 
     async def _catch_up(self) -> None:
         """Back up and rotate. While this step fails, its retries still make each due backup."""
+        await in_thread(self._disk.check)
+        if not self._is_due() and await self._is_newest_useless():
+            self._due_at = 0.0
         loss = await self._back_up() if self._is_due() or not self._is_newest_complete() else None
         if self._newest is not None:
             await in_thread(partial(self._store.rotate, self._keep, self._newest))
@@ -104,6 +141,7 @@ class BackupSchedule:
         """Make a backup if one is due or would be complete; return what the newest one lacks."""
         while not self._core.has_leader():  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(_LEADER_POLL_SECS)
+        await in_thread(self._disk.check)  # The wait can have been long.
         await in_thread(self._store.prepare)
         # The core saves to the data folder: the size is then known before the copy, and a backup
         # disk that hangs holds up no thread of the core.
@@ -132,6 +170,8 @@ class BackupSchedule:
         if not lost:
             self._newest = await in_thread(partial(self._store.add, state, files, now))
             self._due_at = time.monotonic() + self._every_secs
+            self._lineage = await in_thread(partial(Lineage.of_backup, state))
+            await in_thread(self._disk.remember)
             _log.info("saved a backup", path=str(self._newest.path))
             lost = await in_thread(partial(self._newest.lost_artifacts, files))
         if not lost:

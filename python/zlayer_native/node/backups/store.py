@@ -46,6 +46,11 @@ class Backup(NamedTuple):
     path: Path
 
     @property
+    def state(self) -> Path:
+        """The file with the control state."""
+        return self.path / _STATE
+
+    @property
     def is_complete(self) -> bool:
         """Whether the backup has every artifact that its state uses."""
         return self.path.suffix != _INCOMPLETE
@@ -163,7 +168,7 @@ def _delete(backup: Backup) -> None:
     artifacts = backup.path / _ARTIFACTS
     for file in () if artifacts.is_symlink() else artifacts.glob(ARTIFACT_NAMES):
         file.unlink()
-    (backup.path / _STATE).unlink()  # Last, so that the next rotation finishes an interrupted one.
+    backup.state.unlink()  # Last, so that the next rotation finishes an interrupted one.
     with contextlib.suppress(OSError):
         artifacts.rmdir()
         backup.path.rmdir()

@@ -14,13 +14,13 @@ from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.daemon import Daemon, account, installed
 from zlayer_native.node.setup.folders import data_dir_of, is_shared
-from zlayer_native.node.setup.mounts import missing_mount
 from zlayer_native.node.setup.proxy import proxy_in, shell_proxy
 from zlayer_native.node.setup.unit_text import UNIT_NAMES
-from zlayer_native.node.setup.units import program, runs_replicas
+from zlayer_native.node.setup.units import backup_folder, program, runs_replicas
 from zlayer_native.replicas.checks.installation import check_installation, check_restart
 from zlayer_native.replicas.checks.node import check_replicas, useradd
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
+from zlayer_native.system.machine.fstab import missing_mount
 
 _CHECK_DAEMON = "zlayer_native.node.doctor.membership:check_daemon"
 #: The checks of `check_replicas` that are meaningless without a daemon.
@@ -68,7 +68,7 @@ def examine_unit(role: str) -> list[Check]:
             # Other checks would give advice about the empty mount point.
             fix = f"{command('mount', point)} && systemctl restart {daemon.unit}"
             return [failed("mount", f"{folder} is on {point}, which is not mounted", fix)]
-    checks = [*_unit_checks(daemon), *_check_proxy(daemon)]
+    checks = [*_unit_checks(daemon), *_check_proxy(daemon), *_check_backup_disk(daemon)]
     if not (shared := _check_shared_folder(daemon)):
         return checks
     # Replace the ordinary `data-folder` check, whose suggested `chown` would take the files away
@@ -95,6 +95,13 @@ def _check_proxy(daemon: Daemon) -> Iterator[Check]:
         elif shell_proxy():
             reason = f"this shell has a proxy and {daemon.unit} has none, so its downloads may fail"
             yield warned("proxy", reason, command("zlayerd", "setup", daemon.role, "--proxy"))
+
+
+def _check_backup_disk(daemon: Daemon) -> Iterator[Check]:
+    with contextlib.suppress(ConfigError):
+        if (folder := backup_folder(daemon.resolve().config)) and (point := missing_mount(folder)):
+            detail = f"no backups are made: {folder} is on {point}, which is not mounted"
+            yield warned("backups", detail, f"{command('mount', point)} && zlayerd setup server")
 
 
 def _check_shared_folder(daemon: Daemon) -> Check | None:

@@ -20,7 +20,6 @@ from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refu
 from zlayer_native.node.setup import folders, joining, links, preflight, systemctl, units
 from zlayer_native.node.setup.daemon import UNITS, account, installed, is_profile_loaded
 from zlayer_native.node.setup.managed_file import ManagedFile
-from zlayer_native.node.setup.mounts import missing_mount
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import CONFIGS, Rejoin, Target, decide, proxy_file
@@ -32,6 +31,7 @@ from zlayer_native.replicas.checks.subject import Subject
 from zlayer_native.replicas.guard import end_guard, socket_path
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.files.private_files import write_private
+from zlayer_native.system.machine.fstab import missing_mount
 
 #: The join token for workers that the set-up of a first server writes.
 JOIN_TOKEN = CONFIGS / "join.token"
@@ -96,7 +96,7 @@ def plan_setup(request: Request, target: Target) -> list[Step]:
     # One process at a time may use an identity.
     is_stopped = bool(line and daemon.files)
     new_folders = list(_folder_steps(target))
-    steps = [*_account_steps(target), *new_folders, *_move_steps(target)]
+    steps = [*account_steps(_account_names(target)), *new_folders, *_move_steps(target)]
     steps += _stop_to_join(target, state) if is_stopped else []
     steps += _set_aside(target)
     config = list(_proxy_steps(target))
@@ -310,10 +310,15 @@ def _stop_steps(present: Sequence[str]) -> list[Step]:
     return [_systemctl_step(verb, unit) for unit in present for verb in ("stop", "disable")]
 
 
-def _account_steps(target: Target) -> Iterator[Step]:
+def _account_names(target: Target) -> list[str]:
     config = target.config
     replica_user = config.services.user if units.runs_replicas(config) else None
-    for name in dict.fromkeys(filter(None, (target.daemon.user, replica_user))):
+    return [*dict.fromkeys(filter(None, (target.daemon.user, replica_user)))]
+
+
+def account_steps(names: Sequence[str]) -> Iterator[Step]:
+    """Yield the steps that create those of the accounts that do not exist."""
+    for name in names:
         try:
             account(name)
         except KeyError:

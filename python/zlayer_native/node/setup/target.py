@@ -22,13 +22,13 @@ from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS
 from zlayer_native.node.setup.daemon import Daemon, installed
 from zlayer_native.node.setup.folders import BACKUPS_DIR, choose_folders, is_unused
 from zlayer_native.node.setup.managed_file import ManagedFile
-from zlayer_native.node.setup.mounts import missing_mount
 from zlayer_native.node.setup.proxy import proxy_text
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.server_addresses import own_peer, place_server
 from zlayer_native.node.setup.state import State, keys_folder, read_state
 from zlayer_native.node.setup.units import backup_folder, program, runs_replicas
 from zlayer_native.system.files.modes import chown_command
+from zlayer_native.system.machine.fstab import missing_mount
 from zlayer_native.system.network.own_addresses import is_own
 
 CONFIGS = Path("/etc/zlayer")

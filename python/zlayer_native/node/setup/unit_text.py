@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError
-from zlayer_native.node.setup.mounts import is_automounted, late_mount_units
 from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
+from zlayer_native.system.machine.fstab import is_automounted, late_mount_units
 from zlayer_native.system.machine.systemd_version import CREDENTIALS_SINCE
 from zlayer_native.system.processes import exits
 

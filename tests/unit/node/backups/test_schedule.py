@@ -15,6 +15,7 @@ from zlayer_native.node.backups import schedule
 from zlayer_native.node.backups.store import BackupStore
 from zlayer_native.node.config import Config
 from zlayer_native.node.config.backups import BackupsConfig
+from zlayer_native.system.machine import fstab
 from zlayer_native.system.supervision import background_tasks
 
 
@@ -53,6 +54,19 @@ async def test_a_missing_parent_is_reported_and_not_created(
     error = (await first_report(folder))["error"]
     assert error == f"{folder}: No such file or directory (create or mount it)"
     assert not folder.parent.exists()
+
+
+async def test_nothing_is_written_below_an_empty_mount_point(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(schedule, "_RETRY_FIRST_SECS", 0.01)
+    monkeypatch.setattr(fstab, "FSTAB", tmp_path / "fstab")
+    (point := tmp_path / "disk").mkdir()
+    fstab.FSTAB.write_text(f"LABEL=backup {point} ext4 nofail 0 2\n")
+    assert (
+        f"which is not mounted (run `mount {point}`)" in (await first_report(point / "z"))["error"]
+    )
+    assert [*point.iterdir()] == []
 
 
 async def test_a_disk_that_hangs_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

@@ -12,13 +12,14 @@ import yaml
 
 from tests.folders import tree
 from zlayer_native.errors import ConfigError
-from zlayer_native.node.setup import daemon, folders, mounts, proxy, server_addresses, target
+from zlayer_native.node.setup import daemon, folders, proxy, server_addresses, target
 from zlayer_native.node.setup.managed_file import ManagedFile
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import Rejoin, Target, decide
 from zlayer_native.node.setup.unit_text import Unit
 from zlayer_native.node.setup.units import build_unit
+from zlayer_native.system.machine import fstab
 
 SERVERS = {"cluster.servers": ["10.0.0.1:3670"]}
 
@@ -30,7 +31,7 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(target, "CONFIGS", tmp_path / "etc")
     monkeypatch.setattr(folders, "SERVER_DIR", tmp_path / "zlayerd")
     monkeypatch.setattr(folders, "WORKER_DIR", tmp_path / "zlayerd-worker")
-    monkeypatch.setattr(mounts, "FSTAB", tmp_path / "fstab")
+    monkeypatch.setattr(fstab, "FSTAB", tmp_path / "fstab")
     monkeypatch.setattr(proxy, "LOGIN_VARIABLES", tmp_path / "environment")
     for name in proxy.proxy_in(os.environ):
         monkeypatch.delenv(name)
@@ -334,8 +335,8 @@ def test_a_disk_that_is_not_mounted_stops_a_setup(root: Path):
     put(root / "fstab", f"LABEL=a {root}/disk ext4 defaults\nLABEL=b /srv/a-b\\040c xfs nofail 0 2")
     with pytest.raises(ConfigError, match="disk, which is not mounted"):
         new_worker(data_dir=f"{root}/disk/zlayerd")
-    assert mounts.late_mount_units([root / "disk/zlayerd"]) == []
-    assert mounts.late_mount_units([Path("/srv/a-b c/data")]) == [r"srv-a\x2db\x20c.mount"]
+    assert fstab.late_mount_units([root / "disk/zlayerd"]) == []
+    assert fstab.late_mount_units([Path("/srv/a-b c/data")]) == [r"srv-a\x2db\x20c.mount"]
 
 
 def test_a_unit_starts_after_all_if_one_of_its_mounts_has_failed(root: Path):

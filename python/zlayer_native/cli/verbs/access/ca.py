@@ -79,6 +79,10 @@ def rotate(
         begun = api.ca_rotate(wanted)
         response, failure = (begun, "") if limit is None else _wait_for_end(api, begun, limit)
     _show(output_format, response)
+    output.note(
+        "once the rotation has ended, save a server's cluster/ folder again: later backups need the"
+        " new keys. Servers with scheduled backups then make one at once"
+    )
     if failure:
         output.note(failure)
         raise typer.Exit(exits.DEGRADED)
