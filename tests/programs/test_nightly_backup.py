@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -33,7 +34,6 @@ class Operator:
             "/backup": str(self.backup),
             "/var/lib/zlayerd": str(fleet.cluster.data),
             "/etc/zlayer": str(settings),
-            "chown -R zlayer:": "chown -R root:",
         }
 
     def _here(self, text: str) -> str:
@@ -49,10 +49,12 @@ class Operator:
 
     def follow(self, heading: str) -> None:
         for line in Section(_PAGE, heading).commands():
-            if line == "systemctl stop zlayerd":
+            if line.endswith("--set-up"):  # This server is not under systemd.
                 self._cluster.server.kill()
                 self._cluster.forget_client()
-            elif line == "systemctl start zlayerd":
+                shutil.rmtree(self._cluster.data)
+                options = f"--data-dir {self._cluster.data} --even-if-reachable"
+                self.type(self._here(line).replace("--set-up", options))
                 self._cluster.start_server()
             else:
                 self.type(self._here(line))

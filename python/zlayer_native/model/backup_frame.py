@@ -37,6 +37,17 @@ def read_header(path: Path) -> BackupHeader:
         raise CoreError(f"{path}: {error}") from None
 
 
+def peek_header(path: Path) -> BackupHeader | None:
+    """Return the header of a backup that may be damaged further on; None if there is no header."""
+    try:
+        with path.open("rb") as file:
+            header = _unchecked_header(file)
+    except (OSError, ValueError, struct.error):
+        return None
+    has_types = isinstance(header["applied_index"], int) and isinstance(header["cluster_id"], str)
+    return header if has_types else None
+
+
 def _header(file: BinaryIO) -> BackupHeader:
     if file.read(len(MAGIC)) != MAGIC:
         raise ValueError("it is not a backup of a control state")
@@ -50,6 +61,10 @@ def _header(file: BinaryIO) -> BackupHeader:
         crc = _crc32c(chunk, crc)
     if file.read() != crc.to_bytes(_CRC_BYTES, "little"):
         raise ValueError("it is damaged or cut short: its checksum does not match")
+    return _unchecked_header(file)
+
+
+def _unchecked_header(file: BinaryIO) -> BackupHeader:
     file.seek(0)
     _, _, length = _START.unpack(file.read(_START.size))
     header = json.loads(file.read(min(length, _HEADER_BYTES_MAX)))

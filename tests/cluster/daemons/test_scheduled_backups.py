@@ -39,16 +39,11 @@ def follow(heading: str, shell: Shell, running: Cluster) -> None:
         "/var/lib/zlayerd-backups": str(running.root / "scheduled"),
         "/var/lib/zlayerd": str(running.data),
         "/etc/zlayer": "etc",
-        "chown -R zlayer:": "chown -R $(id -u)",
+        # That nothing answers on loopback proves nothing.
+        "--set-up": f"--data-dir {running.data} --even-if-reachable",
     }
     for line in Section("guides/backups.md", heading).commands():
-        if line == "systemctl stop zlayerd":
-            running.server.kill()
-            running.forget_client()
-        elif line == "systemctl start zlayerd":
-            running.start_server()
-        else:
-            shell.run(Command("#", re.sub("|".join(words), lambda word: words[word[0]], line), ""))
+        shell.run(Command("#", re.sub("|".join(words), lambda word: words[word[0]], line), ""))
 
 
 def test_the_guide_restores_a_cluster_from_a_scheduled_backup(tmp_path: Path) -> None:
@@ -79,8 +74,12 @@ def test_the_guide_restores_a_cluster_from_a_scheduled_backup(tmp_path: Path) ->
         follow("Copy backups and keys off the machine", shell, running)
         assert len([*scheduled.iterdir()]) == 1, "a restart adds no backup"
 
-        shutil.rmtree(scheduled)
+        running.server.kill()
+        running.forget_client()
+        for folder in (scheduled, running.data):
+            shutil.rmtree(folder)
         follow("Restore from a scheduled backup", shell, running)
+        running.start_server()
         assert running.cli("kv", "get", "order").strip() == "saved"
         # A new worker has nothing in its cache, so the artifact must come from the backup.
         running.start_worker("new", running.token())

@@ -116,8 +116,8 @@ class WorkerTier(Life):
         for line in guide.commands():
             if line == "systemctl start zlayerd":
                 first.start(_SERVER)
-            elif not line.startswith("chown "):
-                first.run(line.removeprefix("runuser -u zlayer -- "))
+            else:
+                first.run(line)
         self.servers = [first]
         self._wait_voters()
         guide.quote("all replicas restart once")

@@ -225,7 +225,7 @@ def test_a_backup_that_can_be_read_once_is_inspected_and_restored(
 
     def inspect(path: Path) -> dict[str, object]:
         read.append(path.read_bytes())
-        return {**HEADER, "created_ms": 0, "hash": "a"}
+        return {**HEADER, "hash": "a"}
 
     monkeypatch.setattr("zlayer_native._bridge.backup.inspect_backup", inspect)
     monkeypatch.setattr("zlayer_native.cli.verbs.raft.restored_secrets.read_secrets", lambda _: [])
@@ -245,7 +245,7 @@ def test_a_backup_that_can_be_read_once_is_inspected_and_restored(
 
 
 #: What a backup says of itself.
-HEADER = {"cluster_id": "zl-old", "nodes": 1, "applied_index": 7}
+HEADER = {"cluster_id": "zl-old", "nodes": 1, "applied_index": 7, "created_ms": 0}
 
 
 @pytest.fixture
@@ -335,6 +335,7 @@ def restore(zlayerd: Zlayerd, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     restoring = Restoring(zlayerd, tmp_path, own, trust, [])
     recovery = "zlayer_native.cli.verbs.raft.recovery"
     monkeypatch.setattr("zlayer_native._bridge.backup.inspect_backup", lambda _: HEADER)
+    monkeypatch.setattr("zlayer_native.cli.verbs.raft.restored_secrets.read_secrets", lambda _: [])
     monkeypatch.setattr(f"{recovery}.inspect_backup", lambda _: HEADER)
     monkeypatch.setattr(f"{recovery}.read_trust", lambda _: trust)
     monkeypatch.setattr(

@@ -129,7 +129,9 @@ def server(
         proxy=proxy,
         changes=_changes(values, data_dir, settings),
     )
-    _run(request, options.seconds(wait, "--wait"), dry_run=dry_run, remove=remove, yes=yes)
+    set_up_machine(
+        request, options.seconds(wait, "--wait"), dry_run=dry_run, remove=remove, yes=yes
+    )
 
 
 @app.command()
@@ -201,7 +203,9 @@ def worker(
         proxy=proxy,
         changes=_changes(values, data_dir, settings),
     )
-    _run(request, options.seconds(wait, "--wait"), dry_run=dry_run, remove=remove, yes=yes)
+    set_up_machine(
+        request, options.seconds(wait, "--wait"), dry_run=dry_run, remove=remove, yes=yes
+    )
 
 
 def _changes(
@@ -213,7 +217,10 @@ def _changes(
     return changes | options.labels(settings, "--set")
 
 
-def _run(request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: bool) -> None:
+def set_up_machine(
+    request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: bool
+) -> None:
+    """Carry out `zlayerd setup` with these options."""
     from zlayer_native.node.setup import preflight, steps
     from zlayer_native.node.setup.request import Request
     from zlayer_native.node.setup.standing import choose_rejoin_mode

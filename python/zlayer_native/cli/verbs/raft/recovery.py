@@ -10,9 +10,9 @@ from pathlib import Path
 
 from zlayer_native._bridge.backup import inspect_backup, read_trust, resume_backup
 from zlayer_native._bridge.recover import recover_alone, stopped_members
+from zlayer_native.cli.verbs.raft.saved_keys import SavedKeys
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.errors import ConfigError
-from zlayer_native.model.generated.admin import BackupHeader
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 from zlayer_native.node.enroll.joined_server import JoinedServer
 from zlayer_native.node.identity.authority_files import CA_PEM, has_authority, read_cluster_id
@@ -25,6 +25,10 @@ from zlayer_native.system.time_limits import time_limit
 _CONNECT_SECS = 3.0
 
 _ELSEWHERE = "If the server's file sets cluster.worker_ca_dir, name that file with --config"
+
+
+class KeysOfOtherCa(ConfigError):
+    """The keys are of the backup's cluster, but a rotation of the CA lies between the two."""
 
 
 def recover_server(server: StoppedServer, *, insists: bool, is_copy: bool = False) -> Path:
@@ -70,43 +74,74 @@ def recover_server(server: StoppedServer, *, insists: bool, is_copy: bool = Fals
     return recover_alone(data_dir / "control", cluster_id, own_id, is_copy=is_copy)
 
 
-def resume_cluster(file: Path, server: StoppedServer, *, insists: bool) -> int:
-    """Restore a backup as the same cluster, on a server that has the old `cluster/` directory.
+def check_resumable(file: Path, server: StoppedServer, keys: SavedKeys, *, insists: bool) -> int:
+    """Check that a backup can be restored as the same cluster. Nothing is changed.
 
     Args:
         file: the backup.
         server: as for `recover_server`; it has no control log.
+        keys: the keys of one of the old servers.
         insists: whether the operator has confirmed that no server of the old cluster runs.
 
     Returns:
-        The server's id.
+        The id of the restored server.
 
     Raises:
-        ConfigError: the folder is not of this cluster, or has a log, or a server may still run.
-        IdentityError: the folder's files can't be used.
+        ConfigError: the keys do not fit, the folder has a log, or a server may still run.
+        IdentityError: the keys are damaged.
         CoreError: the backup can't be used.
     """
     header = inspect_backup(file)
     trust = read_trust(file)
-    data_dir, folder, control = server.data_dir, server.ca_dir, server.data_dir / "control"
-    if not has_authority(folder):
-        raise ConfigError(
-            f"--data-dir {data_dir} holds no keys of a cluster, and backups do not contain them:"
-            f" copy the cluster/ folder of one of the old servers to {folder}. {_ELSEWHERE}"
-        )
+    data_dir, control = server.data_dir, server.data_dir / "control"
     if control.exists() and any(control.iterdir()):
         raise ConfigError(
             f"{control} is not empty; a restore overwrites nothing. If the log is intact, keep "
             f"it: `zlayerd raft recover --data-dir {data_dir}`; otherwise move it away"
         )
-    own_id, cluster_id = _server(folder, server.node_id)
-    _check_authority(folder, cluster_id, header, trust["cas"])
+    if keys.cluster_id != header["cluster_id"]:
+        raise ConfigError(
+            f"{keys.path} belongs to cluster {keys.cluster_id}, but the backup belongs to"
+            f" {header['cluster_id']}"
+        )
+    if not keys.fit(trust["cas"]):
+        raise _other_ca_error(keys, trust["cas"])
+    own_id = server.node_id or keys.node_id
     if not insists:
         servers = {int(server_id): addrs for server_id, addrs in trust["servers"].items()}
         # A server that was always the only one may have no record of itself.
         _check_stopped(servers or {own_id: []})
-    resume_backup(file, control, own_id)
     return own_id
+
+
+def resume_cluster(file: Path, server: StoppedServer, keys: SavedKeys, own_id: int) -> None:
+    """Write the log and the keys with which a server continues the cluster of a backup."""
+    resume_backup(file, server.data_dir / "control", own_id)
+    if not has_authority(server.ca_dir):
+        keys.install(server.ca_dir)
+
+
+def keys_for(server: StoppedServer, given: SavedKeys | None) -> SavedKeys:
+    """Return the keys that the restored server will have: those in its folder, or else `given`.
+
+    Raises:
+        ConfigError: there are none, or the two differ.
+    """
+    if not has_authority(server.ca_dir):
+        if given is None:
+            raise ConfigError(
+                f"--data-dir {server.data_dir} holds no keys of a cluster, and backups do not"
+                " contain them: pass a copy of the cluster/ folder of one of the old servers with"
+                f" --keys. {_ELSEWHERE}"
+            )
+        return given
+    present = SavedKeys.read(server.ca_dir)
+    if given is not None and given.certificate != present.certificate:
+        raise ConfigError(
+            f"{server.ca_dir} already holds other keys than {given.path}; a restore overwrites"
+            " nothing, so move that folder away"
+        )
+    return present
 
 
 def _server(folder: Path, node_id: int | None) -> tuple[int, str]:
@@ -116,21 +151,18 @@ def _server(folder: Path, node_id: int | None) -> tuple[int, str]:
         return node_id or (1 if joined is None else joined.node_id), read_cluster_id(folder)
 
 
-def _check_authority(folder: Path, cluster_id: str, header: BackupHeader, cas: list[str]) -> None:
-    """Refuse the keys of another cluster, or of a CA that has been replaced."""
-    if cluster_id != header["cluster_id"]:
-        raise ConfigError(
-            f"{folder} belongs to cluster {cluster_id}, but the backup belongs to"
-            f" {header['cluster_id']}"
+def _other_ca_error(keys: SavedKeys, cas: Sequence[str]) -> KeysOfOtherCa:
+    recorded = [parse_pem(ca.encode(), "the backup")[0] for ca in cas]
+    problem = f"{keys.path / CA_PEM} is not the CA that was in use when the backup was saved"
+    if keys.succeed(recorded):
+        return KeysOfOtherCa(
+            f"{problem}: the CA was rotated after the backup. Use a later backup, or the keys from"
+            " before the rotation"
         )
-    path = folder / CA_PEM
-    with files.accepting_repairable_modes():
-        own_certificate, *_ = parse_pem(files.read_public(path), str(path))
-    if any(cas) and all(own_certificate != parse_pem(ca.encode(), "the backup")[0] for ca in cas):
-        raise ConfigError(
-            f"{path} is not the CA that was in use when the backup was saved; use a copy of"
-            " cluster/ that is at least as recent as the backup"
-        )
+    return KeysOfOtherCa(
+        f"{problem}: the CA was rotated between the backup and the saving of the keys. Use keys"
+        " that were saved after the last rotation"
+    )
 
 
 def _check_stopped(servers: Mapping[int, Sequence[str]]) -> None:

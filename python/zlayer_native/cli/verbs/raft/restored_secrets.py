@@ -1,4 +1,4 @@
-"""The secrets of a backup that is restored as a new cluster, which has keys of its own."""
+"""The secrets of a backup that is restored, and their encryption for a new cluster."""
 
 from __future__ import annotations
 
@@ -9,11 +9,7 @@ from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.model.generated.admin import SecretRecord
 from zlayer_native.model.generated.commands import SealedSecret
-from zlayer_native.node.config import CaConfig
 from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.key_file import KEY_FILE_BYTES_MAX, open_key_file
-from zlayer_native.node.identity.passphrase import read_passphrase
-from zlayer_native.system.files.limited_input import read_limited
 
 
 class RestoredSecrets:
@@ -21,18 +17,12 @@ class RestoredSecrets:
 
     Args:
         backup: the backup's file.
-        keys: the old cluster's keys file, or a copy of its `cluster/` folder.
-        ca: where the passphrase of sealed keys comes from.
-        may_lose: continue without the keys.
-
-    Raises:
-        ConfigError: the keys are needed and missing, or are not those of the secrets.
-        IdentityError: the keys can't be opened.
+        authority: the old cluster's keys.
     """
 
-    def __init__(self, backup: Path, keys: Path | None, ca: CaConfig, *, may_lose: bool) -> None:
+    def __init__(self, backup: Path, authority: Authority | None) -> None:
         self._records = read_secrets(backup)
-        self._key = None if keys is None else _open(keys, ca).secret_key
+        self._key = None if authority is None else authority.secret_key
         #: Names of the secrets that can't be decrypted, and have to be stored again.
         self.lost = [
             record["name"]
@@ -44,13 +34,17 @@ class RestoredSecrets:
             record["value"].get("for_job") and not self._can_decrypt(record, record["value"])
             for record in self._records
         )
-        if self.lost and not may_lose:
-            cause = "no key" if keys is None else f"{keys} does not have the key"
-            raise ConfigError(
-                f"{cause} for {len(self.lost)} of the backup's secrets: pass the old cluster's keys"
-                " with --keys, or add --without-secrets and set the secrets again with `zlayerd"
-                " secret put NAME`"
-            )
+        #: Whether there are secrets, and the key decrypts none of them.
+        self.are_all_lost = len(self.lost) == len(self._records) > 0
+
+    def refusal(self, keys: Path | None) -> ConfigError:
+        """Return the error for the secrets that the keys at this path, if any, can't decrypt."""
+        cause = "no key" if keys is None else f"{keys} does not have the key"
+        return ConfigError(
+            f"{cause} for {len(self.lost)} of the backup's secrets: pass the old cluster's keys"
+            " with --keys, or add --without-secrets and set the secrets again with `zlayerd"
+            " secret put NAME`"
+        )
 
     def under(self, key: SecretKey) -> list[SecretRecord]:
         """Return the secrets, with each readable one re-encrypted under the new cluster's key."""
@@ -76,13 +70,3 @@ class RestoredSecrets:
             return self._key is not None and self._key.open(record["name"], value) is not None
         except IdentityError:
             return False
-
-
-def _open(keys: Path, ca: CaConfig) -> Authority:
-    passphrase = read_passphrase(ca)
-    if keys.is_dir():
-        return Authority.open(keys, passphrase=passphrase)
-    try:
-        return open_key_file(read_limited(keys, KEY_FILE_BYTES_MAX), keys, passphrase)
-    except OSError as error:
-        raise ConfigError(f"--keys {keys}: {error.strerror}") from None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from zlayer_native.cli import output
@@ -42,14 +42,21 @@ class RestoredWork:
             if sha256 not in present
         }
 
+    def find_missing_artifacts(self, find: Callable[[str], Path | None]) -> list[Path]:
+        """Look up each missing artifact by its SHA-256, and return the files that were found."""
+        found = [file for sha256 in self._missing if (file := find(sha256))]
+        for file in found:
+            del self._missing[file.name]
+        return found
+
     def require_artifacts(self, folder: Path) -> None:
         """Refuse a folder of artifacts that is not complete."""
         if self._missing:
             raise ConfigError(
-                f"--artifacts {folder} lacks {self._describe_missing()}, such as"
+                f"{folder} lacks {self._describe_missing()}, such as"
                 f" {next(iter(self._missing))}:"
-                " name the folder that `save --artifacts` wrote, or add --allow-missing-artifacts"
-                " and apply those files again after the restore"
+                " name a folder that has intact copies with --artifacts, or add"
+                " --allow-missing-artifacts and apply those files again after the restore"
             )
 
     def document(self) -> dict[str, list[str]]:
