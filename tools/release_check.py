@@ -79,7 +79,9 @@ SLOW_TESTS = {
         needs_speed=True,
     ),
     "slow-machines": SlowTests(("tests/machines",), "test-machines-setup"),
-    "slow-upgrade": SlowTests(_below("machines", "test_upgrade_command.py"), "test-machines-setup"),
+    "slow-upgrade": SlowTests(
+        _below("machines", "test_upgrade_command.py", "test_bad_wheels.py"), "test-machines-setup"
+    ),
     "slow-kernel": SlowTests(
         _below("machines", "test_kernel.py"), "test-kernel-setup", needs_speed=True
     ),

@@ -17,7 +17,7 @@ from tests.machines.disks import new_wheel, old_wheel
 from tests.machines.fleet import Fleet
 from tests.machines.lan import lan
 from tests.machines.operating import Operator, set_up_server, set_up_worker
-from tests.machines.upgrading import SYSTEM, Upgrader, patched_wheel
+from tests.machines.upgrading import SYSTEM, Upgrader, patched_wheel, restarted, running
 from tests.machines.workload import GENTLY, Workload
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -72,19 +72,6 @@ def replicas_keep_running(workload: Workload) -> Iterator[None]:
     before = workload.database_start(), workload.task_log()
     yield
     assert (workload.database_start(), workload.task_log()) == before
-
-
-def running(fleet: Fleet, wheel: Path) -> set[str]:
-    """Returns the names of the machines that report this wheel's version."""
-    versions = {name: node["profile"]["version"] for name, node in fleet.operator.nodes().items()}
-    names = {fleet.endpoint(server, 3671): server.name for server in fleet.servers}
-    for peer in fleet.operator.get("/raft/peers")["items"]:
-        versions[names[peer["raft_addr"]]] = peer.get("version")
-    return {name for name, version in versions.items() if version == wheel.name.split("-")[1]}
-
-
-def restarted(output: str) -> list[str]:
-    return re.findall(r"(\S+) \S+: restarting", output)
 
 
 def feature_level(operator: Operator) -> tuple[int, bool]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -13,6 +14,7 @@ from pathlib import Path
 
 from tests.harness import ZLAYERD
 from tests.machines.disks import FOLDER, SYSTEMS
+from tests.machines.fleet import Fleet
 from tests.machines.machine import Machine
 from tests.machines.operating import Operator
 
@@ -76,3 +78,16 @@ def patched_wheel(wheel: Path, folder: Path, module: str, code: str) -> Path:
         for entry in source.infolist():
             copy.writestr(entry, source.read(entry) + (code.encode() if entry is changed else b""))
     return folder / wheel.name
+
+
+def running(fleet: Fleet, wheel: Path) -> set[str]:
+    """Returns the names of the machines that report this wheel's version."""
+    versions = {name: node["profile"]["version"] for name, node in fleet.operator.nodes().items()}
+    names = {fleet.endpoint(server, 3671): server.name for server in fleet.servers}
+    for peer in fleet.operator.get("/raft/peers")["items"]:
+        versions[names[peer["raft_addr"]]] = peer.get("version")
+    return {name for name, version in versions.items() if version == wheel.name.split("-")[1]}
+
+
+def restarted(output: str) -> list[str]:
+    return re.findall(r"(\S+) \S+: restarting", output)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from tests.harness import cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native.cli.verbs.upgrade.scripts import probe
+from zlayer_native.replicas.guard import GuardClient
 
 pytestmark = pytest.mark.cluster
 
@@ -44,5 +46,23 @@ def test_the_probe_identifies_daemons_and_detects_an_older_guard_and_newer_keys(
         older_guard.chmod(0o700)
         monkeypatch.setenv("ZLAYER_GUARD_PROGRAM", str(older_guard))
         assert not ask("worker", worker)["keeps_replicas"]
+        monkeypatch.delenv("ZLAYER_GUARD_PROGRAM")
+
+        # As with 0.4.0, which would leave the names in a replica's resolver frozen.
+        monkeypatch.setattr(probe.importlib.util, "find_spec", lambda _: None)
+        monkeypatch.setattr(probe, "Places", lambda _: SimpleNamespace(folder=tmp_path))
+        assert ask("worker", worker)["keeps_replicas"]
+        (tmp_path / "7.names").mkdir()
+        assert not ask("worker", worker)["keeps_replicas"]
+        (tmp_path / "7.names").rmdir()
+
+        close = GuardClient.close
+
+        async def close_and_exit(guard: GuardClient) -> None:
+            await close(guard)
+            guard.hello["pid"] = 0  # Like that of a guard that has exited, it is not in /proc.
+
+        monkeypatch.setattr(GuardClient, "close", close_and_exit)
+        assert ask("worker", worker)["keeps_replicas"]
         with pytest.raises(SystemExit, match="from_the_future"):
             ask("server", f"{server} --set from_the_future=1")

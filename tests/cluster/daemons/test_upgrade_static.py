@@ -14,7 +14,7 @@ from tests.patience import PATIENCE
 from tests.unit.cli.verbs.upgrade.fakes import make_wheel
 from zlayer_native.cli.verbs.upgrade import command, procedure
 from zlayer_native.cli.verbs.upgrade.daemons import Daemon
-from zlayer_native.cli.verbs.upgrade.machines import Findings, MachineFailed
+from zlayer_native.cli.verbs.upgrade.machines import Findings, MachineFailed, UnitState
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.temporary.settling import LEVEL_MAX
@@ -42,7 +42,7 @@ class LocalMachines:
     def install(self, _daemon: Daemon) -> bool:
         return False
 
-    def restart(self, daemon: Daemon, **_: bool) -> None:
+    def restart(self, daemon: Daemon, **_: bool) -> UnitState:
         node = self._nodes[daemon.id]
         assert all(other.status()["feature_level"]["held"] for other in self._nodes.others(node))
         assert node.process is not None
@@ -52,6 +52,10 @@ class LocalMachines:
             raise MachineFailed(daemon, "zlayerd did not start")
         self._nodes.start(node)
         self.restarted.append(daemon.id)
+        return self.unit_state(daemon)
+
+    def unit_state(self, _daemon: Daemon) -> UnitState:
+        return UnitState(restarts=0, is_active=True)
 
 
 def test_every_node_holds_its_level_until_finish(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -62,7 +66,7 @@ def test_every_node_holds_its_level_until_finish(tmp_path: Path, monkeypatch: py
         machines = LocalMachines(nodes)
         monkeypatch.setattr(command, "Machines", lambda *_: machines)
         monkeypatch.setattr(procedure, "_STEADY_SECS", 0)
-        monkeypatch.setattr(procedure, "_SETTLE_SECS", nodes.threshold)
+        monkeypatch.setattr(procedure, "SETTLE_SECS", nodes.threshold)
         wheel = make_wheel(tmp_path, nodes[1].status()["version"])
         token = nodes[1].client.headers["authorization"].removeprefix("Bearer ")
         one = Remote(addr=f"http://{nodes[1].http}", token=token)
@@ -78,10 +82,10 @@ def test_every_node_holds_its_level_until_finish(tmp_path: Path, monkeypatch: py
             command.upgrade(every, wheel, backup_dir=tmp_path, yes=True)
         eventually(lambda: states(nodes[1])[1] != "Ready", within=PATIENCE, what="a failed probe")
         machines.is_wheel_broken = False
-        command.upgrade(every, wheel, backup_dir=tmp_path, yes=True)
+        command.upgrade(every, wheel, backup_dir=tmp_path, watch="1s", yes=True)
         assert machines.restarted == [2, 3, 1]
         with pytest.raises(ConfigError, match="--addr must list them all"):
             command.upgrade(one, finish=True)
         assert held() == {True}
-        command.upgrade(every, finish=True)
+        command.upgrade(every, finish=True, watch="1s")
         assert held() == {False}

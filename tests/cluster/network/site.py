@@ -126,12 +126,12 @@ class Site:
         self.servers.start_worker(name, self._token, program=program, more=["--set", setting])
         self.servers.started_workers[name].former = former
 
-    def restart_worker(self, name: str, how: signal.Signals) -> None:
+    def restart_worker(self, name: str, how: signal.Signals, level: int = LEVEL_MAX) -> None:
         process = self.servers.started_workers[name].process
         process.signal(how)
         process.wait(PATIENCE)
         self._start_worker(name)
-        self.servers.wait_settled()
+        self.servers.wait_settled(level)
 
     def address(self, name: str) -> str:
         return address(self.hosts[name])

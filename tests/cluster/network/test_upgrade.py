@@ -1,4 +1,4 @@
-"""A private network that 0.4.0 has built is taken over by today's daemons."""
+"""A private network is taken over by the daemons of another release."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import socket
 import psutil
 import pytest
 
-from tests.builds import release
+from tests.builds import last_release, release
 from tests.cluster.network.site import MARKS, Site, running_site
 from tests.cluster.network.traffic import Visitors
-from tests.harness import ZLAYERD
+from tests.harness import ZLAYERD, eventually
 from tests.patience import PATIENCE
 
 pytestmark = [pytest.mark.timeout(3600), pytest.mark.slow, *MARKS]
@@ -86,3 +86,28 @@ def test_replicas_keep_their_processes_connections_and_host_names() -> None:
         site.remove("web", "db", "new-a", "new-b")
         site.wait_tidy()
         assert site.boots["a"].sh("cat /proc/sys/net/ipv4/conf/eth0/forwarding") == "0\n"
+
+
+def test_resolvers_and_the_forwarding_watcher_work_with_a_newer_and_an_older_daemon() -> None:
+    old = release(last_release()).zlayerd
+    with running_site(program=old, a=2) as site:
+
+        def wait_resolved(client: str, name: str) -> None:
+            eventually(
+                lambda: site.sh(client, f"wget -qO- http://tasks.{name} || true") == name,
+                within=PATIENCE,
+                what=f"{client} resolves tasks.{name}",
+            )
+
+        clients = ["first"]
+        site.service("first", **PROBED)
+        for name, program in (("upgraded", ZLAYERD), ("returned", old)):
+            site.program = program
+            site.restart_worker("a", signal.SIGUSR2, level=0)
+            site.service(name, **PROBED)
+            for client in clients:
+                wait_resolved(client, name)
+            clients.append(name)
+            assert sum("forwarding_watcher" in item for item in site.boots["a"].leftovers()) == 1
+        site.remove(*clients)
+        site.wait_tidy()

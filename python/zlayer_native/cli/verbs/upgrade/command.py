@@ -14,8 +14,9 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import DefaultTimeout
 from zlayer_native.cli.output import Cell
 from zlayer_native.cli.output.confirm import confirm
-from zlayer_native.cli.verbs.upgrade.daemons import read_servers
+from zlayer_native.cli.verbs.upgrade.daemons import read_servers, retried
 from zlayer_native.cli.verbs.upgrade.finishing import finish_upgrade
+from zlayer_native.cli.verbs.upgrade.lock import UpgradeLock
 from zlayer_native.cli.verbs.upgrade.machines import (
     SSH,
     MachineFailed,
@@ -25,11 +26,12 @@ from zlayer_native.cli.verbs.upgrade.machines import (
 from zlayer_native.cli.verbs.upgrade.plan import Batch
 from zlayer_native.cli.verbs.upgrade.procedure import Upgrade
 from zlayer_native.cli.verbs.upgrade.static_nodes import level_holders
+from zlayer_native.cli.verbs.upgrade.way_back import go_back, hints_after
 from zlayer_native.cli.verbs.upgrade.wheel import Build, Wheel
 from zlayer_native.client.generated.paths import RAFT_SNAPSHOT
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.errors import ApiError, ConfigError, CoreError, ZLayerError
+from zlayer_native.errors import ConfigError, CoreError, ZLayerError
 from zlayer_native.model import backup_frame
 from zlayer_native.system.processes import exits
 
@@ -69,13 +71,21 @@ def upgrade(
     ] = 10,
     backup_dir: Annotated[Path, options.folder("Directory for the backup.")] = Path(),
     wait: Annotated[str, options.duration("How long each step on a machine may take.")] = "5m",
+    watch: Annotated[
+        str,
+        options.duration(
+            "How long to watch the first server and the first worker after their upgrade, and all"
+            " daemons before --finish."
+        ),
+    ] = "30s",
     yes: options.Yes = False,
 ) -> None:
     """Install a wheel on all servers and workers, while their replicas keep running.
 
     The command checks every machine over ssh, saves a backup, and holds the feature level. Then it
-    upgrades the followers, the leader and the workers, and stops at the first failure. Workers that
-    can't be reached are skipped and listed, and the exit code is then 3.
+    upgrades the followers, the leader and the workers. It stops as soon as an upgraded daemon
+    restarts or can't start a process, or a healthy service gets worse. Workers that can't be
+    reached are skipped and listed, and the exit code is then 3.
 
     Run the command again to resume, or with the previous wheel to go back. When you are satisfied
     with the new version, run it with --finish to enable the new features.
@@ -88,11 +98,16 @@ def upgrade(
     wait_secs = options.seconds(wait, "--wait")
     if not 0 < wait_secs <= _WAIT_SECS_MAX:
         raise typer.BadParameter("expected a duration from 1s to 24h", param_hint="--wait")
+    watch_secs = options.seconds(watch, "--watch")
+    if watch_secs > _WAIT_SECS_MAX:
+        raise typer.BadParameter("expected a duration of at most 24h", param_hint="--watch")
     if finish:
         if file is not None:
             raise typer.BadParameter("--finish is a separate step, and takes no WHEEL")
-        with remote.connect() as api:
-            finish_upgrade(api, wait_secs, dry_run=dry_run)
+        with remote.connect() as api, (lock := UpgradeLock(api)).held(dry_run=dry_run):
+            finish_upgrade(
+                api, lock, wait_secs=wait_secs, watch_secs=watch_secs, dry_run=dry_run, yes=yes
+            )
         return
     if file is None:
         raise typer.BadParameter("missing; name a wheel, or pass --finish", param_hint="WHEEL")
@@ -100,25 +115,30 @@ def upgrade(
         raise ConfigError(f"--backup-dir {backup_dir}: no such directory; create it first")
     wheel = Wheel.read(file)
     machines = Machines(SSH if command is None else command, wheel, wait_secs)
-    with remote.connect() as api:
-        run = Upgrade(api, machines, wheel.build, wait_secs)
+    kept_options = [] if command is None else ["--command", command]
+    kept_options += [] if backup_dir == Path() else ["--backup-dir", str(backup_dir)]
+    with remote.connect() as api, (lock := UpgradeLock(api)).held(dry_run=dry_run):
+        run = Upgrade(api, machines, lock, wheel.build, wait_secs=wait_secs, watch_secs=watch_secs)
         batches = _prepare(run, batch_size)
-        has_servers = any(batch.daemons[0].role == "server" for batch in batches)
         if batches:
             _show_plan(batches, wheel.build)
-            if _warn(api, batches) and not (dry_run or yes) and sys.stdin.isatty():
-                confirm("Continue?", refused="nothing was changed")
-        if has_servers:
-            _keep_a_way_back(api, backup_dir, dry_run=dry_run)
+        has_warned = _warn(api, batches, run.skipped)
+        if batches and has_warned and not (dry_run or yes) and sys.stdin.isatty():
+            confirm("Continue?", refused="nothing was changed")
+        if any(batch.daemons[0].role == "server" for batch in batches):
+            _keep_a_way_back(api, backup_dir, dry_run=dry_run, is_going_back=run.is_going_back)
         try:
             if not dry_run:
                 run.carry_out(batches)
         except ZLayerError as error:
-            error.add_note(f"hint: {_how_to_continue(api, error)}")
+            way_back = None if run.is_going_back else go_back(file, run.previous, kept_options)
+            for hint in hints_after(error, api, way_back):
+                error.add_note(f"hint: {hint}")
             raise
         finally:
-            for failure in sorted(run.skipped, key=lambda failure: failure.daemon.id):
-                failure.print(f"skipped {failure.daemon}")
+            if batches and not dry_run:
+                for failure in sorted(run.skipped, key=lambda failure: failure.daemon.id):
+                    failure.print(f"skipped {failure.daemon}")
         if not (dry_run and batches):
             _show_result(api, wheel.build, len(run.skipped))
     if run.skipped:
@@ -149,12 +169,12 @@ def _show_plan(batches: Sequence[Batch], target: Build) -> None:
     output.table(("STEP", "ROLE", "NAME", "HOST", "FROM", "TO"), rows)
 
 
-def _warn(api: Api, batches: Sequence[Batch]) -> bool:
-    """Print the cluster's alarms and the plan's interruptions; return whether there are any."""
-    alarms = api.overview_cluster_health()["alarms"]
+def _warn(api: Api, batches: Sequence[Batch], skipped: Sequence[MachineFailed]) -> bool:
+    """Print the alarms, interruptions and skipped workers; return whether there are any."""
+    alarms = retried(api.overview_cluster_health)["alarms"]
     warnings = [f"the cluster has an alarm: {alarm}" for alarm in alarms]
-    voters = [server.id for server in read_servers(api) if server.is_voter]
-    if not voters:
+    voters = [server.id for server in retried(lambda: read_servers(api)) if server.is_voter]
+    if batches and not voters:
         warnings.append(
             "in mode static, changes pause while the leader restarts, and while fewer than act_with"
             " nodes are running"
@@ -168,47 +188,48 @@ def _warn(api: Api, batches: Sequence[Batch]) -> bool:
             )
         if not batch.keeps_replicas:
             warnings.append(
-                f"the replicas of {daemon} will restart, because the older guard can't adopt them"
+                f"the replicas of {daemon} will restart, because the wheel can't adopt them"
             )
     for warning in warnings:
         output.note(f"warning: {warning}")
-    return bool(warnings)
+    for failure in sorted(skipped, key=lambda failure: failure.daemon.id):
+        failure.print(f"warning: {failure.daemon} will be skipped")
+    return bool(warnings or skipped)
 
 
-def _keep_a_way_back(api: Api, backup_dir: Path, *, dry_run: bool) -> None:
+def _keep_a_way_back(api: Api, backup_dir: Path, *, dry_run: bool, is_going_back: bool) -> None:
     """Save a backup, and hold the feature level."""
     if dry_run:
         output.plain_line(
             f"would first save a backup in {backup_dir.absolute()}, and hold the feature level"
         )
         return
-    file = backup_dir / f"before-upgrade-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.zlb"
     try:
-        api.download(RAFT_SNAPSHOT, file)
-        backup_frame.read_header(file)  # Verifies the checksum, whichever version wrote the file.
+        output.plain_line(f"saved a backup as {retried(lambda: _save_backup(api, backup_dir))}")
     except ZLayerError as error:
-        if isinstance(error, CoreError):  # A damaged file must not be taken for a backup later.
-            file.unlink()
-        error.add_note("the backup has failed, so nothing was changed")
-        raise
-    output.plain_line(f"saved a backup as {file}")
-    level = max(
-        holder.servers_hold_feature_level({"held": True})["level"] for holder in level_holders(api)
+        # The faulty version may be the cause, and the upgrade to it began with a backup.
+        if not (is_going_back and retried(api.servers_feature_level)["held"]):
+            error.add_note("the backup has failed, so nothing was changed")
+            raise
+        output.note(f"warning: going back without a new backup: {error}")
+    level = retried(
+        lambda: max(
+            holder.servers_hold_feature_level({"held": True})["level"]
+            for holder in level_holders(api)
+        )
     )
     output.plain_line(f"holding feature level {level}")
 
 
-def _how_to_continue(api: Api, error: ZLayerError) -> str:
-    if isinstance(error, MachineFailed) and error.daemon.role == "server":
-        try:
-            api.overview_status()
-        except ApiError:
-            return (
-                "the API is down too. Run the command again with the --addr of another server. If"
-                " there is none, install the previous wheel on that machine with pip, and run"
-                " `systemctl restart zlayerd` there"
-            )
-    return "run the same command again to resume, or run it with the previous wheel to go back"
+def _save_backup(api: Api, folder: Path) -> Path:
+    file = folder / f"before-upgrade-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.zlb"
+    api.download(RAFT_SNAPSHOT, file)
+    try:
+        backup_frame.read_header(file)  # Verifies the checksum, whichever version wrote the file.
+    except CoreError:
+        file.unlink()  # A damaged file must not be taken for a backup later.
+        raise
+    return file
 
 
 def _show_result(api: Api, target: Build, skipped: int) -> None:

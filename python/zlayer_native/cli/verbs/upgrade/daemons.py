@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, TypeVar
 from urllib.parse import urlsplit
 
 from zlayer_native.cli.verbs.upgrade.static_nodes import answering_nodes, is_static
@@ -23,6 +23,10 @@ if TYPE_CHECKING:
 #: A server that is further behind the leader than this many log entries is still catching up.
 _LAG_MAX = 1000
 _POLL_SECS = 0.5
+#: Seconds for a server to return after a restart, or for the others to elect a new leader.
+SETTLE_SECS = 15
+
+_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,6 +37,7 @@ class Daemon:
         host: the address of its machine; empty if the cluster knows none.
         build: what it ran when the cluster last heard from it.
         trouble: why the cluster can't rely on it now; empty if the cluster can.
+        incarnation: differs for each process of a worker; empty for a server.
     """
 
     role: Literal["server", "worker"]
@@ -41,6 +46,7 @@ class Daemon:
     host: str
     build: Build
     trouble: str = ""
+    incarnation: str = ""
     is_voter: bool = False
     is_leader: bool = False
 
@@ -73,6 +79,18 @@ def read_workers(api: Api) -> list[Daemon]:
     return [_worker(node) for node in list_nodes(api)["items"] if node["role"] == "worker"]
 
 
+def read_replica_hosts(api: Api) -> set[int]:
+    """Return the ids of the workers and servers that accept new replicas of any service."""
+    return {
+        node["id"]
+        for node in list_nodes(api)["items"]
+        if (inventory := node["inventory"])
+        and not (inventory.get("attached") or node["cordoned"] or node["draining"])
+        # A node with a full disk fails to start replicas under any version.
+        and not (node["connected"] and verdict_of(node)["alarm"])
+    }
+
+
 def read_again(api: Api, daemon: Daemon) -> Daemon:
     """Return the current state of a daemon."""
     if daemon.role == "worker":
@@ -81,6 +99,25 @@ def read_again(api: Api, daemon: Daemon) -> Daemon:
         if server.id == daemon.id:
             return server
     raise ApiError(f"{daemon} has been removed from the cluster")
+
+
+def retried(request: Callable[[], _Result]) -> _Result:
+    """Return the result of an idempotent request, and retry it while a server restarts."""
+    deadline = time.monotonic() + SETTLE_SECS
+    while True:
+        try:
+            return request()
+        except ApiError as error:
+            if not is_transient(error) or time.monotonic() >= deadline:
+                raise
+        time.sleep(_POLL_SECS)
+
+
+def repeat_until(deadline: float, action: Callable[[], None], pause_secs: float) -> None:
+    """Call `action` repeatedly, and for the last time once the monotonic `deadline` has passed."""
+    while (remaining := deadline - time.monotonic()) > 0:
+        time.sleep(min(remaining, pause_secs))
+        action()
 
 
 def wait_for(find_obstacle: Callable[[], str], seconds: float, *, steady_secs: float = 0) -> str:
@@ -175,4 +212,5 @@ def _worker(node: Node) -> Daemon:
         host=node["ip"] or "",
         build=Build(node["profile"].get("version", ""), node["profile"].get("commit", "")),
         trouble="" if node["connected"] else "is not connected",
+        incarnation=node["incarnation"],
     )

@@ -18,9 +18,10 @@ from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.text import text
 from zlayer_native.system.files.deletion import temporary_folder
 
+#: sshd passes the command to the account's login shell, which need not be a POSIX shell.
 SSH = (
     "ssh -T -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=10 {host}"
-    " '$(test $(id -u) = 0 || echo sudo -n) python3 -I'"
+    """ "sh -c '$(test $(id -u) = 0 || echo sudo -n) python3 -I'" """
 )
 _PLACEHOLDER = re.compile(r"(?<![${])\{(\w+)\}")
 #: A worker chooses its own name, so a name must not be able to act as an option or as shell code.
@@ -58,6 +59,7 @@ class Findings:
         has_wheel: whether the wheel is installed.
         runs_wheel: whether the daemon has also been restarted since.
         is_stopped: whether the daemon was stopped on purpose.
+        restarts: as in `UnitState`.
     """
 
     levels: list[int]
@@ -65,6 +67,15 @@ class Findings:
     has_wheel: bool
     runs_wheel: bool
     is_stopped: bool
+    restarts: int = 0
+
+
+@dataclass(frozen=True, kw_only=True)
+class UnitState:
+    """A daemon according to systemd, which has automatically restarted it `restarts` times."""
+
+    restarts: int
+    is_active: bool
 
 
 class Machines:
@@ -90,9 +101,13 @@ class Machines:
         """Install the wheel, and return whether the daemon already runs it."""
         return bool(self._run(daemon, "install", wheel=self._wheel.payload)["runs_wheel"])
 
-    def restart(self, daemon: Daemon, *, keeps_replicas: bool) -> None:
+    def restart(self, daemon: Daemon, *, keeps_replicas: bool) -> UnitState:
         """Restart the daemon's unit."""
-        self._run(daemon, "restart", keeps_replicas=keeps_replicas)
+        return UnitState(**self._run(daemon, "restart", keeps_replicas=keeps_replicas))
+
+    def unit_state(self, daemon: Daemon) -> UnitState:
+        """Ask systemd about the daemon."""
+        return UnitState(**self._run(daemon, "unit_state"))
 
     def log(self, daemon: Daemon) -> str:
         """Return the end of the daemon's journal, or the reason why it can't be read."""

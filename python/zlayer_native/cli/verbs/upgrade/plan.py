@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from zlayer_native.cli.verbs.upgrade.daemons import Daemon
@@ -19,7 +19,7 @@ class Batch:
     keeps_replicas: bool = True
 
 
-def _is_going_back(daemons: Sequence[Daemon], target: Build) -> bool:
+def is_going_back(daemons: Sequence[Daemon], target: Build) -> bool:
     """Whether some daemon is newer than `target`, and no server is older."""
     return any(target.is_older_than(daemon.build) for daemon in daemons) and not any(
         daemon.role == "server" and daemon.build.is_older_than(target) for daemon in daemons
@@ -33,6 +33,7 @@ def make_batches(
     *,
     batch_size: int,
     api_server: int,
+    replica_hosts: Collection[int],
 ) -> list[Batch]:
     """Return the restarts that remain to be done, in their order.
 
@@ -43,6 +44,7 @@ def make_batches(
         batch_size: the maximum number of workers in a batch.
         api_server: the id of the server that this command talks to. It is the last of the
             followers, so that a wheel that fails to start leaves the API available for going back.
+        replica_hosts: the nodes that accept replicas. One of them is the first worker.
     """
     pending = [
         daemon
@@ -58,10 +60,18 @@ def make_batches(
         batch = Batch([server], findings[server.id].keeps_replicas)
         (broken if server.trouble else healthy).append(batch)
     workers = [daemon for daemon in pending if daemon.role == "worker"]
-    worker_batches = _worker_batches(workers, findings, batch_size)
-    if _is_going_back(daemons, target):
-        return [*broken, *worker_batches, *healthy]
-    return [*broken, *healthy, *worker_batches]
+    workers.sort(key=lambda worker: worker.id not in replica_hosts)
+    if not is_going_back(daemons, target):
+        return [*broken, *healthy, *_worker_batches(workers, findings, batch_size)]
+    # A worker that never got the newer wheel may be disconnected because of the servers.
+    untouched = [w for w in workers if findings[w.id].has_wheel and w.build.matches(target)]
+    newer = [worker for worker in workers if worker not in untouched]
+    return [
+        *broken,
+        *_worker_batches(newer, findings, batch_size),
+        *healthy,
+        *_worker_batches(untouched, findings, batch_size),
+    ]
 
 
 def _worker_batches(

@@ -2,43 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 import zipfile
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from tests.unit.cli.running import Done, Zlayerd
-from tests.unit.cli.verbs.upgrade.fakes import NEW, OLD, FakeFleet, FakeMachines, Host, make_wheel
-from zlayer_native.cli.verbs.upgrade import command, daemons
-from zlayer_native.client.http.connection import Remote
+from tests.unit.cli.running import Done
+from tests.unit.cli.verbs.upgrade.conftest import Upgrade
+from tests.unit.cli.verbs.upgrade.fakes import NEW, OLD, FakeFleet, Host, make_wheel
 from zlayer_native.errors import ZLayerError
-
-Upgrade = Callable[..., Done]
-
-
-@pytest.fixture
-def fleet(request: pytest.FixtureRequest) -> FakeFleet:
-    return FakeFleet(servers=getattr(request, "param", 3))
-
-
-@pytest.fixture
-def upgrade(alone: Zlayerd, fleet: FakeFleet, tmp_path: Path) -> Upgrade:
-    """Runs the verb, where `OLD` and `NEW` stand for wheels. `fleet.changes` is of the last run."""
-    patch = alone.monkeypatch
-    patch.chdir(tmp_path)
-    patch.setattr(Remote, "connect", lambda _: contextlib.nullcontext(fleet))
-    patch.setattr(daemons, "time", fleet)
-    patch.setattr(command, "Machines", lambda _, wheel, __: FakeMachines(fleet, str(wheel.build)))
-
-    def run(*words: object, code: int = 0) -> Done:
-        fleet.changes.clear()
-        arguments = (make_wheel(tmp_path, word) if word in (OLD, NEW) else word for word in words)
-        return alone("upgrade", *arguments, code=code)
-
-    return run
 
 
 def steps(done: Done) -> str:
@@ -220,7 +193,8 @@ def test_a_worker_that_was_broken_before_holds_up_no_other(upgrade: Upgrade, fle
 def test_replicas_that_must_restart_do_so_one_node_at_a_time(upgrade: Upgrade, fleet: FakeFleet):
     def break_service(change: str) -> None:
         if change == "restart w2 and replicas":
-            fleet.service_health = "down"
+            for replica in fleet.services["db"].replicas:
+                replica.state = "failed"
 
     upgrade(NEW)
     for worker in fleet.workers:
@@ -258,6 +232,7 @@ def test_bad_input_is_named(upgrade: Upgrade, fleet: FakeFleet, tmp_path: Path):
         ([], 2, "name a wheel"),
         ([NEW, "--finish"], 2, "separate step"),
         ([NEW, "--wait", "0"], 2, "1s to 24h"),
+        ([NEW, "--watch", "25h"], 2, "at most 24h"),
     ]:
         assert message in upgrade(*words, code=code).err
         assert fleet.changes == []

@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 import fcntl
 import os
+import re
+import shlex
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -14,7 +16,13 @@ import pytest
 from tests.patience import PATIENCE
 from tests.unit.cli.verbs.upgrade.fakes import NEW, OLD, make_wheel
 from zlayer_native.cli.verbs.upgrade.daemons import Daemon
-from zlayer_native.cli.verbs.upgrade.machines import MachineFailed, Machines, MachineUnavailable
+from zlayer_native.cli.verbs.upgrade.machines import (
+    SSH,
+    MachineFailed,
+    Machines,
+    MachineUnavailable,
+    UnitState,
+)
 from zlayer_native.cli.verbs.upgrade.scripts import steps
 from zlayer_native.cli.verbs.upgrade.wheel import Build, Wheel
 from zlayer_native.errors import ConfigError
@@ -33,6 +41,7 @@ _PROGRAMS = {
         *ExecStart*worker) echo "{ path=$PWD/zlayerd ; argv[]=zlayerd worker }";;
         *ActiveState*) echo active;;
         *ExecMain*) echo 0;;
+        *NRestarts*) echo 2;;
     esac""",
     "python": """case "$*" in
         *sysconfig*) echo "$PWD/packages";;
@@ -105,6 +114,16 @@ def test_a_failed_start_shows_the_journal(machines: Machines, monkeypatch: pytes
     with pytest.raises(MachineFailed, match=r"did not start\n  w1 \| the journal"):
         machines.restart(WORKER, keeps_replicas=True)
     assert calls("stop") == []
+
+
+def test_a_restart_with_the_replicas_also_ends_the_helpers(machines: Machines):
+    assert machines.restart(WORKER, keeps_replicas=False) == UnitState(restarts=2, is_active=True)
+    verbs = [call.split()[1] for call in calls("systemctl") if " show " not in call]
+    assert verbs == ["stop", "stop", "kill", "restart"]
+
+
+def test_the_login_shell_gets_no_syntax_that_tcsh_or_fish_lacks():
+    assert re.fullmatch(r"[\w -]+'[^'!\\]+'", shlex.split(SSH)[-1])
 
 
 def test_another_node_cluster_role_or_processor_is_left_alone(machines: Machines):

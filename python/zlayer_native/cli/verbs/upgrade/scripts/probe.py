@@ -7,6 +7,7 @@ therefore keep these names, and this file must use no newer ones.
 from __future__ import annotations
 
 import asyncio
+import importlib.util
 import itertools
 import json
 import subprocess
@@ -14,14 +15,15 @@ import sys
 from pathlib import Path
 
 from zlayer_native._bridge.levels import feature_levels
-from zlayer_native.errors import ConfigError
+from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.node.config import Config
 from zlayer_native.node.identity.store import Identity
 from zlayer_native.node.setup.daemon import installed
 from zlayer_native.node.setup.state import keys_folder, read_state
 from zlayer_native.replicas.checks.subject import Subject
-from zlayer_native.replicas.guard import GuardClient
+from zlayer_native.replicas.guard import GuardClient, GuardGone
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.replicas.network.places import Places
 
 
 def describe(role: str, config: Config) -> dict[str, object]:
@@ -37,18 +39,29 @@ def describe(role: str, config: Config) -> dict[str, object]:
         "cluster_id": state.cluster_id,
         "node_id": node_id,
         "levels": feature_levels(),
-        "keeps_replicas": asyncio.run(_can_adopt_replicas(guard_folder)),
+        "keeps_replicas": _can_adopt_resolvers(guard_folder)
+        and asyncio.run(_can_adopt_replicas(guard_folder)),
     }
+
+
+def _can_adopt_resolvers(guard_folder: Path) -> bool:
+    """Whether the wheel would keep the names in the replicas' resolvers current. 0.4.0 does not."""
+    if not any(Places(guard_folder).folder.glob("*.names")):
+        return True
+    return importlib.util.find_spec("zlayer_native.replicas.network.resolver") is not None
 
 
 async def _can_adopt_replicas(guard_folder: Path) -> bool:
     """Whether the wheel's guard can read the state that the running guard would hand over."""
     try:
         guard = await GuardClient.connect(guard_folder)
-    except (FileNotFoundError, ConnectionRefusedError):
-        return True
-    await guard.close()
-    return _state_version(find_guard()) >= _state_version(Path(f"/proc/{guard.hello['pid']}/exe"))
+        await guard.close()
+        running_version = _state_version(Path(f"/proc/{guard.hello['pid']}/exe"))
+    except (FileNotFoundError, ProcessLookupError, ConnectionError, GuardGone):
+        return True  # No guard runs, or it has just exited, so there are no replicas to lose.
+    except ZLayerError:
+        return False  # The guard hangs, or speaks another protocol.
+    return _state_version(find_guard()) >= running_version
 
 
 def _state_version(guard: Path) -> int:

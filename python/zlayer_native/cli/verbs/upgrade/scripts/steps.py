@@ -1,4 +1,4 @@
-"""The steps of an upgrade on one machine: `check`, `install`, `restart` and `log`.
+"""The steps of an upgrade on one machine: `check`, `install`, `restart`, `unit_state` and `log`.
 
 The system's `python3` runs this file, so that it works even if the installed package is broken. It
 must therefore use only the standard library of Python 3.9. The sender appends a call of `main`.
@@ -80,6 +80,7 @@ class Installation:
             "runs_wheel": has_wheel and self._runs_installed_package(),
             "is_stopped": self._property("ActiveState") == "inactive"
             or self._property("ExecMainStatus") == _NOT_ADMITTED,
+            "restarts": self.unit_state()["restarts"],
         }
 
     def install(self, wheel: dict[str, str]) -> dict[str, Any]:
@@ -97,10 +98,20 @@ class Installation:
                 _run(f"{self._unit} did not stop", "systemctl", "stop", self._unit)
                 # A daemon that has crashed leaves its guard running. The pattern may match nothing.
                 _run("the guard did not stop", "systemctl", "stop", f"{self._unit}-guard.*")
+                # So does it leave resolvers and other helpers, which an older daemon may not know.
+                with contextlib.suppress(StepFailed):  # There are none.
+                    _run("no helper was stopped", "systemctl", "kill", self._unit)
             _run(f"{self._unit} did not start", "systemctl", "restart", self._unit)
         except StepFailed as error:
             raise StepFailed(str(error), self.log()["output"] or error.output) from None
-        return {}
+        return self.unit_state()
+
+    def unit_state(self) -> dict[str, Any]:
+        """Return how often systemd has restarted the daemon, and whether it is running."""
+        return {
+            "is_active": self._property("ActiveState") in ("active", "reloading"),
+            "restarts": int(self._property("NRestarts") or 0),
+        }
 
     def log(self) -> dict[str, Any]:
         """Return the end of the daemon's journal, from its last orderly stop at the earliest."""
@@ -202,7 +213,7 @@ def main(marker: str, role: str, step: str, arguments: dict[str, Any]) -> None:
         signal.signal(number, signal.SIG_IGN)
     os.umask(0o022)  # The accounts of the daemon and its replicas must be able to read the package.
     try:
-        with _locked(wait=step == "check"):
+        with _locked(wait=step not in ("install", "restart")):
             result = getattr(Installation(role), step)(**arguments)
     except (StepFailed, OSError, ValueError) as error:
         result = {
