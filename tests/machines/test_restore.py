@@ -71,7 +71,9 @@ def test_after_two_rotations_and_a_jump_of_the_clock(tmp_path: Path, missing: st
         operator.shown("kv", "put", "state", "stale")
         back_up_with_the_clock_ahead(saved)
         fleet.wait_status(0)
-        operator.server.sh("zlayerd token ls -q | xargs -rn1 zlayerd token revoke")
+        with operator.client() as client:  # A rotation waits for older join tokens.
+            for token in operator.get("/cluster/tokens")["items"]:
+                client.delete(f"/cluster/tokens/{token['jti']}")
         for number in (1, 2):
             operator.shown("kv", "put", "state", f"before rotation {number}")
             operator.server.sh("zlayerd ca rotate --spread 1s --wait 110s")
