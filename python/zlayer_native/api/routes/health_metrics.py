@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, get_args
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any, get_args
 
 from zlayer_native.api.messages import prometheus
 from zlayer_native.model.generated.admin import ClusterHealth
 from zlayer_native.model.generated.services import HealthState
 from zlayer_native.model.views.verdicts import verdict_of
 
+if TYPE_CHECKING:
+    from zlayer_native.model.views.verdicts import Assessed
+
 
 def health_family(
-    kind: str, label: str, judged: Iterable[Mapping[str, Any]], key: str = "name"
+    kind: str, label: str, judged: Iterable[Any], key: str = "name"
 ) -> prometheus.Metric:
     """Build the metric `KIND_health`, with one series per item, labelled with `item[key]`."""
     text = f"1 for the present health of a {kind}"
@@ -40,6 +43,6 @@ def cluster_health_families(
     yield health_family("server", "server", by_leader["servers"] if by_leader else (), "id")
 
 
-def _labels(judged: Mapping[str, Any]) -> list[str]:
+def _labels(judged: Assessed) -> list[str]:
     verdict = verdict_of(judged)
     return [verdict["health"], str(verdict["alarm"]).lower()]

@@ -2,28 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.cli.output import Cell
 from zlayer_native.model.text import suggested
 from zlayer_native.model.views.verdicts import verdict_of, verdict_text
 
+if TYPE_CHECKING:
+    from zlayer_native.model.views.verdicts import Assessed
+
 _STYLES = {"ok": "green", "updating": "cyan", "stopped": "dim", "down": "red", "failed": "red"}
 
 
-def health_cell(judged: Mapping[str, Any]) -> Cell:
+def health_cell(judged: Assessed) -> Cell:
     """Make the cell of the health of a service, job, run, node or server."""
     health = verdict_of(judged)["health"]
     return Cell(health, _STYLES.get(health, "yellow"))
 
 
-def verdict_cell(judged: Mapping[str, Any]) -> Cell:
+def verdict_cell(judged: Assessed) -> Cell:
     """Make a table cell that shows a verdict: the health and its reason."""
     return Cell(suggested.completed(verdict_text(verdict_of(judged))), health_cell(judged).style)
 
 
-def reason_cell(judged: Mapping[str, Any], older: object = None) -> Cell:
+def reason_cell(judged: Assessed, older: object = None) -> Cell:
     """Make a table cell that shows a verdict's reason.
 
     Releases before 0.2.0 send no verdict; the cell then shows `older`.

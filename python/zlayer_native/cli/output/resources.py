@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.model.jobs.queue import amounts
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.commands import Quota
+    from zlayer_native.model.generated.jobs import Amounts
 
 
 def _amount(name: str, count: float) -> str:
     return text.size(count).replace(" ", "") if name == "memory" else f"{count:.10g}"
 
 
-def listed(resources: Mapping[str, Any] | None) -> str | None:
+def listed(resources: Amounts | None) -> str | None:
     """Return `gpu=1,cpu=4`; None if there are none."""
     by_kind = amounts(resources) if resources else {}
     return ",".join(f"{name}={_amount(name, count)}" for name, count in by_kind.items()) or None
 
 
-def in_use(reserved: Mapping[str, Any], most: Mapping[str, Any]) -> str:
+def in_use(reserved: Amounts, most: Amounts | Quota) -> str:
     """Return `gpu 1 of 2, cpu 4 of 64`, for each resource that `most` has."""
     used = amounts(reserved)
     return ", ".join(

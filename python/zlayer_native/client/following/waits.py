@@ -32,11 +32,12 @@ class Late(TimeoutError):
     """A wait has timed out.
 
     Attributes:
-        found: the last state that was read; None if no server is responding.
+        found: the last state that the wait yielded, to be cast to its type; None if no
+            server is responding.
         trouble: the reason why no server responds.
     """
 
-    def __init__(self, found: Any, trouble: str) -> None:
+    def __init__(self, found: object, trouble: str) -> None:
         super().__init__()
         self.found = found
         self.trouble = trouble or "no server has answered"

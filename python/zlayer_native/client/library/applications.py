@@ -21,6 +21,7 @@ from zlayer_native.model.views.applications import ApplicationSummary, Applicati
 from zlayer_native.system.process_bound import ProcessBound
 
 if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import PartChanged
     from zlayer_native.model.generated import applications
 
 
@@ -98,7 +99,8 @@ class ClusterApps(ProcessBound):
         except LookupError as error:
             raise RolloutFailed(str(error)) from None
         except Late as late:
-            reason = late.found["verdict"]["reason"] if late.found else late.trouble
+            found = cast("applications.ApplicationView | None", late.found)
+            reason = found["verdict"]["reason"] if found else late.trouble
             raise RolloutTimeout(f"{name}: not done after {timeout:g} s: {reason}") from None
         assert ended is not None  # noqa: S101 - for the type checker
         if failure := failure_of(name, ended):
@@ -157,7 +159,8 @@ class ClusterApps(ProcessBound):
                     remaining_parts(backend, parts, timeout), lambda remaining: not remaining
                 )
             except Late as late:
-                remaining = ", ".join(part["name"] for part in late.found or ()) or late.trouble
+                left = cast("list[PartChanged] | None", late.found)
+                remaining = ", ".join(part["name"] for part in left or ()) or late.trouble
                 raise RolloutTimeout(
                     f"{name}: not removed after {timeout:g} s: {remaining}"
                 ) from None

@@ -6,7 +6,7 @@ import contextlib
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
@@ -48,6 +48,9 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.process_bound import ProcessBound
 from zlayer_native.system.threads import in_thread
 from zlayer_native.system.time_limits import time_limit
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated import documents
 
 _PAGE = 1000
 #: Bytes of a command's output that `exec` keeps in memory.
@@ -286,9 +289,9 @@ class Connection(ProcessBound):
         try:
             await first(busy_nodes(self._backend, [node_id], timeout), lambda busy: not busy)
         except Late as late:
-            name, left, why = node_id, 0, late.trouble
-            if late.found:
-                name, left = late.found[0]["name"], late.found[0]["replicas"]
+            name, left, why = str(node_id), 0, late.trouble
+            if nodes := cast("list[documents.Node] | None", late.found):
+                name, left = nodes[0]["name"], nodes[0]["replicas"]
                 why = f"{left} replicas are left; see `services.list()` and `jobs.list()`"
             told = f"node {name} was not drained within {timeout:g} s; the drain continues: {why}"
             raise DrainTimeout(told, replicas=left) from None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.following.waits import Late, first, job_states
@@ -246,7 +246,8 @@ class ClusterJobs(ProcessBound):
                     states, lambda state: not state["run"] or runs.has_ended(state["run"])
                 )
             except Late as late:
-                awaited = runs.progress(late.found["run"]) if late.found else late.trouble
+                last = cast("documents.JobShown | None", late.found)
+                awaited = runs.progress(last["run"]) if last and last["run"] else late.trouble
                 message = (
                     f"{name} did not finish within {timeout:g} s; the run continues: {awaited}"
                 )

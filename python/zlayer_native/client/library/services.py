@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.apply.diff import differences
@@ -308,7 +308,8 @@ async def wait_for_version(
         try:
             done = await first(service_states(backend, own, timeout), is_over)
         except Late as late:
-            awaited = rollout.awaited(late.found) if late.found else late.trouble
+            last = cast("ServiceShown | None", late.found)
+            awaited = rollout.awaited(last) if last else late.trouble
             message = f"timed out after {timeout:g} s waiting for {name}: {awaited}"
             raise RolloutTimeout(f"{message}\nthe rollout continues") from None
     for remark in rollout.remarks(done) if version else ():

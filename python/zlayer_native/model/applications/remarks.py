@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.applications import ApplicationChanged
 
 
-def remarks(response: Mapping[str, Any], *, dry_run: bool = False) -> list[str]:
+def remarks(response: ApplicationChanged, *, dry_run: bool = False) -> list[str]:
     """Return the cluster's notes, and a line for each member that is not in the release."""
     when = "would be removed after it" if dry_run else "is removed once that has succeeded"
     stays = "stays until one is applied with --prune"

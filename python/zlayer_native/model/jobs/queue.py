@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.commands import Quota
+    from zlayer_native.model.generated.jobs import Amounts
 
 #: Maximum entries in one response, as in the core.
 PAGE_MAX = 1_000
@@ -17,12 +21,13 @@ def shown_command(command: str) -> str:
     return command if name == command else f"sbatch {name}"
 
 
-def amounts(resources: Mapping[str, Any], *, keeps_zero: bool = False) -> dict[str, float]:
+def amounts(resources: Amounts | Quota, *, keeps_zero: bool = False) -> dict[str, float]:
     """Return devices by kind, cores as `cpu` and bytes as `memory`; zeros only if `keeps_zero`."""
     thousandths = {**resources["devices"], "cpu": resources["cpu_millicores"]}
     by_name = {name: count and count / 1000 for name, count in thousandths.items()}
     by_name["memory"] = resources["memory_bytes"]
-    return {name: count for name, count in by_name.items() if count or (keeps_zero and count == 0)}
+    known = {name: count for name, count in by_name.items() if count is not None}
+    return {name: count for name, count in known.items() if count or keeps_zero}
 
 
 def page_windows(pages: Sequence[Any], limit: int | None) -> Iterator[dict[str, int]]:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.jobs import JobSummary
 
 #: Refusal codes which mean that a job was removed or changed after it was selected.
 OVERTAKEN = ("job_not_found", "revision_mismatch")
 
 
 def removals(
-    jobs: Iterable[Mapping[str, Any]], owner: str | None, ended: bool
+    jobs: Iterable[JobSummary], owner: str | None, ended: bool
 ) -> dict[str, dict[str, int]]:
     """Return the names of the selected jobs, each with the parameters of its removal.
 

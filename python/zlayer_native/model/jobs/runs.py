@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native.model.jobs import task_ranges
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.jobs import AvoidedNode, FailureView, RunSummary
 
 #: Maximum milliseconds that one request waits for a job to change, as in the core.
 WAIT_MS_MAX = 10_000
@@ -22,12 +25,12 @@ _EXIT_CODES = {"timed_out": 124, "out_of_memory": 137, "not_started": 127}
 _RANGES_MAX = 8
 
 
-def has_ended(run: Mapping[str, Any] | None) -> bool:
+def has_ended(run: RunSummary | None) -> bool:
     """Whether there is a run, and it is over."""
     return run is not None and run["ended_ms"] is not None
 
 
-def pause(run: Mapping[str, Any] | None) -> float:
+def pause(run: RunSummary | None) -> float:
     """Return the seconds to wait before reading a run's state again.
 
     An active run with several tasks changes with every task, so reads of it are spaced out.
@@ -36,14 +39,15 @@ def pause(run: Mapping[str, Any] | None) -> float:
     return _PROGRESS_SECS if is_busy else 0
 
 
-def counts(run: Mapping[str, Any]) -> str:
+def counts(run: RunSummary) -> str:
     """Describe the tasks of a run, such as `30 of 40 done, 1 failed, 8 running`."""
     parts = [f"{run['succeeded']} of {run['count']} done"]
-    parts += [f"{run[key]} {key}" for key in ("failed", "running") if run[key]]
+    others = {"failed": run["failed"], "running": run["running"]}
+    parts += [f"{count} {state}" for state, count in others.items() if count]
     return ", ".join(parts)
 
 
-def progress(run: Mapping[str, Any]) -> str:
+def progress(run: RunSummary) -> str:
     """Describe a run: its state, its tasks, and why it waits or gave up."""
     reason = f": {run['message']}" if run["message"] else ""
     return f"run {run['run']} {run['state']}, {counts(run)}{reason}"
@@ -57,18 +61,18 @@ def ranges_text(ranges: Sequence[Sequence[int]], count: int) -> str:
     return f"{text} and {more} more" if more else text
 
 
-def failure_text(failure: Mapping[str, Any]) -> str:
+def failure_text(failure: FailureView) -> str:
     """Describe the tasks that failed for one cause, such as `tasks 3,7-9: exit code 1`."""
     noun = "task" if failure["count"] == 1 else "tasks"
     return f"{noun} {ranges_text(failure['tasks'], failure['count'])}: {failure['text']}"
 
 
-def avoided_texts(job: Mapping[str, Any]) -> list[str]:
-    """Describe which nodes a job's run avoids, and why."""
-    verb = "was" if has_ended(job["run"]) else "is"
+def avoided_texts(run: RunSummary | None, avoided: Sequence[AvoidedNode]) -> list[str]:
+    """Describe which nodes a run avoids, and why."""
+    verb = "was" if has_ended(run) else "is"
     return [
         f"node {node['node_name'] or node['node_id']} {verb} avoided: {node['text']}"
-        for node in job.get("avoided", ())
+        for node in avoided
     ]
 
 

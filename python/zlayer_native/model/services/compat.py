@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from zlayer_native.model.services.rollout_state import RolloutState
 
 #: Milliseconds for which a replica has to be healthy: at its first run, and after a restart.
 _FIRST_RUN_MS, _RESTARTED_MS = 2000, 10_000
 
 
-def done_in_ms(service: Mapping[str, Any]) -> int | None:
+def done_in_ms(service: RolloutState) -> int | None:
     """Compute the field `done_in_ms` as the releases before 0.2.0 did."""
     if service["intent"] != "run":
         return 0 if service["intent"] == "stop" and not service["running"] else None

@@ -6,11 +6,20 @@ that version did what was requested; one that rolled back to another version has
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, cast
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first, reasons_in
 from zlayer_native.model.text.steps import step_text
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated.services import (
+        FormerReplica,
+        ReasonCount,
+        ReplicaView,
+        WaitingView,
+    )
+    from zlayer_native.model.services.rollout_state import RolloutState
 
 #: States of a replica before its start.
 PREPARING = ("fetching", "installing")
@@ -25,14 +34,14 @@ _GAP_SECS, _RETRY_SECS = 0.05, 0.25
 QUIET_SECS = 2.0
 
 
-def is_done(service: Mapping[str, Any], version: int | None = None) -> bool:
+def is_done(service: RolloutState, version: int | None = None) -> bool:
     """Whether the core reports the rollout as done, and it did not end in another version."""
     return _done_in_ms(service) == 0 and not (
         failure(service, version) or waiting(service, version)
     )
 
 
-def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[str, Any] | None:
+def waiting(service: RolloutState, version: int | None = None) -> WaitingView | None:
     """Return the service's field `waiting` if `version` waits for what it needs; otherwise None.
 
     If `version` is None, any version counts.
@@ -41,15 +50,15 @@ def waiting(service: Mapping[str, Any], version: int | None = None) -> Mapping[s
     return record if record and version in (None, record["version"]) else None
 
 
-def _done_in_ms(service: Mapping[str, Any]) -> int | None:
+def _done_in_ms(service: RolloutState) -> int | None:
     if "done_in_ms" in service:
-        return cast("int | None", service["done_in_ms"])
+        return service["done_in_ms"]
     from zlayer_native.model.services import compat  # Only for a leader of an earlier release.
 
     return compat.done_in_ms(service)
 
 
-def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
+def pause(service: RolloutState | None) -> tuple[float, float]:
     """Return the minimum and maximum seconds until a wait reads the service again.
 
     Between the two, it reads as soon as its watch reports a change.
@@ -63,7 +72,7 @@ def pause(service: Mapping[str, Any] | None) -> tuple[float, float]:
     return _GAP_SECS, max(min(left or QUIET_SECS, QUIET_SECS), _GAP_SECS)
 
 
-def failure(service: Mapping[str, Any], version: int | None = None) -> str | None:
+def failure(service: RolloutState, version: int | None = None) -> str | None:
     """Describe how a rollout failed, with the cause and each further reason on a line; or None."""
     if record := waiting(service, version):
         return f"{service['name']}: {record['text']}" if record["failed"] else None
@@ -86,7 +95,7 @@ def failure(service: Mapping[str, Any], version: int | None = None) -> str | Non
     return "\n".join([f"{name} failed: {reasons[0]}", outcome, *_further_reasons(service, reasons)])
 
 
-def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None:
+def overruled(service: RolloutState, version: int, verb: str) -> str | None:
     """Describe why a change can't complete although no rollout failed; None if it can."""
     name, intent = service["name"], service["intent"]
     if intent == "stop" and verb != "stop":
@@ -101,7 +110,7 @@ def overruled(service: Mapping[str, Any], version: int, verb: str) -> str | None
     return None
 
 
-def _has_only_address_restarts(service: Mapping[str, Any], version: int) -> bool:
+def _has_only_address_restarts(service: RolloutState, version: int) -> bool:
     """Whether newer versions exist, and all of them are only restarts of `version`.
 
     The cluster creates such a version when the address of a needed service changes.
@@ -111,7 +120,7 @@ def _has_only_address_restarts(service: Mapping[str, Any], version: int) -> bool
     return bool(later) and all(message.startswith("the address of ") for message in messages)
 
 
-def awaited(service: Mapping[str, Any]) -> str:
+def awaited(service: RolloutState) -> str:
     """Describe what a rollout is waiting for, with the cause and each further reason on a line."""
     if service["intent"] != "run":
         return f"{service['running']} replicas still run"
@@ -124,7 +133,8 @@ def awaited(service: Mapping[str, Any]) -> str:
         reasons = [next((f"{name} is still stopping" for name in stopping), ready)]
     if REPLICA_FAILURE.match(reasons[0]):
         return "\n".join([reasons[0], *_further_reasons(service, reasons)])
-    replica_states = [*map(cause, unhealthy_replicas(service)), *preparations(service)]
+    replica_states = [cause(replica, replica["detail"]) for replica in unhealthy_replicas(service)]
+    replica_states += preparations(service)
     if replica_states:
         reasons = [*reasons_in(replica_states[0]), *reasons]
     # The message of an older server lacks the reason.
@@ -133,7 +143,7 @@ def awaited(service: Mapping[str, Any]) -> str:
     return "\n".join([reasons[0], *_further_reasons(service, reasons)])
 
 
-def _further_reasons(service: Mapping[str, Any], reasons: Sequence[str]) -> list[str]:
+def _further_reasons(service: RolloutState, reasons: Sequence[str]) -> list[str]:
     """Return all reasons but the first, with `waiting for` put before those that are waits.
 
     For a wait, the core gives only the thing that is waited for.
@@ -141,12 +151,12 @@ def _further_reasons(service: Mapping[str, Any], reasons: Sequence[str]) -> list
     return [f"waiting for {item}" if item in service["waits"] else item for item in reasons[1:]]
 
 
-def reason_text(reason: Mapping[str, Any]) -> str:
+def reason_text(reason: ReasonCount) -> str:
     """Format a placement reason with its node, such as `cpu: wants 4, has 2 (node w1)`."""
     return f"{reason['text']} (node {reason.get('node_name') or reason['node_id']})"
 
 
-def unhealthy_replicas(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def unhealthy_replicas(service: RolloutState) -> list[ReplicaView]:
     """Return the replicas of the wanted version that are not healthy for a known cause."""
     return [
         replica
@@ -157,27 +167,27 @@ def unhealthy_replicas(service: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     ]
 
 
-def preparations(service: Mapping[str, Any]) -> list[str]:
+def preparations(service: RolloutState) -> list[str]:
     """Describe what workers prepare for the target version, such as `web.0 on w1: fetching`."""
     lines = []
     next_version_prefix = f"version {service['version']}: "
     for replica in service["replicas"]:
         if replica["state"] in PREPARING:
             detail = step_text(replica["state"], replica["detail"])
-            lines.append(cause({**replica, "detail": detail}))
+            lines.append(cause(replica, detail))
         elif replica["state"] == "healthy" and replica["detail"].startswith(next_version_prefix):
-            lines.append(cause(replica))
+            lines.append(cause(replica, replica["detail"]))
     return lines
 
 
-def cause(replica: Mapping[str, Any]) -> str:
+def cause(replica: ReplicaView | FormerReplica, detail: str) -> str:
     """Describe a replica's problem, such as `web.0 on w1: exit code 1`."""
-    return f"{replica['name']} on {replica['node_name'] or replica['node_id']}: {replica['detail']}"
+    return f"{replica['name']} on {replica['node_name'] or replica['node_id']}: {detail}"
 
 
-def remarks(service: Mapping[str, Any]) -> list[str]:
+def remarks(service: RolloutState) -> list[str]:
     """Return the nodes' remarks on healthy replicas, such as a limit that is not enforced."""
-    by_detail: dict[str, list[Mapping[str, Any]]] = {}
+    by_detail: dict[str, list[ReplicaView]] = {}
     for replica in service["replicas"]:
         if replica["state"] == "healthy" and replica["detail"]:
             by_detail.setdefault(replica["detail"], []).append(replica)

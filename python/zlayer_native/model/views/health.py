@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native._public import public
 from zlayer_native.advice import Advice, advice_of
 from zlayer_native.model.views.verdicts import verdict_of, verdict_text
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated import services
+    from zlayer_native.model.views.verdicts import Assessed
 
 
 @public
@@ -31,12 +35,12 @@ class Verdict:
     @classmethod
     def of(cls, view: Mapping[str, Any]) -> Verdict:
         """Create an instance from the verdict in one of the core's views."""
-        verdict = verdict_of(view)
+        verdict = verdict_of(cast("Assessed", view))
         advice = advice_of(verdict.get("advice", ()))
         return cls(verdict["health"], verdict["reason"], verdict["alarm"], advice)
 
     def __str__(self) -> str:
-        return verdict_text(vars(self))
+        return verdict_text(cast("services.Verdict", vars(self)))
 
 
 #: The verdict of an object that did not come from the leader.

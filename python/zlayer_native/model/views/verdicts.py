@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from zlayer_native.model.generated.services import Verdict
+    from typing import NotRequired, TypedDict
+
+    from typing_extensions import ReadOnly
+
+    from zlayer_native.model.generated.services import ServiceSummary, Verdict
+
+    class Assessed(TypedDict):
+        """A service, job, run, node or server in a response."""
+
+        verdict: ReadOnly[NotRequired[Verdict]]
 
 
 def unknown(reason: str) -> Verdict:
@@ -14,18 +22,17 @@ def unknown(reason: str) -> Verdict:
     return {"health": "unknown", "reason": reason, "alarm": True}
 
 
-def verdict_of(document: Mapping[str, Any]) -> Verdict:
+def verdict_of(document: Assessed) -> Verdict:
     """Return the verdict on a service, job, run, node or server."""
-    verdict: Verdict | None = document.get("verdict")
-    return verdict or unknown("no verdict from a release before 0.2.0")
+    return document.get("verdict") or unknown("no verdict from a release before 0.2.0")
 
 
-def verdict_text(verdict: Mapping[str, Any]) -> str:
+def verdict_text(verdict: Verdict) -> str:
     """Format a verdict, such as `down: 0 of 1 ready`."""
     return ": ".join(filter(None, (verdict["health"], verdict["reason"])))
 
 
-def ready_of(service: Mapping[str, Any]) -> int:
+def ready_of(service: ServiceSummary) -> int:
     """Return the number of a service's replicas that serve, as its verdict counts them."""
     # Releases before 0.3.0 send only `ready`.
-    return int(service.get("serving", service["ready"]))
+    return service.get("serving", service["ready"])

@@ -31,6 +31,7 @@ from zlayer_native.system.processes import exits
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import (
         ApplicationChanged,
+        ApplicationView,
         JobShown,
         PartChanged,
         ServiceShown,
@@ -108,9 +109,9 @@ def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -
         output.note(error)
         raise typer.Exit(exits.ERROR) from None
     except Late as late:
-        cause, *reasons = cause_first(
-            late.found["verdict"]["reason"] if late.found else late.trouble
-        ) or ["it is removing what has left it"]
+        found = cast("ApplicationView | None", late.found)
+        reason = found["verdict"]["reason"] if found else late.trouble
+        cause, *reasons = cause_first(reason) or ["it is removing what has left it"]
         FailureReport(
             f"{name}: not done after {limit:g} s: {cause}",
             reasons=[*reasons, "the cluster goes on with the release"],
@@ -171,7 +172,8 @@ def wait_for_removal(api: Api, removed: ApplicationChanged, limit: float) -> Non
     try:
         complete(first(remaining_parts(backend_of(api), removed["parts"], limit), lambda x: not x))
     except Late as late:
-        remaining = ", ".join(part["name"] for part in late.found or ()) or late.trouble
+        left = cast("list[PartChanged] | None", late.found)
+        remaining = ", ".join(part["name"] for part in left or ()) or late.trouble
         output.note(
             f"{removed['name']}: not removed after {limit:g} s, and it goes on: {remaining}"
         )

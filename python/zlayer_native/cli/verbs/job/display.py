@@ -184,7 +184,7 @@ def draw_run(job: JobShown, wide: bool) -> None:
             draw_node_reasons(job["nodes"])
         else:
             draw_reasons(job["reasons"])
-    if avoided := runs.avoided_texts(job):
+    if avoided := runs.avoided_texts(job["run"], job.get("avoided", ())):
         output.plain_line()
     for line in avoided:
         output.plain_line(line)

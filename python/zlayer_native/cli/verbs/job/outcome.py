@@ -39,7 +39,7 @@ def report(api: Api, job: JobShown, *, is_attached: bool = False) -> bool:
     summary = reasons_in(f"{name}: {runs.progress(run)}{took}")
     failures = _failure_lines(job)
     lines = [*failures, *summary] if run["state"] == "failed" else [*summary, *failures]
-    lines += [f"{name}: {line}" for line in runs.avoided_texts(job)]
+    lines += [f"{name}: {line}" for line in runs.avoided_texts(job["run"], job.get("avoided", ()))]
     ending = FailureReport(lines[0], reasons=lines[1:])
     if run["state"] == "failed" and failures:
         _add_output(api, job, ending, as_options=is_attached)

@@ -7,7 +7,7 @@ import os
 import sys
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import typer
 
@@ -79,9 +79,10 @@ def states(
         yield from each(job_states(backend_of(api), name, run, timeout, **query))
     except Late as late:
         prefix = f"timed out after {text.span(timeout * 1000)} waiting for {name}: "
-        if late.found and not late.found["removing"]:
-            raise outcome.unfinished(api, late.found, prefix).as_timeout() from None
-        state = "its tasks are stopping" if late.found else late.trouble
+        job = cast("JobShown | None", late.found)
+        if job and not job["removing"]:
+            raise outcome.unfinished(api, job, prefix).as_timeout() from None
+        state = "its tasks are stopping" if job else late.trouble
         hint = f"`zlayerd job ps {name}` shows its tasks"
         raise FailureReport(prefix + state, hint=hint).as_timeout() from None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from contextlib import closing
-from typing import TYPE_CHECKING, Annotated, TypedDict
+from typing import TYPE_CHECKING, Annotated, TypedDict, cast
 
 import typer
 
@@ -123,14 +123,14 @@ def _states(
         yield from each(service_states(backend_of(api), name, timeout))
     except Late as late:
         prefix = f"timed out after {text.span(timeout * 1000)} waiting for {name}"
-        if late.found is None:
+        if (service := cast("ServiceShown | None", late.found)) is None:
             report = FailureReport(f"{prefix}, whose status is unknown: {late.trouble}")
         else:
-            cause, *reasons = f"{prefix}: {rollout.awaited(late.found)}".split("\n")
+            cause, *reasons = f"{prefix}: {rollout.awaited(service)}".split("\n")
             reasons.append("the cluster keeps trying")
             report = FailureReport(cause, reasons=reasons)
             if causes is not None:
-                report = causes.report(late.found, [cause, *reasons])
+                report = causes.report(service, [cause, *reasons])
         report.hint = report.hint or f"`zlayerd service ps {name}` shows the replicas"
         raise report.as_timeout() from None
 

@@ -218,7 +218,7 @@ class ReplicaCauses:
 
     def _failures(self, service: ServiceShown) -> Iterator[_Failure]:
         """Yield current failures whose cause is new, and failures since the last read."""
-        troubled = cast("list[ReplicaView]", rollout.unhealthy_replicas(service))
+        troubled = rollout.unhealthy_replicas(service)
         for replica in troubled:
             is_starting = replica["state"] == "starting" and not replica["restarts"]
             if is_starting and (replica["since_ms_ago"] or 0) < _STARTING_MS:
@@ -284,7 +284,7 @@ def _has_just_restarted(attempts: Sequence[Attempt]) -> bool:
 
 
 def _cause(failure: _Failure) -> str:
-    return rollout.cause({**failure.replica, "detail": failure.detail})
+    return rollout.cause(failure.replica, failure.detail)
 
 
 def _key(replica: ReplicaView | FormerReplica) -> tuple[int, int]:
