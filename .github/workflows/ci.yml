@@ -8,6 +8,7 @@ on:
   schedule:
     - cron: "17 4 * * *" # The slow tests; and new releases of dependencies break things without a commit.
   workflow_dispatch:
+  workflow_call: # By release.yml, for a tag.
 
 permissions: {}
 
@@ -25,6 +26,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       # As root, for the tests of partitions, power cuts and systemd.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
         env:
@@ -81,6 +83,7 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # The earlier releases are built from the history.
+      - uses: ./.github/actions/rust
       - if: matrix.part == 'instructions'
         run: sudo apt-get update --quiet && sudo apt-get install --yes --quiet valgrind
       # tools/conda_program.sh installs Traefik, and tools/wine_python.sh Python, with the runner's own /usr/bin/conda.
@@ -88,6 +91,23 @@ jobs:
         env:
           PART: ${{ matrix.part }}
           PYTEST_ADDOPTS: --fail-on-skip
+
+  # The oldest supported Rust compiles what `pip install` builds.
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - id: manifest
+        run: sed -n 's/^rust-version = "\(.*\)"$/version=\1/p' Cargo.toml | grep . >> "$GITHUB_OUTPUT"
+      - uses: ./.github/actions/rust
+        with:
+          version: ${{ steps.manifest.outputs.version }}
+      - run: cargo check --locked -p zlayer-py -p zlayer-guard
 
   docs:
     runs-on: ubuntu-24.04
@@ -98,6 +118,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: sudo tools/system_packages.sh tests
       - run: make release-check PARTS=docs
       - run: .venv/bin/pytest -q -m slow --override-ini timeout=1200 tests/examples/test_pages.py
@@ -120,6 +141,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
+      - uses: ./.github/actions/rust
       - run: sudo tools/system_packages.sh tests
       - run: make release-check PARTS="$PART"
         env:

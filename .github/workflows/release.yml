@@ -1,4 +1,4 @@
-# Builds, inspects and installs the packages; publishes those of a tag.
+# Builds, inspects and installs the packages; publishes those of a tag that names their version and passes CI.
 #
 # PyPI trusts this file and the environment `pypi`: no secret is kept here. It signs what it takes.
 name: Release
@@ -7,12 +7,35 @@ on:
   push:
     tags: ["v*"]
   pull_request:
-    paths: [.github/workflows/release.yml, tools/build_backend.py, tools/client_wheel.py, tools/sdist.py, tools/wheel*.py, pyproject.toml, Cargo.*]
+    paths: [.github/workflows/release.yml, .github/actions/**, tools/build_backend.py, tools/client_wheel.py, tools/sdist.py, tools/wheel*.py, pyproject.toml, Cargo.*]
   workflow_dispatch:
 
 permissions: {}
 
 jobs:
+  version:
+    if: startsWith(github.ref, 'refs/tags/v')
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: |
+          version=$(python3 -c 'import tomllib; print(tomllib.load(open("Cargo.toml", "rb"))["workspace"]["package"]["version"])')
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version: change the version, or tag v$version."
+            exit 1
+          fi
+
+  tests:
+    needs: version
+    permissions:
+      contents: read
+    uses: ./.github/workflows/ci.yml
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -30,6 +53,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: make wheels PLATFORMS="$PLATFORM"
         env:
           PLATFORM: ${{ matrix.platform }}
@@ -92,7 +116,7 @@ jobs:
           uv run --no-project zlayerd version
 
   publish:
-    needs: [install, install-client]
+    needs: [version, tests, install, install-client]
     if: startsWith(github.ref, 'refs/tags/v')
     runs-on: ubuntu-24.04
     environment: pypi

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 import tarfile
@@ -40,6 +41,7 @@ def test_the_sdist_has_all_sources_and_is_reproducible_outside_git(tmp_path: Pat
         "zlayer-native",
         f"zlayer_native-{metadata['Version']}",
     )
+    assert not re.findall(r"\]\((?!https://).*?\)", metadata.get_payload()), "broken on PyPI"
     assert {"rust/zlayer-guard/Cargo.toml", "requirements/worker.txt", "Cargo.lock"} <= names
     if (ROOT / ".git").exists():
         tracked = subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True).splitlines()
