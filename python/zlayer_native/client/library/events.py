@@ -11,11 +11,17 @@ from collections.abc import (
     Sequence,
 )
 from dataclasses import dataclass
-from typing import Any, TypedDict
+from typing import TYPE_CHECKING, Any, TypedDict, cast
 
 from zlayer_native._public import public
 from zlayer_native.model.views.nodes import Node
 from zlayer_native.system.process_bound import short_traceback
+
+if TYPE_CHECKING:
+    from zlayer_native.model.generated import views
+
+    class _EventWithNode(views.Event):
+        node: views.Node | None
 
 
 @public
@@ -158,10 +164,11 @@ async def follow(
     """
     known = set(selected)
     async for part in parts:
+        items = cast("Sequence[_EventWithNode]", part["items"])
         if part["lost"]:
-            first = part["items"][0]["revision"] if part["items"] else part["revision"] + 1
+            first = items[0]["revision"] if items else part["revision"] + 1
             yield EventsCompacted(part["lost"], first - 1)
-        for item in part["items"]:
+        for item in items:
             event = _event(item)
             if event is None:
                 continue
@@ -174,7 +181,7 @@ async def follow(
                 yield event
 
 
-def _event(item: Mapping[str, Any]) -> NodeEvent | None:
+def _event(item: _EventWithNode) -> NodeEvent | None:
     kind = NODE_EVENTS.get(item["kind"])
     if kind is None:
         return None  # About tokens or servers.
