@@ -13,9 +13,8 @@ from zlayer_native.node.serving.addresses import Addresses
 
 WITHIN = 60
 #: Libraries that a server on loopback does without until somebody asks for them.
-UNUSED = {"grpc_reflection.v1alpha", "prometheus_client", "psutil", "uvicorn.main"}
-#: What only a deferred module or a join would import.
-UNUSED |= {"google.protobuf.text_format", "html.entities", "logging.handlers", "email.parser"}
+UNUSED = {"grpc_reflection.v1alpha", "prometheus_client", "psutil"}
+#: What only a join would import.
 UNUSED |= {"zlayer_native.node.enroll.client"}
 
 

@@ -3,6 +3,7 @@
 Typer's parser loads pydantic, and takes longer to start than most commands take to run. It still
 handles everything unusual: help, completion, mistakes, repeated options, and declarations that this
 module does not support. So all messages come from typer, and a test compares the two parsers.
+`docs/decisions/0066-start-up-shortcuts-are-measured.md` has the gain.
 """
 
 from __future__ import annotations

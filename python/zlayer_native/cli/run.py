@@ -21,14 +21,6 @@ _NOT_OF_WORKERS = frozenset(
     {"httpx", "prometheus_client", "rich", "starlette", "typer", "uvicorn", "websockets"}
 )
 
-#: Modules that libraries import at their start, and that few verbs use.
-_SELDOM_USED = ("bz2", "lzma", "platform")
-#: Modules that `http.client` and websockets import, and that only a server needs.
-_SELDOM_USED_BY_CLIENTS = (
-    "calendar", "datetime", "email.header", "importlib.metadata", "random", "shutil", "ssl",
-    "urllib.request", "uuid",
-)  # fmt: skip
-
 #: Set by a developer who wants the traceback of an unexpected error.
 _TRACEBACK_VARIABLE = "ZLAYERD_TRACEBACK"
 
@@ -109,13 +101,13 @@ def _run_verb() -> Any:
     if verb in LINUX_VERBS:
         optional_core.require(f"zlayerd {verb}")
     if verb == "worker":
-        with without("ssl"):  # Saves 3 MB; the core makes the TLS connections.
+        with without("ssl"):  # The core makes the TLS connections.
             import asyncio  # noqa: F401
         from zlayer_native.node.daemon.worker import run_worker
 
         return run_worker(sys.argv[2:])
-    for module in _SELDOM_USED + (() if verb == "server" else _SELDOM_USED_BY_CLIENTS):
-        defer_init(module)
+    if verb != "server":
+        defer_init("ssl")  # `http.client` imports it, also for plain HTTP.
     defer_init("typer", Option="params", Argument="params", Context="models")
     try:
         return _run_declared()

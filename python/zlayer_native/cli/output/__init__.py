@@ -10,7 +10,6 @@ import enum
 import functools
 import json
 import os
-import shutil
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -142,7 +141,11 @@ def table(
     widths = [
         max(display_width(cell.text) for cell in column) for column in zip(*rows, strict=True)
     ]
-    room = shutil.get_terminal_size().columns if on_terminal() else sys.maxsize
+    room = sys.maxsize
+    if on_terminal():
+        import shutil  # It loads the compression modules, which scripts should not wait for.
+
+        room = shutil.get_terminal_size().columns
     kept = list(range(len(headers)))
     left_out = []
 

@@ -1,4 +1,8 @@
-"""Imports that skip the parts of a library which this process does not use."""
+"""Imports that skip the parts of a library which this process does not use.
+
+Only `cli/run.py` uses these, never the library. Measure before you add a use:
+`docs/decisions/0066-start-up-shortcuts-are-measured.md` has the rule and the figures.
+"""
 
 from __future__ import annotations
 

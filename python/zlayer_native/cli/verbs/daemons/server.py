@@ -13,7 +13,6 @@ from zlayer_native.cli import options
 from zlayer_native.errors import ConfigError, NotSupported
 from zlayer_native.node.daemon.settings import single_server_defaults
 from zlayer_native.system.processes import collector
-from zlayer_native.system.processes.lean_imports import defer_init
 
 if TYPE_CHECKING:
     from zlayer_native.node.config import Config
@@ -21,18 +20,6 @@ if TYPE_CHECKING:
     from zlayer_native.node.daemon.live_config import LiveConfig
 
 app = options.new_app()
-
-#: Modules that are imported for features which a server rarely or never uses; 2 MB together.
-_RARELY_USED = (
-    "calendar",  # Parsing of dates in `email`.
-    "google.protobuf.internal.python_message",  # The fallback for protobuf's C extension.
-    "gzip",  # The dashboard's files.
-    "html",  # Starlette's debug page.
-    "http.client",  # Starlette's texts for errors that have none.
-    "http.cookies",  # The dashboard's sign-in.
-    "logging.config",  # uvicorn's own logging.
-    "pkgutil",  # grpcio's own root certificates.
-)
 
 
 def resolve_as_server(path: Path | None) -> Resolved:
@@ -101,10 +88,6 @@ def server(
         zlayerd server --data-dir /var/lib/zlayerd
         zlayerd server --join servers.token --server 10.0.0.1:3670 --raft 10.0.0.2:3671
     """
-    defer_init("uvicorn", Config="config")  # It imports a command line, with click; 2 MB.
-    for module in _RARELY_USED:
-        defer_init(module)
-
     from zlayer_native.node.cluster.known_cluster import check_known_cluster
     from zlayer_native.node.config import WorkerTierServer
     from zlayer_native.node.config.display.plain import to_values
