@@ -64,6 +64,91 @@ def test_a_log_that_filled_its_disk_can_be_drained_and_refilled(
     run_on_small_disk(tmp_path, size, code)
 
 
+_FULL_DISK = """
+        import contextlib, os, shutil, sys, tempfile, zlayer_native as zl
+        folder, other = f"{sys.argv[1]}/log", f"{sys.argv[1]}/other"
+
+        def fill_disk(log):
+            with contextlib.suppress(OSError), open(other, "ab", buffering=0) as file:
+                while True:
+                    file.write(bytes(4096))
+            with contextlib.suppress(zl.RaftLogFailed):
+                while True:
+                    log.append(log.term_at(log.last_index), b"x" * 1000)
+
+        def state(log):
+            return log.first_index, log.read(), log.vote
+
+        def check_copies(log):
+            with zl.RaftLog(folder, read_only=True) as reader:
+                assert state(reader) == state(log)
+            with tempfile.TemporaryDirectory() as crashed:
+                with zl.RaftLog(shutil.copytree(folder, f"{crashed}/log")) as copy:
+                    assert state(copy) == state(log)
+"""
+
+
+@pytest.mark.parametrize("entry_bytes", [10, 3_000])
+def test_a_queue_on_a_full_disk_is_purged_one_entry_at_a_time(tmp_path, entry_bytes):
+    code = f"""
+        log = zl.RaftLog(folder)
+        for _ in range(40):
+            log.append_many([(1, bytes({entry_bytes}))] * 100)
+        fill_disk(log)
+        for index in range(1, log.last_index + 1):
+            log.purge_through(index)
+            if index % 900 == 0:
+                check_copies(log)
+                log.close()
+                log = zl.RaftLog(folder)
+                assert log.first_index == index + 1
+        assert len(log) == 0
+        check_copies(log)
+    """
+    run_on_small_disk(tmp_path, "16m", _FULL_DISK + code)
+
+
+def test_changes_beyond_the_reserve_survive_a_repair_and_later_appends(tmp_path):
+    code = """
+        log = zl.RaftLog(folder)
+        log.append_many([(1, os.urandom(500)) for _ in range(3_000)])
+        fill_disk(log)
+        for term in range(1, 1_001):
+            log.save_vote(term, 7)
+            log.truncate_after(log.last_index - 1)
+        log.purge_through(10)
+        check_copies(log)
+
+        with tempfile.TemporaryDirectory() as root:
+            damaged = shutil.copytree(folder, f"{root}/log")
+            with open(f"{damaged}/WAL-END", "r+b") as file:
+                file.seek(4096 + 512 + 40)
+                file.write(b"damage")
+            try:
+                zl.RaftLog(damaged)
+                raise AssertionError("the loss of acknowledged changes was not reported")
+            except zl.RaftLogDamaged:
+                assert zl.RaftLog.repair(damaged).may_have_lost_vote
+
+            damaged = shutil.copytree(folder, f"{root}/second")
+            with open(f"{damaged}/{min(os.listdir(damaged))}", "r+b") as file:
+                file.write(b"damage")
+            assert zl.RaftLog.repair(damaged).lost == []
+            with zl.RaftLog(damaged) as repaired:
+                assert state(repaired) == state(log)
+
+        os.remove(other)
+        log.append(1_000, b"in place of a truncated entry")
+        check_copies(log)
+        fill_disk(log)
+        for term in range(1_001, 2_001):
+            log.save_vote(term, 7)
+        log.purge_through(log.last_index + 5, term=2_000)
+        check_copies(log)
+    """
+    run_on_small_disk(tmp_path, "4m", _FULL_DISK + code)
+
+
 def test_threads_keep_exactly_the_acknowledged_entries_on_a_full_disk(tmp_path: Path) -> None:
     code = """
         import contextlib, sys, zlayer_native as zl

@@ -155,7 +155,9 @@ pub fn save(path: &Path, state: &State, now: UnixMs) -> Result<BackupHeader, Bac
     written?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.unwrap_or(Path::new("."));
-    RealFs.sync_dir(folder).map_err(|error| BackupError::io("sync the folder of", path, error))?;
+    RealFs::default()
+        .sync_dir(folder)
+        .map_err(|error| BackupError::io("sync the folder of", path, error))?;
     Ok(header)
 }
 

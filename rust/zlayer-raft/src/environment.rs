@@ -25,7 +25,7 @@ pub struct Environment {
 impl Default for Environment {
     fn default() -> Self {
         Self {
-            fs: Arc::new(RealFs),
+            fs: Arc::new(RealFs::default()),
             clock: Arc::new(wall_clock),
             limits: WalLimits::default(),
             levels: LevelRange::OWN,

@@ -95,6 +95,7 @@ impl LogDir {
         let Self { files, lock } = self;
         let meters = Arc::new(Meters::default());
         let mut writer = recover(files, limits, ReplayFrom::Oldest, Arc::clone(&meters), replay)?;
+        writer.recover_parked(replay)?;
         writer.restore_reserve();
         let state = Mutex::new(State {
             last_durable: writer.next_index() - 1,
@@ -156,21 +157,43 @@ impl BlockingWal {
     }
 
     /// Commits a small record ahead of any queued ones, then removes the full segments that have no record above
-    /// `obsolete_up_to`. Returns the record's index.
+    /// `obsolete_up_to`. Returns the index of the log's last record.
     ///
-    /// This also works on a full disk, because the record may use the reserve that queued records leave. The last
-    /// quarter of the reserve is kept for a record that makes a segment obsolete.
+    /// This also works on a full disk. The record may use the reserve that queued records leave, whose last quarter is
+    /// kept for a record that makes a segment obsolete. Beyond that, `summary` is parked instead, which needs no space.
+    /// It must have the effect of all records that were passed here since the last queued one, including `record`, and
+    /// fit into a sector.
     ///
     /// # Errors
     /// As [`BlockingWal::sync`].
-    pub fn commit_and_purge(&self, record: &[u8], obsolete_up_to: u64) -> Result<u64, WalError> {
+    pub fn commit_and_purge(
+        &self,
+        record: &[u8],
+        summary: &[Vec<u8>],
+        obsolete_up_to: u64,
+    ) -> Result<u64, WalError> {
         self.with_writer(|writer| {
             let frees_space =
                 writer.can_purge(obsolete_up_to) || obsolete_up_to + 1 == writer.next_index();
             let reserve_min = if frees_space { 0 } else { writer.reserve_bytes() / 4 };
-            let index = writer.commit_or_undo(std::iter::once(record), reserve_min)?;
+            let committed = match writer.parked() {
+                None => Some(writer.commit_or_undo(std::iter::once(record), reserve_min)),
+                Some(_) if frees_space => {
+                    Some(writer.commit_or_undo(summary.iter().map(Vec::as_slice), reserve_min))
+                }
+                // The disk was full, and another attempt would cost two more syncs.
+                Some(_) => None,
+            };
+            match committed {
+                Some(Ok(_)) => {}
+                Some(Err(error)) if error.is_final() => return Err(error),
+                Some(Err(refusal)) => writer
+                    .park(summary)
+                    .map_err(|error| if error.is_final() { error } else { refusal })?,
+                None => writer.park(summary)?,
+            }
             writer.purge(obsolete_up_to)?;
-            Ok(index)
+            Ok(writer.next_index() - 1)
         })
     }
 
@@ -195,8 +218,11 @@ impl BlockingWal {
     /// passes `note` back. Does nothing after the log has stopped.
     pub fn mark_end(&self, note: Vec<u8>) {
         let _ = self.with_writer(|writer| {
-            writer.mark_end(note);
-            Ok(())
+            let unparked = writer.unpark();
+            if !unparked.as_ref().is_err_and(WalError::is_final) {
+                writer.mark_end(note);
+            }
+            unparked
         });
     }
 
@@ -239,6 +265,7 @@ impl BlockingWal {
         let Some(writer) = state.writer.take() else { return self.wait(state) };
         let batch = state.take_batch(self.batch_bytes_max);
         let (mut state, result) = self.run_unlocked(state, writer, |writer| {
+            writer.unpark()?;
             writer.commit_or_undo(batch.iter().map(|record| record.bytes()), writer.reserve_bytes())
         });
         for (record, offset) in batch.iter().zip(0..) {

@@ -5,7 +5,7 @@
 //! that does not know the file. A missing or damaged mark is ignored.
 //!
 //! ```text
-//! file head (next index, length of the note, crc32c of the note) │ note
+//! file head (next index, length of the note, crc32c of the note) │ note, up to a sector │ parked records
 //! ```
 
 use std::io;

@@ -29,8 +29,8 @@ pub fn export(
     records: &mut Records<'_>,
     note: Vec<u8>,
 ) -> Result<(), WalError> {
-    let files = LogFiles::new(fs, dir, owner);
-    files.fs.create_dir(&files.dir).map_err(WalError::io_at("create", &files.dir))?;
+    let mut files = LogFiles::new(fs, dir, owner);
+    files.create_and_pin()?;
     check_empty(&files, None)?;
     let path = Segment { number: 1, first_index: 1 }.path(&files);
     let (_, link) = publish(&files, &files.path(INCOMPLETE), &path, |file| {

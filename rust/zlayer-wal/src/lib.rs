@@ -4,7 +4,7 @@
 //! LOG DIRECTORY   LOCK                       allows one writer at a time
 //!                 0000000003-…00041.wal      segments: a head, then batches chained by their checksums
 //!                 snap-…00030.snap           the two newest intact snapshots
-//!                 WAL-END                    how far the log reached when it was last closed
+//!                 WAL-END                    how far the log reached when it was last closed, and parked records
 //!
 //! append ──> queue ──> writer thread: take all, one write, one fdatasync ──> callbacks, in order
 //! ```
@@ -24,7 +24,7 @@
 //! | `queue` `group_commit` `writer` `segment_writer` | from an append to a synced batch |
 //! | `recover` `chain` `segment_reader` `torn_tail` | reading an existing log, and telling a torn tail from damage |
 //! | `read_only` `export` `salvage` | reading without the lock, backups, and repair |
-//! | `batch` `segment` `file_head` `end_mark` `snapshot` `snapshot_writer` | the formats on disk |
+//! | `batch` `segment` `file_head` `end_mark` `parked` `snapshot` `snapshot_writer` | the formats on disk |
 //! | `log_dir` `log_files` `owner` `limits` | the directory, access to its files, its owner, and size limits |
 //! | `fs/` | the file-system traits, with a real and a simulated implementation |
 //! | `stats` `latency` `error` `planted` | counters, histograms, errors, and bugs that tests plant |
@@ -43,6 +43,7 @@ mod limits;
 mod log_dir;
 mod log_files;
 mod owner;
+mod parked;
 mod planted;
 mod queue;
 mod read_only;

@@ -17,7 +17,8 @@ use crate::snapshot::Snapshots;
 /// Name of the lock file.
 const LOCK_NAME: &str = "LOCK";
 
-/// A log directory that this process has locked.
+/// A log directory that this process has locked. The log and its snapshots stay in this directory, even if it is
+/// renamed or a link in its path is changed.
 pub struct LogDir {
     pub(crate) files: LogFiles,
     pub(crate) lock: Box<dyn Lock>,
@@ -44,14 +45,14 @@ impl LogDir {
         Self::lock(files)?.remove_unfinished(Segment::is_unfinished)
     }
 
-    pub(crate) fn lock(files: LogFiles) -> Result<Self, WalError> {
-        let LogFiles { fs, dir, owner, .. } = &files;
-        if owner.cluster_id.len() > CLUSTER_ID_MAX {
+    pub(crate) fn lock(mut files: LogFiles) -> Result<Self, WalError> {
+        if files.owner.cluster_id.len() > CLUSTER_ID_MAX {
             let reason = format!("a cluster id has at most {CLUSTER_ID_MAX} bytes");
             let error = io::Error::new(io::ErrorKind::InvalidInput, reason);
-            return Err(WalError::io("open", dir, error));
+            return Err(WalError::io("open", &files.dir, error));
         }
-        fs.create_dir(dir).map_err(WalError::io_at("create", dir))?;
+        files.create_and_pin()?;
+        let LogFiles { fs, dir, .. } = &files;
         let holder = format!("process {}", std::process::id());
         let lock = fs.lock(&dir.join(LOCK_NAME), &holder).map_err(|error| match error {
             LockError::Held(holder) => WalError::Locked { dir: dir.clone(), holder },

@@ -30,6 +30,20 @@ impl LogFiles {
         Self { fs, dir, owner, planted: PlantedWalBug::default() }
     }
 
+    /// Keeps all later calls in the directory that the path leads to now.
+    pub(crate) fn pin(&mut self) -> Result<(), WalError> {
+        if let Some(fs) = self.fs.pin_dir(&self.dir).map_err(WalError::io_at("open", &self.dir))? {
+            self.fs = fs;
+        }
+        Ok(())
+    }
+
+    /// Creates the directory if it is missing, and pins it.
+    pub(crate) fn create_and_pin(&mut self) -> Result<(), WalError> {
+        self.fs.create_dir(&self.dir).map_err(WalError::io_at("create", &self.dir))?;
+        self.pin()
+    }
+
     /// Returns the path of the file with this name.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)

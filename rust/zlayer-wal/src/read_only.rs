@@ -12,6 +12,7 @@ use crate::fs::Fs;
 use crate::log_dir::{LogDir, check_owner};
 use crate::log_files::LogFiles;
 use crate::owner::LogOwner;
+use crate::parked::Parked;
 use crate::segment::Segment;
 use crate::segment_reader::SegmentReader;
 
@@ -36,9 +37,12 @@ pub struct LogExtent {
 }
 
 impl LogReader {
-    /// Returns a reader of `dir`. Accesses no file yet.
+    /// Returns a reader of `dir`. It stays in that directory, whatever happens to the path.
     pub fn new(fs: Arc<dyn Fs>, dir: PathBuf, owner: LogOwner) -> Self {
-        Self { files: LogFiles::new(fs, dir, owner) }
+        let mut files = LogFiles::new(fs, dir, owner);
+        // `replay` reports a directory that is missing or can't be opened.
+        let _ = files.pin();
+        Self { files }
     }
 
     /// Calls `read` again for as long as it fails while a writer adds or removes segments.
@@ -69,6 +73,8 @@ impl LogReader {
         check_owner(files)?;
         // The mark is read first. A later one could refer to records that this call does not see.
         let mark = EndMark::read(files)?;
+        // A write of the parked records can tear a concurrent read.
+        let parked = Parked::read(files).or_else(|_| Parked::read(files))?;
         let segments = Segment::list(files)?;
         let Some((&newest, older)) = segments.split_last() else {
             let no_log = WalError::NoLog { dir: files.dir.clone() };
@@ -83,6 +89,7 @@ impl LogReader {
         self.check_tail(&end, &mut reader)?;
         end.check_reaches_end_mark(mark.as_ref())?;
         reader.sync()?;
+        parked.map_or(Ok(()), |parked| parked.replay_at(end.link, files, replay))?;
         Ok(LogExtent { bytes: bytes + end.offset as u64, last_index: end.link.index - 1 })
     }
 

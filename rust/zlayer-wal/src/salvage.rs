@@ -12,6 +12,7 @@ use crate::fs::Fs;
 use crate::log_dir::LogDir;
 use crate::log_files::LogFiles;
 use crate::owner::LogOwner;
+use crate::parked::Parked;
 use crate::segment::Segment;
 use crate::segment_writer::{Records, create_filled_segment};
 
@@ -98,6 +99,17 @@ impl LogDir {
         salvager.skip_to(marked_index);
         if is_tail_damaged && !is_explained_by_mark {
             (salvager.visit)(Salvaged::Gap(None));
+        }
+        match Parked::read(&self.files) {
+            Ok(Some(parked)) if parked.link.index >= salvager.next_index => {
+                salvager.skip_to(parked.link.index);
+                for record in &parked.records {
+                    (salvager.visit)(Salvaged::Record(record));
+                }
+            }
+            Ok(_) => {}
+            Err(WalError::Corrupt { .. }) => (salvager.visit)(Salvaged::Gap(None)),
+            Err(error) => return Err(error),
         }
         Ok(salvager.next_index + 1)
     }

@@ -13,7 +13,7 @@ use crate::batch::{BATCH_HEAD, ChainLink, MAGIC};
 use crate::file_head::field;
 
 /// Bytes that a disk writes atomically.
-const SECTOR: usize = 512;
+pub(crate) const SECTOR: usize = 512;
 
 /// The bytes after the last valid batch, which are not all zero.
 struct InvalidBatch<'a> {

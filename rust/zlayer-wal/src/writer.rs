@@ -7,12 +7,14 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::batch::{self, ChainLink};
+use crate::chain::Replay;
 use crate::end_mark::EndMark;
 use crate::error::WalError;
 use crate::file_head::HEAD_LEN;
 use crate::fs::write_all;
 use crate::limits::WalLimits;
 use crate::log_files::LogFiles;
+use crate::parked::Parked;
 use crate::planted::WalBug;
 use crate::segment::Segment;
 use crate::segment_writer::{Records, Tail, create_filled_segment, create_segment};
@@ -33,6 +35,8 @@ pub(crate) struct Writer {
     tail: Tail,
     /// The next index according to the end mark on disk.
     marked_index: Option<u64>,
+    /// The records that were parked last. They are out of date once the log has grown.
+    parked: Option<Parked>,
     buffer: Vec<u8>,
     failed: Option<WalError>,
 }
@@ -51,9 +55,17 @@ impl Writer {
         tail: Tail,
         marked_index: Option<u64>,
     ) -> Self {
-        let buffer = Vec::new();
-        let writer =
-            Self { files, limits, meters, sealed, tail, marked_index, buffer, failed: None };
+        let writer = Self {
+            files,
+            limits,
+            meters,
+            sealed,
+            tail,
+            marked_index,
+            parked: None,
+            buffer: Vec::new(),
+            failed: None,
+        };
         writer.report_size();
         writer
     }
@@ -112,6 +124,34 @@ impl Writer {
             }
             writer.sync_batch(length, written?)
         })
+    }
+
+    /// Reads and replays the parked records. Call it after the replay of the log.
+    pub(crate) fn recover_parked(&mut self, replay: &mut Replay<'_>) -> Result<(), WalError> {
+        self.parked = Parked::read(&self.files)?;
+        let Some(parked) = &self.parked else { return Ok(()) };
+        parked.replay_at(self.tail.link, &self.files, replay)
+    }
+
+    /// Returns the durable records that follow the end of the log, and that the next batch must contain or supersede.
+    pub(crate) fn parked(&self) -> Option<&Parked> {
+        self.parked.as_ref().filter(|parked| parked.link == self.tail.link)
+    }
+
+    /// Makes the records durable in place of the parked ones, without using more space.
+    pub(crate) fn park(&mut self, records: &[Vec<u8>]) -> Result<(), WalError> {
+        self.run(|writer| {
+            let parked = Parked { link: writer.tail.link, records: records.to_vec() };
+            parked.write(&writer.files)?;
+            writer.parked = Some(parked);
+            Ok(())
+        })
+    }
+
+    /// Commits the parked records to the log, without using the reserve. Fails as [`Writer::commit_or_undo`].
+    pub(crate) fn unpark(&mut self) -> Result<(), WalError> {
+        let Some(Parked { records, .. }) = self.parked().cloned() else { return Ok(()) };
+        self.commit_or_undo(records.iter().map(Vec::as_slice), self.reserve_bytes()).map(drop)
     }
 
     /// Removes the full segments that have no record above `upto`. If a segment can't be removed, it stays together

@@ -141,7 +141,8 @@ def core_options(
         "commit": COMMIT,
         "listen": listen,
         "join_socket": str(join_socket(data_dir)),
-        "control_dir": str(data_dir / "control"),
+        # Resolved, so that the artifacts stay beside the log if a link in the path is changed.
+        "control_dir": str(data_dir.resolve() / "control"),
         "certificate_pem": pair.cert_pem,
         "key_pem": pair.key_pem,
         "ca_pem": authority.ca_pem,

@@ -136,7 +136,7 @@ fn time_raw_writes(file: &File, offset: &mut u64, time: Duration) -> Vec<u64> {
 
 fn open(dir: &Path, name: &str) -> Arc<Wal> {
     let owner = LogOwner { cluster_id: "zl-bench".into(), node_id: 1 };
-    let log = LogDir::open(Arc::new(RealFs), dir.join(name), owner).unwrap();
+    let log = LogDir::open(Arc::new(RealFs::default()), dir.join(name), owner).unwrap();
     Arc::new(log.recover_whole(WalLimits::default(), &mut |_, _| Ok(())).unwrap())
 }
 

@@ -11,16 +11,17 @@
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 
 use libc::{F_OFD_GETLK, F_OFD_SETLK, F_RDLCK, F_UNLCK, F_WRLCK, c_int, c_short};
+use rustix::fs::OFlags;
 
+use crate::fs::base_dir::BaseDir;
 use crate::fs::traits::{Lock, LockError};
 
 /// Maximum number of bytes that are read from a lock file to name its holder.
@@ -114,15 +115,19 @@ fn ofd_lock(file: &File, command: c_int, lock_type: c_int) -> io::Result<c_int> 
 ///
 /// # Errors
 /// [`LockError::Held`] while this process or another one holds the lock.
-pub(crate) fn lock(path: &Path, holder: &str, mode: u32) -> Result<FileLock, LockError> {
+pub(crate) fn lock(
+    base: &BaseDir,
+    path: &Path,
+    holder: &str,
+    mode: u32,
+) -> Result<FileLock, LockError> {
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     install_fork_handlers();
     let mut registry = registry();
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let directory = File::open(parent.unwrap_or(Path::new("."))).map_err(LockError::Io)?;
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false).mode(mode);
-    let lock_file = options.open(path).map_err(LockError::Io)?;
+    let parent = parent.unwrap_or(Path::new("."));
+    let directory = base.open(parent, OFlags::RDONLY, 0).map_err(LockError::Io)?;
+    let lock_file = base.open(path, OFlags::RDWR | OFlags::CREATE, mode).map_err(LockError::Io)?;
     if let Err(error) = ofd_lock(&lock_file, F_OFD_SETLK, F_WRLCK) {
         return Err(match error.raw_os_error() {
             Some(libc::EAGAIN | libc::EACCES) => LockError::Held(read_holder(lock_file)),
@@ -176,6 +181,10 @@ mod tests {
     use super::*;
 
     const MODE: u32 = 0o600;
+
+    fn lock(path: &Path, holder: &str, mode: u32) -> Result<FileLock, LockError> {
+        super::lock(&BaseDir::default(), path, holder, mode)
+    }
 
     fn reported_holder(path: &Path) -> String {
         match lock(path, "another", MODE) {

@@ -1,5 +1,6 @@
 //! The file-system traits that the log uses, with a real and a simulated implementation.
 
+mod base_dir;
 mod file_lock;
 mod real;
 #[cfg(any(test, feature = "sim"))]

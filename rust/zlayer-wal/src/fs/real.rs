@@ -1,15 +1,20 @@
 //! The real file system.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs;
 use std::io::{self, Read};
 use std::num::NonZeroU64;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::fs::{Advice, FlockOperation, fadvise, flock};
+use rustix::fs::{
+    Advice, AtFlags, Dir, FlockOperation, Mode, OFlags, fadvise, flock, mkdirat, renameat, statat,
+    unlinkat,
+};
 use rustix::io::Errno;
 
+use crate::fs::base_dir::BaseDir;
 use crate::fs::file_lock;
 use crate::fs::traits::{File, Fs, Lock, LockError, ReadFile};
 
@@ -21,43 +26,57 @@ const DIR_MODE: u32 = 0o700;
 const REMOVE_STEP: u64 = 4 << 20;
 
 /// The real file system.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct RealFs;
+#[derive(Debug, Default)]
+pub struct RealFs {
+    base: BaseDir,
+}
 
 struct RealFile(fs::File);
 
 impl Fs for RealFs {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        if dir.is_dir() {
+        if self.base.pin(dir).is_ok() {
             return Ok(());
         }
         let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
         let parent = parent.unwrap_or(Path::new("."));
-        self.create_dir(parent)?;
-        match DirBuilder::new().mode(DIR_MODE).create(dir) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            _ => {}
+        if parent != dir {
+            self.create_dir(parent)?;
         }
-        self.sync_dir(parent)
+        let (base, relative) = self.base.locate(dir);
+        match mkdirat(base, relative, Mode::from_raw_mode(DIR_MODE)) {
+            Ok(()) | Err(Errno::EXIST) => self.sync_dir(parent),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn pin_dir(&self, dir: &Path) -> io::Result<Option<Arc<dyn Fs>>> {
+        Ok(Some(Arc::new(Self { base: self.base.pin(dir)? })))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        // The log's own file names are always UTF-8.
-        let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
-        names.filter_map(Result::transpose).collect()
+        let mut names = Vec::new();
+        for entry in Dir::new(self.base.open(dir, OFlags::RDONLY | OFlags::DIRECTORY, 0)?)? {
+            match entry?.file_name().to_str() {
+                // The log's own file names are always UTF-8.
+                Ok("." | "..") | Err(_) => {}
+                Ok(name) => names.push(name.to_owned()),
+            }
+        }
+        Ok(names)
     }
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        let file = OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(path)?;
-        Ok(Box::new(RealFile(file)))
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+        Ok(Box::new(RealFile(self.base.open(path, flags, FILE_MODE)?)))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(RealFile(OpenOptions::new().write(true).open(path)?)))
+        Ok(Box::new(RealFile(self.base.open(path, OFlags::WRONLY, 0)?)))
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let mut file = fs::File::open(path)?;
+        let mut file = self.base.open(path, OFlags::RDONLY, 0)?;
         // Only a hint: a file system that ignores it reads from the page cache.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
         let mut bytes = Vec::new();
@@ -66,7 +85,7 @@ impl Fs for RealFs {
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn ReadFile>> {
-        let file = fs::File::open(path)?;
+        let file = self.base.open(path, OFlags::RDONLY, 0)?;
         // As in `read`.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
         // Keeps `remove_in_steps` from truncating the file. If that has already started, reads find the file too short.
@@ -75,19 +94,23 @@ impl Fs for RealFs {
     }
 
     fn len(&self, path: &Path) -> io::Result<u64> {
-        Ok(fs::metadata(path)?.len())
+        let (base, relative) = self.base.locate(path);
+        Ok(statat(base, relative, AtFlags::empty())?.st_size.unsigned_abs())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        let (from_base, from) = self.base.locate(from);
+        let (to_base, to) = self.base.locate(to);
+        Ok(renameat(from_base, from, to_base, to)?)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        let (base, relative) = self.base.locate(path);
+        Ok(unlinkat(base, relative, AtFlags::empty())?)
     }
 
     fn remove_in_steps(&self, path: &Path, pause: &dyn Fn(Duration) -> bool) -> io::Result<()> {
-        let large = OpenOptions::new().write(true).open(path).ok();
+        let large = self.base.open(path, OFlags::WRONLY, 0).ok();
         let Some(file) = large.filter(|_| self.len(path).is_ok_and(|len| len > REMOVE_STEP)) else {
             return self.remove(path);
         };
@@ -114,7 +137,7 @@ impl Fs for RealFs {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        match fs::File::open(dir)?.sync_all() {
+        match self.base.open(dir, OFlags::RDONLY, 0)?.sync_all() {
             // SMB and 9p can't sync a directory: their servers make its entries durable.
             Err(error)
                 if matches!(
@@ -129,7 +152,7 @@ impl Fs for RealFs {
     }
 
     fn lock(&self, path: &Path, holder: &str) -> Result<Box<dyn Lock>, LockError> {
-        Ok(Box::new(file_lock::lock(path, holder, FILE_MODE)?))
+        Ok(Box::new(file_lock::lock(&self.base, path, holder, FILE_MODE)?))
     }
 }
 
@@ -208,16 +231,42 @@ mod tests {
             lengths.borrow_mut().push(file.metadata().unwrap().len());
             true
         };
-        RealFs.remove_in_steps(&path, &pause).unwrap();
+        RealFs::default().remove_in_steps(&path, &pause).unwrap();
         assert_eq!(lengths.into_inner(), [2 * REMOVE_STEP, REMOVE_STEP, 0]);
+    }
+
+    #[test]
+    fn a_pinned_directory_is_used_after_another_has_taken_its_name() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("log");
+        let moved = root.path().join("moved");
+        fs::create_dir(&dir).unwrap();
+        let pinned = RealFs::default().pin_dir(&dir).unwrap().unwrap();
+        fs::rename(&dir, &moved).unwrap();
+        fs::create_dir(&dir).unwrap();
+
+        let _lock = pinned.lock(&dir.join("LOCK"), "the test").ok().unwrap();
+        pinned.create(&dir.join("a")).unwrap().write_at(b"one", 0).unwrap();
+        pinned.open(&dir.join("a")).unwrap().write_at(b"two", 3).unwrap();
+        pinned.create_dir(&dir.join("sub")).unwrap();
+        pinned.rename(&dir.join("a"), &dir.join("sub/b")).unwrap();
+        assert_eq!(pinned.read(&dir.join("sub/b")).unwrap(), b"onetwo");
+        assert_eq!(pinned.len(&dir.join("sub/b")).unwrap(), 6);
+        large_file(&moved);
+        pinned.remove_in_steps(&dir.join("large"), &|_| true).unwrap();
+        let mut names = pinned.list(&dir).unwrap();
+        names.sort();
+        assert_eq!(names, ["LOCK", "sub"]);
+        assert!(moved.join("sub/b").exists());
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
     }
 
     #[test]
     fn a_file_that_is_being_read_is_not_removed() {
         let dir = tempfile::tempdir().unwrap();
         let (path, _) = large_file(dir.path());
-        let reader = RealFs.open_read(&path).unwrap();
-        let error = RealFs.remove_in_steps(&path, &|_| true).unwrap_err();
+        let reader = RealFs::default().open_read(&path).unwrap();
+        let error = RealFs::default().remove_in_steps(&path, &|_| true).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
         assert!(path.exists());
         assert_eq!(reader.read_at(LARGE - 1, 8).unwrap(), [0]);
@@ -228,7 +277,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (path, file) = large_file(dir.path());
         fs::hard_link(&path, dir.path().join("backup")).unwrap();
-        RealFs.remove_in_steps(&path, &|_| true).unwrap();
+        RealFs::default().remove_in_steps(&path, &|_| true).unwrap();
         assert!(!path.exists());
         assert_eq!(file.metadata().unwrap().len(), LARGE);
     }

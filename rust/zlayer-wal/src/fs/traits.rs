@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Files and directories. Directory entries are durable only after [`Fs::sync_dir`], and contents only after
@@ -12,6 +13,15 @@ pub trait Fs: Send + Sync + 'static {
     /// # Errors
     /// The operating system's error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
+
+    /// Returns a file system in which paths below `dir` stay in that directory, whatever happens to the path `dir`.
+    /// `None` if this file system's directories can't move.
+    ///
+    /// # Errors
+    /// The operating system's error.
+    fn pin_dir(&self, _dir: &Path) -> io::Result<Option<Arc<dyn Fs>>> {
+        Ok(None)
+    }
 
     /// Lists a directory's entries, unsorted.
     ///

@@ -108,6 +108,54 @@ fn no_fault_loses_an_acknowledged_record() {
     }
 }
 
+/// Opens a log whose records are of any form. Returns it with those records.
+fn open_any(fs: &SimFs) -> Result<(BlockingWal, Vec<Vec<u8>>), WalError> {
+    let mut records = Vec::new();
+    let dir = LogDir::open_checked(Arc::new(fs.clone()), "/log".into(), owner())?;
+    let wal = dir.recover_blocking(SMALL, &mut |_, bytes| {
+        records.push(bytes.to_vec());
+        Ok(())
+    })?;
+    Ok((wal, records))
+}
+
+/// Each change sets a number, so it is its own summary.
+#[test]
+fn no_fault_loses_a_parked_change_or_replays_it_after_a_later_record() {
+    let set = |wal: &BlockingWal, number: u8| wal.commit_and_purge(&[number], &[vec![number]], 0);
+    let run = |fault: Option<(usize, Fault)>| {
+        let fs = SimFs::default();
+        let (wal, _) = open_any(&fs).unwrap();
+        wal.sync(&wal.enqueue(vec![1], None).unwrap()).unwrap();
+        wal.mark_end(Vec::new());
+        fs.set_fault(fs.operations(), Fault::Full);
+        assert_eq!(set(&wal, 2).unwrap(), 1, "it is parked, so the log has not grown");
+        let before = fs.operations();
+        if let Some((operation, fault)) = fault {
+            fs.set_fault(before + operation, fault);
+        }
+        let is_acknowledged = |number: &u8| match number {
+            5 => wal.enqueue(vec![5], None).and_then(|record| wal.sync(&record)).is_ok(),
+            _ => set(&wal, *number).is_ok(),
+        };
+        let acknowledged = (3..=6).take_while(is_acknowledged).last().unwrap_or(2);
+        (fs.operations() - before, acknowledged, fs)
+    };
+    let (operations, _, clean) = run(None);
+    assert_eq!(open_any(&clean.after_kill()).unwrap().1, [[1], [4], [5], [6]]);
+    for fault in [Fault::PowerCut, Fault::Io, Fault::Full] {
+        for operation in 0..operations {
+            let (_, acknowledged, fs) = run(Some((operation, fault)));
+            for survive in (1..=6).map(Survive::Coin).chain([Survive::Nothing]) {
+                let case = format!("{fault:?} at {operation}, {survive:?}");
+                let (_, records) = open_any(&fs.after_power_cut(survive)).expect(&case);
+                assert!(records.is_sorted(), "{case}: {records:?}");
+                assert!(records.last().unwrap()[0] >= acknowledged, "{case}: {records:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn a_compaction_is_atomic_under_every_fault() {
     let compact = |fault: Option<(usize, Fault)>| {

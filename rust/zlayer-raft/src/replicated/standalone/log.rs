@@ -17,6 +17,7 @@ use super::error::Result;
 use super::error::StandaloneError::{Backup, Invalid, Open, ReadOnly};
 use super::packed_entries::PackedEntries;
 use crate::replicated::storage::log_record::{self, LogHeader};
+use crate::replicated::types::LogId;
 
 /// Bytes of a compacted segment besides its entries: the head, and a page for the first records.
 const SEGMENT_OVERHEAD: u64 = 8 << 10;
@@ -47,6 +48,25 @@ struct InFlight {
     tip: Tip,
 }
 
+/// A purge, a truncation or a vote.
+struct Change {
+    record: Vec<u8>,
+    /// The header afterwards. Its `store` is the last record that is obsolete then.
+    header: LogHeader,
+    /// The last entry afterwards, even if it is purged.
+    last: Option<LogId>,
+}
+
+impl Change {
+    /// Returns records with the effect of this change, and of all others since the last append.
+    fn summary(&self) -> [Vec<u8>; 2] {
+        [
+            log_record::encode_header(&self.header, None),
+            log_record::encode_truncate(self.last.as_ref(), None),
+        ]
+    }
+}
+
 #[allow(clippy::missing_errors_doc, reason = "`StandaloneError` describes them for all calls")]
 impl StandaloneLog {
     /// Opens the log in `dir`, or creates one if `dir` is empty or missing. Appends may fill it up to `bytes_max`.
@@ -57,7 +77,7 @@ impl StandaloneLog {
 
     /// Reads the log in `dir` as it is now, without locking or changing it. Later writes are not seen.
     pub fn open_read_only(dir: &Path) -> Result<Self> {
-        let reader = LogReader::new(Arc::new(RealFs), dir.to_owned(), owner());
+        let reader = LogReader::new(Arc::new(RealFs::default()), dir.to_owned(), owner());
         let loaded = reader.retry_while_changing(|| Loader::read(&reader, dir));
         let (contents, disk_bytes) = loaded.map_err(Open)?;
         Ok(Self::new(Storage::ReadOnly { disk_bytes }, contents))
@@ -134,7 +154,8 @@ impl StandaloneLog {
                 return Ok(None);
             }
             let after = position(checks::term_at(contents, index)?, index);
-            Ok(Some((log_record::encode_truncate(Some(&after), None), contents.header.store)))
+            let record = log_record::encode_truncate(Some(&after), None);
+            Ok(Some(Change { record, header: contents.header, last: Some(after) }))
         })
     }
 
@@ -150,14 +171,20 @@ impl StandaloneLog {
             // After a compaction, the entries in memory still have the lower numbers of their original records.
             let store = contents.header.store.max(oldest_needed - 1);
             let header = LogHeader { store, purged, ..contents.header };
-            Ok(Some((log_record::encode_header(&header, None), store)))
+            let last =
+                if index < Tip::new(contents).index { contents.last_log_id() } else { purged };
+            Ok(Some(Change { record: log_record::encode_header(&header, None), header, last }))
         })
     }
 
     /// Stores the current term, and the candidate that received the vote in that term.
     pub fn save_vote(&self, term: u64, candidate: Option<u64>) -> Result<()> {
-        let record = log_record::encode_vote(&make_vote(term, candidate), None);
-        self.change(|contents, _| Ok(Some((record, contents.header.store))))
+        let vote = make_vote(term, candidate);
+        let record = log_record::encode_vote(&vote, None);
+        self.change(|contents, _| {
+            let header = LogHeader { vote: Some(vote), ..contents.header };
+            Ok(Some(Change { record, header, last: contents.last_log_id() }))
+        })
     }
 
     /// Returns the term and the candidate that were stored last; term 0 in a new log.
@@ -172,15 +199,14 @@ impl StandaloneLog {
         let existed = dir.exists();
         let records = &mut image.records(1);
         let note = image.end_note();
-        zlayer_wal::export(Arc::new(RealFs), dir.to_owned(), owner(), records, note).map_err(
-            |error| {
+        zlayer_wal::export(Arc::new(RealFs::default()), dir.to_owned(), owner(), records, note)
+            .map_err(|error| {
                 if !existed {
                     // An empty directory would open as a new log.
                     let _ = std::fs::remove_dir(dir);
                 }
                 Backup(error)
-            },
-        )
+            })
     }
 
     /// Returns counters with their names.
@@ -230,17 +256,15 @@ impl StandaloneLog {
     }
 
     /// Makes a change other than an append. `plan` receives the contents and the number of the next record. It returns
-    /// the record and the last record that is obsolete afterwards, or `None` if there is nothing to do.
-    fn change(
-        &self,
-        plan: impl FnOnce(&Contents, u64) -> Result<Option<(Vec<u8>, u64)>>,
-    ) -> Result<()> {
+    /// `None` if there is nothing to do.
+    fn change(&self, plan: impl FnOnce(&Contents, u64) -> Result<Option<Change>>) -> Result<()> {
         let (wal, _) = self.writable()?;
         let mut state = self.lock_open()?;
         state.finish_appends(wal)?;
-        if let Some((record, obsolete_up_to)) = plan(&state.contents, wal.last_index()? + 1)? {
-            let number = wal.commit_and_purge(&record, obsolete_up_to)?;
-            state.contents.replay(number, &record).map_err(Invalid)?;
+        if let Some(change) = plan(&state.contents, wal.last_index()? + 1)? {
+            let number =
+                wal.commit_and_purge(&change.record, &change.summary(), change.header.store)?;
+            state.contents.replay(number, &change.record).map_err(Invalid)?;
             state.compact_if_due(wal);
         }
         Ok(())
@@ -306,7 +330,7 @@ impl State {
 
 /// Locks and recovers the log in `dir`, or creates one.
 fn recover(dir: &Path) -> std::result::Result<(BlockingWal, Contents), WalError> {
-    let locked = LogDir::open_checked(Arc::new(RealFs), dir.to_owned(), owner())?;
+    let locked = LogDir::open_checked(Arc::new(RealFs::default()), dir.to_owned(), owner())?;
     let mut loader = Loader::default();
     let wal = locked.recover_blocking(WalLimits::default(), &mut |number, record| {
         loader.replay(number, record)
@@ -317,7 +341,11 @@ fn recover(dir: &Path) -> std::result::Result<(BlockingWal, Contents), WalError>
         wal.purge(contents.header.store)?;
     } else {
         let header = log_record::encode_header(&contents.header, None);
-        contents.set_header_record(wal.commit_and_purge(&header, 0)?);
+        contents.set_header_record(wal.commit_and_purge(
+            &header,
+            std::slice::from_ref(&header),
+            0,
+        )?);
     }
     // Once the mark's file exists, closing can overwrite it even on a full disk.
     wal.mark_end(Image::new(&contents).end_note());

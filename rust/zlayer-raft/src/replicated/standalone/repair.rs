@@ -38,7 +38,8 @@ pub struct RepairReport {
 /// # Errors
 /// [`StandaloneError::Repair`](super::error::StandaloneError::Repair), also if the log is in use or is a server's.
 pub fn repair_standalone_log(dir: &Path) -> Result<RepairReport> {
-    let locked = LogDir::open_damaged(Arc::new(RealFs), dir.to_owned(), owner()).map_err(Repair)?;
+    let locked = LogDir::open_damaged(Arc::new(RealFs::default()), dir.to_owned(), owner())
+        .map_err(Repair)?;
     let damage = match Loader::read(&locked.reader(), dir) {
         Ok(_) => return Ok(RepairReport::default()),
         Err(error @ WalError::Io { .. }) => return Err(Repair(error)),
