@@ -90,6 +90,8 @@ class ApiOptions:
     https_ca: Callable[[], str] = str
     #: `host:port` that workers connect to; returned with each new token.
     join_address: str = ""
+    #: Further addresses of the same port, for workers that can't reach that one.
+    join_fallbacks: Sequence[str] = ()
     #: Maximum lifetime of a new bootstrap token, in seconds.
     token_max_ttl: int = 24 * 3600
     #: Folder of temporary files of downloads; private to the server's user.

@@ -191,6 +191,11 @@ pub struct RaftOptions {
     /// servers announce it to their workers. If empty, it is not announced.
     #[serde(default)]
     pub worker_addr: String,
+    /// Another address of the worker port, in the same form, which is announced too; may be empty.
+    /// Below feature level 9 the log holds one address, and then holds this one: it is the address
+    /// that earlier releases announced.
+    #[serde(default)]
+    pub worker_fallback_addr: String,
     /// All servers that form the cluster, this one included, the same list on each: the one with
     /// the lowest id forms it once all are up. Empty: the server waits until it is added, or until
     /// a call forms a cluster. Once the server is a member, the others are also dialled at these

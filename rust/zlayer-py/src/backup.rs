@@ -68,7 +68,7 @@ pub(crate) fn backup_trust(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     let (_, state) = result.map_err(|error| CoreError::new_err(error.to_string()))?;
     let servers = state.servers().filter(|server| !server.removed);
     let addresses = |server: &ServerRecord| {
-        let known = [&server.raft_addr, &server.worker_addr]
+        let known = [&server.raft_addr, &server.worker_addr, &server.worker_fallback_addr]
             .into_iter()
             .filter(|address| !address.is_empty());
         known.cloned().collect::<Vec<_>>()

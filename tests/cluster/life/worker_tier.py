@@ -31,12 +31,11 @@ class WorkerTier(Life):
         member.path("server.token").unlink()
         guide = Section("guides/without-systemd.md", "Further servers")
         (join,) = guide.commands(0)
-        workers = guide.quote("--workers 10.0.0.4:3670")  # Host names don't resolve here.
-        join, workers = (each.replace(".4:", f".{new.number}:") for each in (join, workers))
+        join = join.replace(".4:", f".{new.number}:")
         join = join.replace("--server 10.0.0.1:", f"--server 10.0.0.{member.number}:")
-        new.start(f"{join} {workers}")
+        new.start(join)  # Host names don't resolve here, so workers need the --raft host.
         guide.quote("later starts need no `--join`, `--server` or `peers`")
-        new.start_command = f"zlayerd server {workers}"
+        new.start_command = "zlayerd server"
         self.servers.append(new)
         self._wait_voters()
 

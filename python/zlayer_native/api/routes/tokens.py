@@ -185,12 +185,13 @@ class Tokens(Handlers):
         if body.grants:  # Omitted if empty, because the field needs feature level 3.
             command["grants"] = body.grants
         await self._propose(request, command)
+        own = (address, *self._options.join_fallbacks)
         others = (server["worker_addr"] for server in self._core.members()["items"])
         shown = {
             "token": line,
             "cluster_id": self._issuer.cluster_id,
             "grants": body.grants,
-            "join_addresses": list(dict.fromkeys([address, *filter(None, others)])),
+            "join_addresses": list(dict.fromkeys([*own, *filter(None, others)])),
             "join_address": address,
         }
         return Created(pick_fields(TokenMade, {**command, **shown}))

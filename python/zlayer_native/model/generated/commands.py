@@ -111,6 +111,8 @@ class NoteWorkerAddress(TypedDict):
     """Id of the server."""
     worker_addr: str
     """`host:port` that workers dial."""
+    worker_fallback_addr: NotRequired[str]
+    """Another `host:port` of the same port; may be empty."""
 
 
 class RemoveServer(TypedDict):

@@ -150,6 +150,12 @@ class RaftOptions(TypedDict):
     `host:port` at which workers reach this server; port 0 means the worker port's own. The
     servers announce it to their workers. If empty, it is not announced.
     """
+    worker_fallback_addr: NotRequired[str]
+    """
+    Another address of the worker port, in the same form, which is announced too; may be
+    empty. Below feature level 9 the log holds one address, and then holds this one: it is the
+    address that earlier releases announced.
+    """
     members: NotRequired[list[MemberOptions]]
     """
     All servers that form the cluster, this one included, the same list on each: the one with

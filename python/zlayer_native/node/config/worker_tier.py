@@ -161,8 +161,9 @@ class WorkerTierServer(WorkerTier):
             starts an election; 0.7 unless set. Raise it between sites. A killed leader is replaced
             at once, and the time in which this server was stalled does not count.
         worker_grpc_addr: `host:port` to listen on for workers.
-        worker_advertise: `host:port` that workers are told to connect to, if different from the
-            listen address: behind NAT, or with a wildcard in `worker_grpc_addr`.
+        worker_advertise: `host:port` that workers are told to connect to, as behind NAT. Without
+            it, a server that listens on a wildcard announces the host of its `raft_addr`, and its
+            host name.
         worker_limits: resource limits of the worker port.
         token_max_ttl: maximum lifetime of a join token created on this server, in seconds.
         node_retention: seconds after which the leader removes a worker that has been continuously

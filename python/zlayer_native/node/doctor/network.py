@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import covers, is_loopback, is_wildcard, split
 from zlayer_native.node.config import Config, RaftPeer, WorkerTierServer
-from zlayer_native.node.config.announced import dialable_address
+from zlayer_native.node.config.announced import api_address, worker_addresses
 from zlayer_native.node.enroll.dial import Trust
 from zlayer_native.node.serving.http.placement import machine_addresses
 from zlayer_native.node.setup.probes import LOWER_MTU, drops_large_packets, why_closed
@@ -41,11 +41,11 @@ def _ports(config: Config, own_peer: RaftPeer) -> dict[str, str]:
     ports = {own_peer.raft_addr: getattr(cluster, "raft_bind", None) or own_peer.raft_addr}
     if isinstance(cluster, WorkerTierServer):
         listening = cluster.worker_grpc_addr
-        ports[cluster.worker_advertise or dialable_address(listening)] = listening
+        ports[worker_addresses(cluster, listening)[0]] = listening
     if "bind" not in http.model_fields_set and not http.advertise:
         ports[own_peer.api_addr] = own_peer.api_addr
     elif not is_loopback(split(http.bind)[0]):
-        ports[http.advertise or dialable_address(http.bind)] = http.bind
+        ports[api_address(config, http.bind)] = http.bind
     return {
         advertised: listen_address
         for advertised, listen_address in ports.items()

@@ -13,7 +13,7 @@ from starlette.applications import Starlette
 from zlayer_native.api import ApiOptions, Callers, create_app
 from zlayer_native.api.security.auth import ApiToken, Authenticator
 from zlayer_native.node.config import Config, WorkerTierServer
-from zlayer_native.node.config.announced import worker_address
+from zlayer_native.node.config.announced import worker_addresses
 from zlayer_native.node.serving.certificates import shown_certificates
 from zlayer_native.node.serving.host import Host
 from zlayer_native.node.serving.peer_notes import listed_servers, peer_notes
@@ -66,9 +66,11 @@ def create_application(
         },
     )
     if isinstance(cluster, WorkerTierServer):
+        join_address, *fallbacks = worker_addresses(cluster, core.address)
         options = replace(
             options,
-            join_address=worker_address(cluster, core.address),
+            join_address=join_address,
+            join_fallbacks=fallbacks,
             token_max_ttl=cluster.token_max_ttl,
             authority=authority,
         )

@@ -12,7 +12,7 @@ from zlayer_native.client.http.target import parse_address
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.scalars.addresses import is_loopback, split
 from zlayer_native.node.config import Config, WorkerTierServer
-from zlayer_native.node.config.announced import dialable_address
+from zlayer_native.node.config.announced import worker_addresses
 from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup.folders import SERVER_DIR
 from zlayer_native.node.setup.links import make_public_folder
@@ -71,7 +71,7 @@ def invitation(api: Api, config: Config) -> Iterator[str]:
         yield "Commands on this machine need:"
         yield "  " + command("export", *(f"{name}={value}" for name, value in variables.items()))
     if isinstance(cluster, WorkerTierServer):
-        address = cluster.worker_advertise or dialable_address(cluster.worker_grpc_addr)
+        address = worker_addresses(cluster, cluster.worker_grpc_addr)[0]
         join = ("--server", address, "--token-file")
         if _has_live_token(api):
             yield f"To add a worker, copy {JOIN_TOKEN} to it, and run there:"

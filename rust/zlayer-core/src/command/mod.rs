@@ -218,6 +218,9 @@ pub enum Command {
         id: NodeId,
         /// `host:port` that workers dial.
         worker_addr: String,
+        /// Another `host:port` of the same port; may be empty.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        worker_fallback_addr: String,
     },
     /// Removes a server permanently; its id is never reused. Returns `Done`; removing twice is not
     /// an error.

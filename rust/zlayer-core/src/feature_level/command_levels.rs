@@ -89,6 +89,11 @@ impl Command {
             Self::NoteServer { .. } => ("note_server", 1),
             Self::NameServer { .. } => ("name_server", 5),
             Self::NoteSoftware { .. } => ("note_software", 5),
+            Self::NoteWorkerAddress { worker_fallback_addr, .. }
+                if !worker_fallback_addr.is_empty() =>
+            {
+                ("note_worker_address", 9)
+            }
             Self::NoteWorkerAddress { .. } => ("note_worker_address", 1),
             Self::RemoveServer { .. } => ("remove_server", 1),
             Self::JoinPeer { .. } => ("join_peer", 1),

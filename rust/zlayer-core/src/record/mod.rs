@@ -349,6 +349,10 @@ pub struct ServerRecord {
     /// `host:port` that workers dial; empty where it is not known.
     #[serde(default)]
     pub worker_addr: String,
+    /// Another `host:port` of the same port, for workers that can't reach `worker_addr`; may be
+    /// empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub worker_fallback_addr: String,
     /// Id of the token that the server enrolled with; empty if it used none.
     pub token_jti: String,
     /// Certificate that the server enrolled with; none if it used no token.

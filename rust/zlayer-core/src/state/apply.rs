@@ -122,8 +122,8 @@ impl State {
             Command::NoteSoftware { node_id, version, commit } => {
                 self.note_software(*node_id, version, commit)
             }
-            Command::NoteWorkerAddress { id, worker_addr } => {
-                self.note_worker_address(*id, worker_addr)
+            Command::NoteWorkerAddress { id, worker_addr, worker_fallback_addr } => {
+                self.note_worker_address(*id, worker_addr, worker_fallback_addr)
             }
             Command::RemoveServer { id } => self.remove_server(*id),
             Command::JoinPeer { id, name, labels } => self.join_peer(*id, name, labels),

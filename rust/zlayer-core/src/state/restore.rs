@@ -148,6 +148,7 @@ impl State {
                 raft_addr: "unknown".to_owned(),
                 api_addr: String::new(),
                 worker_addr: String::new(),
+                worker_fallback_addr: String::new(),
                 token_jti: String::new(),
                 certificate: None,
                 enrolled_ms: self.now,

@@ -369,10 +369,12 @@ impl OtherServers {
 /// Return the options, with port 0 in the address for workers replaced by the port that was bound.
 fn with_worker_port(options: &ServerOptions, port: u16) -> ServerOptions {
     let mut options = options.clone();
-    if let Some(raft) = &mut options.raft
-        && let Some(host) = raft.worker_addr.strip_suffix(":0")
-    {
-        raft.worker_addr = format!("{host}:{port}");
+    if let Some(raft) = &mut options.raft {
+        for address in [&mut raft.worker_addr, &mut raft.worker_fallback_addr] {
+            if let Some(host) = address.strip_suffix(":0") {
+                *address = format!("{host}:{port}");
+            }
+        }
     }
     options
 }

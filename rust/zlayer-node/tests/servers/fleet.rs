@@ -211,6 +211,7 @@ impl Fleet {
             advertise: String::new(),
             api_addr: String::new(),
             worker_addr: "127.0.0.1:0".into(),
+            worker_fallback_addr: String::new(),
             members: Vec::new(),
             heartbeat_ms: self.heartbeat_ms,
         }

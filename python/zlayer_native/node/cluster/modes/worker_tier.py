@@ -19,7 +19,7 @@ from zlayer_native.node.cluster.ca_rotation import follow_ca_rotation
 from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.cluster.replica_material import serve_replica_material
 from zlayer_native.node.config import Config, WorkerTierServer
-from zlayer_native.node.config.announced import worker_address
+from zlayer_native.node.config.announced import worker_addresses
 from zlayer_native.node.enroll.control_state import CoreControlState
 from zlayer_native.node.enroll.joined_server import JoinedServer
 from zlayer_native.node.enroll.serve import serve as serve_enrollment
@@ -51,9 +51,11 @@ async def start_worker_tier(
     folder = cluster.worker_ca_dir
     authority = await server_runtime.open_authority(folder, len(cluster.peers), config.ca)
     certificates = ServerCertificates(authority, cluster.worker_ca_dir, cluster.node_id)
+    worker_addr, *fallbacks = worker_addresses(cluster, cluster.worker_grpc_addr)
     raft: RaftOptions = {
         **raft_options(cluster, api_addr),
-        "worker_addr": worker_address(cluster, cluster.worker_grpc_addr),
+        "worker_addr": worker_addr,
+        "worker_fallback_addr": fallbacks[0] if fallbacks else "",
     }
     async with contextlib.AsyncExitStack() as exits:
         core = await server_runtime.start_core(

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from zlayer_native.model.scalars.addresses import covers, is_loopback, is_wildcard, split
 from zlayer_native.node.config import Config, Static
+from zlayer_native.node.config.announced import api_address
 
 _LOCAL_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 
@@ -77,7 +78,8 @@ class Placement:
 
     def hosts(self, config: Config) -> frozenset[str]:
         """Return the host names that requests may use for this server."""
-        addresses = (*self.listening, self.api_addr, config.http.advertise)
+        announced = (api_address(config, address) for address in self.listening)
+        addresses = (*self.listening, *announced, self.api_addr, config.http.advertise)
         names = {
             platform.node(),
             config.name,

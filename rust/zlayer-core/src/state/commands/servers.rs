@@ -35,7 +35,11 @@ pub(in crate::state) fn check_server(server: &ServerRecord) -> Result<(), Refusa
     rules::check_server_id(server.id)?;
     rules::check_name(&server.name)?;
     check_address("raft_addr", &server.raft_addr)?;
-    let may_be_unknown = [("api_addr", &server.api_addr), ("worker_addr", &server.worker_addr)];
+    let may_be_unknown = [
+        ("api_addr", &server.api_addr),
+        ("worker_addr", &server.worker_addr),
+        ("worker_fallback_addr", &server.worker_fallback_addr),
+    ];
     for (field, address) in may_be_unknown {
         if !address.is_empty() {
             check_address(field, address)?;
@@ -104,6 +108,7 @@ impl State {
             raft_addr: request.raft_addr.to_owned(),
             api_addr: request.api_addr.to_owned(),
             worker_addr: String::new(),
+            worker_fallback_addr: String::new(),
             token_jti: request.jti.to_owned(),
             certificate: Some(request.certificate.clone()),
             enrolled_ms: self.now,
@@ -160,6 +165,7 @@ impl State {
                 raft_addr: String::new(),
                 api_addr: String::new(),
                 worker_addr: String::new(),
+                worker_fallback_addr: String::new(),
                 token_jti: String::new(),
                 certificate: None,
                 enrolled_ms: self.now,
@@ -189,9 +195,16 @@ impl State {
         &mut self,
         id: NodeId,
         worker_addr: &str,
+        fallback_addr: &str,
     ) -> Applied {
         check_address("worker_addr", worker_addr)?;
-        self.change_server(id, |server| worker_addr.clone_into(&mut server.worker_addr))
+        if !fallback_addr.is_empty() {
+            check_address("worker_fallback_addr", fallback_addr)?;
+        }
+        self.change_server(id, |server| {
+            worker_addr.clone_into(&mut server.worker_addr);
+            fallback_addr.clone_into(&mut server.worker_fallback_addr);
+        })
     }
 
     pub(in crate::state) fn name_server(&mut self, id: NodeId, name: &str) -> Applied {

@@ -77,7 +77,11 @@ fn server_value_and_lock_commands_keep_their_format() {
                 "api_addr": "a:2", "certificate": held, "levels": {"min": 1, "max": 2}}),
     );
     assert_serialized_as(
-        &Command::NoteWorkerAddress { id: 1, worker_addr: "a:3".into() },
+        &Command::NoteWorkerAddress {
+            id: 1,
+            worker_addr: "a:3".into(),
+            worker_fallback_addr: String::new(),
+        },
         &json!({"type": "note_worker_address", "id": 1, "worker_addr": "a:3"}),
     );
     assert_serialized_as(

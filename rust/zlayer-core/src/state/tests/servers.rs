@@ -113,7 +113,11 @@ fn addresses_are_updated_and_invalid_ones_are_refused() {
 #[test]
 fn a_server_keeps_the_worker_address_that_it_announced_last() {
     let mut log = Log::new();
-    let note_worker = |id, addr: &str| Command::NoteWorkerAddress { id, worker_addr: addr.into() };
+    let note_worker = |id, addr: &str| Command::NoteWorkerAddress {
+        id,
+        worker_addr: addr.into(),
+        worker_fallback_addr: String::new(),
+    };
     assert_eq!(log.refused(note_worker(1, "a:3670")), Refusal::ServerNotFound { id: 1 });
     log.apply(note(1));
     assert_eq!(log.state.server(1).unwrap().worker_addr, "");

@@ -268,6 +268,7 @@ mod tests {
             raft_addr: format!("h{id}:1"),
             api_addr: format!("h{id}:2"),
             worker_addr: String::new(),
+            worker_fallback_addr: String::new(),
             token_jti: String::new(),
             certificate: (enrolled && !removed).then_some(certificate),
             enrolled_ms: UnixMs(0),

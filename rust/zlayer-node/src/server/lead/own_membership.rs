@@ -75,15 +75,12 @@ impl OwnMembership {
     /// Record this server's address for workers in the log, if it has changed. The next check
     /// retries a failure.
     async fn record_worker_address(&self) {
-        let id = self.own_member.id;
-        let address = self.sessions.server_list.own();
-        let is_due = self.sessions.common.state.with_state(|state| {
-            state.server(id).is_some_and(|server| !server.removed && server.worker_addr != address)
-        });
-        if address.is_empty() || !is_due {
+        let list = &self.sessions.server_list;
+        let Some(command) = self.sessions.common.state.with_state(|state| list.announcement(state))
+        else {
             return;
-        }
-        let command = Command::NoteWorkerAddress { id, worker_addr: address.to_owned() };
+        };
+        let address = list.own();
         match self.forwarder.submit(ControlRequest::Command(command)).await {
             Ok(AdminResponse::Outcome(Outcome::Refused { refusal })) => {
                 tracing::warn!(worker_addr = address, %refusal, "this server is not advertised");

@@ -412,9 +412,7 @@ impl<I> ReportStream<I> {
         let Some(server) = connection.take_move().or_else(planned_here) else {
             return String::new();
         };
-        sessions.common.state.with_state(|state| {
-            state.server(server).map(|server| server.worker_addr.clone()).unwrap_or_default()
-        })
+        sessions.common.state.with_state(|state| sessions.server_list.move_target(state, server))
     }
 
     /// End the session from this side. The other streams of the connection end with the same

@@ -72,7 +72,10 @@ impl Sessions {
         leases: Leases,
         metrics: Metrics,
     ) -> Self {
-        let worker_addr = options.raft.as_ref().map_or("", |raft| &raft.worker_addr);
+        let own_addresses = options
+            .raft
+            .as_ref()
+            .map(|raft| [raft.worker_addr.clone(), raft.worker_fallback_addr.clone()]);
         Self {
             common,
             mode,
@@ -82,7 +85,7 @@ impl Sessions {
             addresses: Addresses::default(),
             claims: Claims::default(),
             hosts: HostWatch::default(),
-            server_list: ServerList::new(options.node_id, worker_addr.to_owned()),
+            server_list: ServerList::new(options.node_id, own_addresses.unwrap_or_default()),
             local: LocalSessions::default(),
             remote: RemoteSessions::default(),
             freshness: Freshness::default(),
