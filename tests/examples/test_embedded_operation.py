@@ -105,7 +105,7 @@ class Site:
         shutil.rmtree(self.root / machine)
 
     def wait_for_new_backups(self):
-        """Waits until the older backups, of any server, can no longer pass for the newest."""
+        """Waits for a backup that was begun after this call."""
         began = time.time()
         while not any(
             path.name[:15] > time.strftime("%Y%m%dT%H%M%S", time.gmtime(began + 2))
