@@ -34,10 +34,14 @@ class Lineage(NamedTuple):
         except CoreError:
             return None
 
-    @classmethod
-    def of_cluster(cls, core: Server) -> Lineage:
-        """Return the lineage of this server's copy of the state."""
-        view = core.ca()
-        rotation = view["rotation"]
-        cas = (rotation["previous"], rotation["next"]) if rotation else (view["certificate"],)
-        return cls(cas, parse(core.status())["log"]["last_index"] // _RESTORE_MARGIN)
+
+def read_cas(core: Server) -> tuple[str, ...]:
+    """Return `Lineage.cas` of this server's copy of the state."""
+    view = core.ca()
+    rotation = view["rotation"]
+    return (rotation["previous"], rotation["next"]) if rotation else (view["certificate"],)
+
+
+def count_restores(core: Server) -> int:
+    """Return `Lineage.restores` of this server's copy of the state. This scans all nodes."""
+    return parse(core.status())["log"]["last_index"] // _RESTORE_MARGIN

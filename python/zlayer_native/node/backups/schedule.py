@@ -18,7 +18,7 @@ from zlayer_native.errors import ArtifactError, CoreStopped, ZLayerError
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import text
 from zlayer_native.node.backups.disk import BackupDisk
-from zlayer_native.node.backups.lineage import Lineage
+from zlayer_native.node.backups.lineage import Lineage, count_restores, read_cas
 from zlayer_native.node.backups.store import Backup, BackupStore, check_room
 from zlayer_native.node.config import Config
 from zlayer_native.node.config.backups import DEFAULT_EVERY_SECS, DEFAULT_KEEP
@@ -61,6 +61,8 @@ class BackupSchedule:
         self._newest: Backup | None = None
         #: The lineage of the newest backup; None if that backup is missing or damaged.
         self._lineage: Lineage | None = None
+        #: The cluster's number of restores, or -1 until it is read. A restore needs a new process.
+        self._restores = -1
         #: When the next backup is due, by the monotonic clock.
         self._due_at = 0.0
         self._error: str | None = None
@@ -100,7 +102,7 @@ class BackupSchedule:
                 self._due_at = 0.0
 
     async def _is_newest_useless(self) -> bool:
-        if self._lineage == Lineage.of_cluster(self._core):
+        if self._lineage == Lineage(read_cas(self._core), self._restores):
             return False
         try:
             await self._core.read_barrier()  # A server that is catching up sees an earlier state.
@@ -108,7 +110,8 @@ class BackupSchedule:
             raise
         except ZLayerError:
             return False  # Without a leader, there can be no backup either.
-        return self._lineage != Lineage.of_cluster(self._core)
+        self._restores = count_restores(self._core)
+        return self._lineage != Lineage(read_cas(self._core), self._restores)
 
     def _is_newest_complete(self) -> bool:
         return self._newest is not None and self._newest.is_complete
