@@ -91,8 +91,8 @@ def test_an_upgrade_going_back_and_the_upgrade_again(fleet: Fleet, upgrader: Upg
         fleet.operator.shown("raft", "snapshot", "inspect", str(backup))
 
         config = machines["s3"].sh("cat /etc/zlayer/server.yaml")
-        machines["s3"].write("/etc/zlayer/server.yaml", config + "backups: {every: 12h}\n")
-        assert re.search(r"s3 \| .*backups", upgrader.run(old, code=1))
+        machines["s3"].write("/etc/zlayer/server.yaml", config + "from_the_future: 1\n")
+        assert re.search(r"s3 \| .*from_the_future", upgrader.run(old, code=1))
         assert running(fleet, new) == set(machines)
         machines["s3"].write("/etc/zlayer/server.yaml", config)
 
@@ -164,7 +164,7 @@ def test_a_single_node_is_upgraded_after_a_warning(tmp_path: Path):
         assert feature_level(operator) == (level, True)
 
         # On the machine itself, the command replaces the package that it runs from.
-        machine.sh(f"zlayerd upgrade /srv/{old.name} --command python3")
+        machine.sh(f"zlayerd upgrade /srv/{old.name} --command python3 --watch 1s")
         assert operator.get("/status")["version"] == old.name.split("-")[1]
         workload.wait_running()
 
