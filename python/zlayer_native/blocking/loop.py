@@ -132,6 +132,11 @@ class EventLoopThread:
         """Whether this is a forked child, which has no such thread."""
         return os.getpid() != self._process
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the caller runs in the loop's own thread."""
+        return threading.current_thread() is self._thread
+
     def check_process(self) -> None:
         """Check that this is not a forked child.
 
@@ -152,15 +157,22 @@ class EventLoopThread:
         Raises:
             ForkedProcess: this is a forked child.
             Closed: the thread has ended, or ends during the call.
+            ZLayerError: the caller runs in the loop's own thread.
         """
         call = _Call(work)
         try:
             self.check_process()
+            if self.is_current:
+                raise ZLayerError(
+                    "this blocking call would wait for itself: a command, a condition of `wait_for`"
+                    " and a function of `between_commands` run in the thread that serves the call."
+                    " Make the call before or after them"
+                )
             self._waiting.add(call)
             self._schedule(call, lambda: self._begin(call))
             return call.result()
         except ZLayerError:
-            call.refuse()  # Only has an effect in a forked child.
+            call.refuse()  # Only has an effect if the call was never scheduled.
             raise
         except BaseException:
             if not call.has_ended:
