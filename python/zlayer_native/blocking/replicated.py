@@ -9,6 +9,7 @@ from typing import Any
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.coordination.kv import KV
+from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.replicated import model
 from zlayer_native.client.replicated.copy import Copy
 from zlayer_native.errors import Closed
@@ -38,16 +39,18 @@ class _BlockingLink:
     def sync(self) -> None:
         self._loop.run(self._copy.sync())
 
-    def changed(self, timeout: float | None) -> None:
+    def changed(self, timeout: Duration | None) -> None:
         self._loop.run(self._copy.changed(timeout))
 
-    def wait_for(self, condition: Callable[[], object], timeout: float | None) -> None:
+    def wait_for(self, condition: Callable[[], object], timeout: Duration | None) -> None:
         self._loop.run(self._copy.wait_for(condition, timeout))
 
     def between_commands(self, function: Callable[[], Any]) -> Any:
         async def call() -> Any:
             return function()
 
+        if self._loop.is_current or self._copy.has_stopped:
+            return function()
         return self._loop.run(call())
 
 

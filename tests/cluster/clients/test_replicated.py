@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import shutil
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -56,9 +57,41 @@ def test_threads_of_a_client_and_a_worker_share_an_object(running: Cluster, tmp_
             first.append_and_fail("last")
         second.sync()
         assert second.between_commands(lambda: list(second.entries)) == first.entries
-    assert len(first.entries) == 202
+    assert len(first.entries) == len(first.model_copy().entries) == 202
     with pytest.raises(zl.Closed):
         first.append("closed")
+
+
+def test_a_blocking_call_inside_a_condition_is_refused(running: Cluster, tmp_path: Path):
+    with (
+        blocking.Client(**settings(running, tmp_path, "kv:rw:nested/")) as client,
+        client.replicated("nested", Journal) as journal,
+    ):
+        for call in (lambda: journal.append("a"), journal.sync, lambda: client.values.get("a")):
+            for run in (journal.between_commands, journal.wait_for):
+                with pytest.raises(zl.ZLayerError, match="would wait for itself"):
+                    run(call)
+        assert journal.append("b") == 1
+        journal.wait_for(lambda: journal.between_commands(lambda: journal.entries))
+        assert journal.between_commands(journal.model_copy).entries == ["b"]
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_cannot_read_a_copy_that_no_longer_follows(running, tmp_path: Path):
+    with (
+        blocking.Client(**settings(running, tmp_path, "kv:rw:forked/")) as client,
+        client.replicated("forked", Journal) as journal,
+    ):
+        journal.append("a")
+        if (child := os.fork()) == 0:
+            try:
+                len(journal.entries)
+            except zl.ForkedProcess:
+                os._exit(0)
+            finally:
+                os._exit(1)
+        assert os.waitpid(child, 0)[1] == 0
+        assert journal.entries == ["a"]
 
 
 async def test_a_read_grant_follows_an_object_until_the_client_closes(running, tmp_path: Path):

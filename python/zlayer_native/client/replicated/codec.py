@@ -24,12 +24,14 @@ class Codec:
         except PydanticUserError:  # Models and dataclasses have a configuration of their own.
             adapter = TypeAdapter(kind)
         adapter.rebuild()
+        # With `JSON_CONFIG`, text that a caller passes for `bytes` would be decoded as base64.
+        self._python_validator = TypeAdapter(kind).validator
         self._validator = adapter.validator
         self._serializer = adapter.serializer
 
     def validate(self, value: object) -> Any:
         """Check a Python value, and convert it to the type."""
-        return self._validator.validate_python(value, by_name=True)
+        return self._python_validator.validate_python(value, by_name=True)
 
     def dump(self, value: object, *, exclude_defaults: bool = False) -> bytes:
         """Return the value as one line of JSON."""

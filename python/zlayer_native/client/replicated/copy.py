@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any, Generic, TypeVar
 
 from zlayer_native.client.coordination.kv import KV
+from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.replicated.commands import Arguments, Command, Outcome
 from zlayer_native.client.replicated.follower import Follower
 from zlayer_native.client.replicated.layout import Keys
@@ -21,6 +22,8 @@ from zlayer_native.client.replicated.snapshots import SnapshotWriter
 from zlayer_native.errors import (
     PASSING,
     ClassMismatch,
+    Closed,
+    CopyDiverged,
     LimitReached,
     NoLeader,
     OutcomeUnknown,
@@ -66,6 +69,11 @@ class Copy(Generic[_Model]):
         self._following: asyncio.Task[None] | None = None
         self._compacting: asyncio.Task[None] | None = None
 
+    @property
+    def has_stopped(self) -> bool:
+        """Whether this copy will apply no more commands."""
+        return self._follower.error is not None
+
     async def open(self) -> None:
         """Load the object, and start to follow it. Call `close` even if this raises."""
         # Unlike a watch, this read fails without a leader, and on servers too old for `sync`.
@@ -91,15 +99,20 @@ class Copy(Generic[_Model]):
         """See `Replicated.sync`."""
         await self._follower.sync()
 
-    async def changed(self, timeout: float | None) -> None:
+    async def changed(self, timeout: Duration | None) -> None:
         """See `Replicated.changed`."""
         before = self._replay.changes
         await self.wait_for(lambda: self._replay.changes != before, timeout)
 
-    async def wait_for(self, condition: Callable[[], object], timeout: float | None) -> None:
+    async def wait_for(self, condition: Callable[[], object], timeout: Duration | None) -> None:
         """See `Replicated.wait_for`."""
-        async with time_limit(timeout):
-            await self._follower.until(condition)
+        limit = None if timeout is None else seconds(timeout, "timeout")
+        try:
+            async with time_limit(limit):
+                await self._follower.until(condition)
+        except TimeoutError as error:
+            error.args = error.args or (f"waited {limit} s for a change of {self._keys.name}",)
+            raise
         self._follower.check_running()
 
     def between_commands(self, function: Callable[[], Any]) -> Any:
@@ -165,8 +178,9 @@ class Copy(Generic[_Model]):
                     if replay.loads == loads:
                         return None  # This copy has seen every command since the call began.
                     raise self._unknown(command, "this copy fell behind, and its record expired")
+                revision, loads_at_write = 0, replay.loads
                 try:
-                    await self._write(key, value)
+                    revision = await self._write(key, value)
                 except PASSING as error:
                     if not may_be_stored and not isinstance(error, OutcomeUnknown):
                         raise
@@ -179,19 +193,29 @@ class Copy(Generic[_Model]):
                     if replay.awaited[number] is None:
                         raise self._unknown(command, f"its retry was refused: {error}") from None
                 may_be_stored = True
+                with contextlib.suppress(ClassMismatch):  # The unknown command may be a later one.
+                    await self._follower.reach(revision, loads_at_write)
             return outcome
+        except Exception as error:
+            if may_be_stored and error is self._follower.error and not isinstance(error, Closed):
+                raise self._stopped_during(command, error) from None
+            raise
         finally:
             del replay.awaited[number]
 
-    async def _write(self, key: str, value: bytes) -> None:
-        """Write a command unless its key exists, and wait until this copy has passed it."""
-        loads = self._replay.loads
+    async def _write(self, key: str, value: bytes) -> int:
+        """Write a command unless its key exists; return the key's revision."""
         try:
-            revision = await self._values.put(key, value, if_revision=0)
+            return await self._values.put(key, value, if_revision=0)
         except RevisionMismatch as mismatch:  # An earlier attempt has succeeded.
-            revision = mismatch.revision or 0
-        with contextlib.suppress(ClassMismatch):  # This command may precede the unknown one.
-            await self._follower.reach(revision, loads)
+            return mismatch.revision or 0
+
+    def _stopped_during(self, command: Command, error: Exception) -> ZLayerError:
+        """Return the error of a call that may be stored, so that nobody takes it for a refusal."""
+        unknown = self._unknown(command, f"this copy has stopped ({error})")
+        if isinstance(error, ClassMismatch | CopyDiverged):
+            return type(error)(str(unknown))
+        return unknown
 
     def _unknown(self, command: Command, why: str) -> OutcomeUnknown:
         return OutcomeUnknown(

@@ -20,6 +20,7 @@ from typing import (
 from pydantic import BaseModel, ConfigDict
 
 from zlayer_native._public import public
+from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.replicated.codec import JSON_CONFIG
 from zlayer_native.errors import ZLayerError
 
@@ -39,8 +40,8 @@ class Link(Protocol):
 
     def call(self, function: Callable[..., Any], args: Any, kwargs: Any) -> Any: ...  # noqa: D102
     def sync(self) -> Any: ...  # noqa: D102
-    def changed(self, timeout: float | None) -> Any: ...  # noqa: D102
-    def wait_for(self, condition: Callable[[], object], timeout: float | None) -> Any: ...  # noqa: D102
+    def changed(self, timeout: Duration | None) -> Any: ...  # noqa: D102
+    def wait_for(self, condition: Callable[[], object], timeout: Duration | None) -> Any: ...  # noqa: D102
     def between_commands(self, function: Callable[[], Any]) -> Any: ...  # noqa: D102
 
 
@@ -83,7 +84,8 @@ def command(method: Callable[Concatenate[Any, _P], _T]) -> Method[_P, _T]:
     * `NoLeader`: there was no leader for 30 s; nothing was changed.
     * `ResultLost`: the command was applied, but its result or exception can't be delivered.
     * `OutcomeUnknown`: the command was applied once or not at all, and the copy can't tell which.
-    * `CopyDiverged`, `ClassMismatch`: this copy has stopped.
+    * `CopyDiverged`, `ClassMismatch`: this copy has stopped. If it stopped during the call, the
+      command was applied once or not at all, and the message says so.
 
     Raises:
         TypeError: the method is not a plain `def`, or has parameters without names.
@@ -152,20 +154,20 @@ class Replicated(BaseModel):
         return cast("None", _open_link(self).sync())
 
     @_awaitable
-    def changed(self, timeout: float | None = None) -> None:
+    def changed(self, timeout: Duration | None = None) -> None:
         """Wait until this copy has applied another command, or was loaded again.
 
         Raises:
-            TimeoutError: `timeout` seconds have passed.
+            TimeoutError: `timeout` has passed; it is in seconds, or text such as `30s`.
         """
         return cast("None", _open_link(self).changed(timeout))
 
     @_awaitable
-    def wait_for(self, condition: Callable[[], object], timeout: float | None = None) -> None:
+    def wait_for(self, condition: Callable[[], object], timeout: Duration | None = None) -> None:
         """Wait until `condition()` is true; it is checked now, and whenever this copy changes.
 
         Raises:
-            TimeoutError: `timeout` seconds have passed.
+            TimeoutError: `timeout` has passed; it is in seconds, or text such as `30s`.
         """
         return cast("None", _open_link(self).wait_for(condition, timeout))
 
@@ -175,7 +177,17 @@ class Replicated(BaseModel):
         Without asyncio, another thread applies the commands. Use this to iterate over a field, or
         to read several fields that must agree. It is never awaited.
         """
-        return cast("_T", _open_link(self).between_commands(function))
+        if (link := _link_of(self)) is None:  # Inside a command, or in a unit test.
+            return function()
+        return cast("_T", link.between_commands(function))
+
+    def __copy__(self) -> Self:
+        # The commands of a shallow copy would change the lists and dictionaries of the open object.
+        return super().__copy__() if _link_of(self) is None else self.__deepcopy__()
+
+    def __deepcopy__(self, memo: dict[int, Any] | None = None) -> Self:
+        _check_running(self)
+        return self.between_commands(functools.partial(super().__deepcopy__, memo))
 
     if not TYPE_CHECKING:  # Otherwise type checkers would accept any attribute.
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import datetime
 import math
 import random
@@ -13,7 +14,7 @@ from pydantic import BaseModel, Field, SecretStr, ValidationError
 
 import zlayer_native as zl
 from tests.unit.client.replicated.classes import Journal, SoldOut, append_many
-from tests.unit.client.replicated.store import Store
+from tests.unit.client.replicated.store import Client, Store
 
 
 class Job(BaseModel):
@@ -112,6 +113,30 @@ async def test_an_argument_that_cannot_be_stored_changes_nothing(arguments):
         assert (store.revision, kinds.anything) == (revision, "before")
 
 
+@pytest.mark.parametrize("text", ["text", "no base64: é"])
+async def test_text_for_bytes_is_encoded_and_never_read_as_base64(text):
+    async with Store().open(Kinds) as kinds:
+        await kinds.store(text, datetime.date(2027, 1, 4), job=Job(title="a"))
+        assert kinds.blob == text.encode()
+
+
+async def test_a_models_copy_shares_nothing_with_the_open_object():
+    async with Store().open(Journal) as journal:
+        await journal.append("a")
+        for own in (journal.model_copy(), copy.copy(journal), copy.deepcopy(journal)):
+            assert own.append("b") == 2
+        assert journal.entries == ["a"]
+
+
+async def test_a_timeout_is_a_duration_and_its_error_names_the_object():
+    async with Store().open(Journal) as journal:
+        for timeout in (0.001, "0s", datetime.timedelta(milliseconds=1)):
+            with pytest.raises(TimeoutError, match="app/object"):
+                await journal.changed(timeout)
+        with pytest.raises(ValueError, match="timeout: expected seconds"):
+            await journal.wait_for(lambda: True, "soon")
+
+
 async def test_wrong_calls_are_named():
     async with Store().open(Kinds) as kinds:
         with pytest.raises(zl.InvalidRequest, match=r"`count` of Kinds\.take .* integer"):
@@ -139,6 +164,7 @@ async def test_an_exception_reaches_the_caller_and_earlier_changes_stay():
 def test_an_instance_of_ones_own_is_an_ordinary_object():
     journal = Journal()
     assert journal.append("a") == 1
+    assert journal.between_commands(lambda: len(journal.entries)) == 1
     with pytest.raises(zl.ZLayerError, match="not replicated"):
         journal.sync()
 
@@ -185,7 +211,12 @@ async def test_a_random_number_stops_the_copy_that_differs_from_the_snapshot():
         for use in (reader.sync, reader.changed, reader.roll):
             with pytest.raises(zl.CopyDiverged, match="`entries`"):
                 await use()
-        for read in (lambda: reader.entries, reader.model_dump, reader.model_dump_json):
+        for read in (
+            lambda: reader.entries,
+            reader.model_dump,
+            reader.model_dump_json,
+            reader.model_copy,
+        ):
             with pytest.raises(zl.CopyDiverged):
                 read()
         async with store.open(Dice) as reopened:
@@ -218,6 +249,41 @@ async def test_old_and_new_classes_work_together_until_something_new_is_used():
         await append_many(new, 150)
     with pytest.raises(zl.ClassMismatch, match="field `notes`"):
         await store.open(Journal).__aenter__()
+
+
+async def test_a_call_that_was_stored_before_its_copy_stopped_says_so():
+    store = Store()
+    client = Client(store)
+    async with client.open(Journal) as old, store.open(Noted) as new:
+        await old.append("first")
+        client.is_watching.clear()
+        await new.append("second")  # The paused watch delivers at most this command.
+        await new.note("new")
+        call = asyncio.create_task(old.append("in flight"))
+        await new.wait_for(lambda: "in flight" in new.entries)
+        client.is_watching.set()
+        with pytest.raises(zl.ClassMismatch, match=r"`append` .* applied once or not at all"):
+            await call
+        with pytest.raises(zl.ClassMismatch) as raised:
+            await old.append("never sent")
+        assert "applied once" not in str(raised.value)
+
+
+@pytest.mark.parametrize("error", [zl.NotGranted("revoked"), zl.NoLeader()], ids=repr)
+async def test_a_failed_watch_never_reports_a_stored_call_as_refused(error):
+    class Failing(Client):
+        async def watch_batches(self, prefix):
+            async for batch in super().watch_batches(prefix):
+                if any(b"stored" in (change.value or b"") for change in batch.changes):
+                    raise error
+                yield batch
+
+    store = Store()
+    async with Failing(store).open(Journal) as journal:
+        with pytest.raises(zl.OutcomeUnknown):
+            await journal.append("stored")
+    async with store.open(Journal) as journal:
+        assert journal.entries == ["stored"]
 
 
 async def test_an_old_class_never_drops_a_new_field_of_an_argument():
