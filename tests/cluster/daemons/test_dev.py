@@ -58,7 +58,10 @@ def test_a_signal_stops_all_processes_of_dev_and_removes_its_folder(
     dev: Process, number: signal.Signals
 ):
     children, data = family(dev), folder(dev)
-    assert stat.S_IMODE(data.stat().st_mode) == 0o700
+    # As root, other accounts may pass through to their volumes, but can read nothing.
+    assert stat.S_IMODE(data.stat().st_mode) == (0o711 if os.geteuid() == 0 else 0o700)
+    for path in data.iterdir() if os.geteuid() == 0 else ():
+        assert not path.stat().st_mode & 0o066, path
     dev.signal(number)
     assert dev.wait(PATIENCE) == 0, dev.text()
     assert psutil.wait_procs(children, 0)[1] == []

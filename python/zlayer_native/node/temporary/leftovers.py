@@ -57,6 +57,8 @@ class OwnedFolder:
             # It gets no `_OWNER` file, so `remove_leftovers` skips it whatever its name is.
             self.path = kept.resolve()
             self._owner = kept_folder.claim(self.path)
+        if os.geteuid() == 0:
+            _let_other_accounts_through(self.path)
         # Detach the clean-up process, so that it holds none of our output pipes open and gets no
         # signals for our process group.
         self._cleaner = subprocess.Popen(  # noqa: S603 - our own program
@@ -85,6 +87,14 @@ class OwnedFolder:
         if self._cleaner.stdin is not None:
             self._cleaner.stdin.close()
         self._owner.close()
+
+
+def _let_other_accounts_through(folder: Path) -> None:
+    """Let replicas with a `user` reach their files below the folder, but read nothing else."""
+    for path in folder.iterdir():
+        if path.is_file() and not path.is_symlink():
+            path.chmod(0o600)
+    folder.chmod(0o711)
 
 
 def end_guards(data_dirs: Iterable[Path]) -> None:

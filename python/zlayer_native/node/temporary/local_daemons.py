@@ -36,6 +36,7 @@ class Daemon:
 
     def start(self, spawn: Callable[[Sequence[str], Path], LoggedProcess] = ChildProcess) -> None:
         """Start the process by calling `spawn` with the arguments and the log; do not wait."""
+        self.log.touch(mode=0o600)
         self.process = spawn(self.args, self.log)
 
     @property
