@@ -57,8 +57,6 @@ pub fn guard_spec(
         update,
         disconnect,
         job,
-        init,
-        network,
         route,
         reachable_route,
         // Handled by the cluster.
@@ -67,6 +65,8 @@ pub fn guard_spec(
         needs: _,
         note: _,
         // Handled by the worker's Python.
+        init: _,
+        network: _,
         run: _,
         env: _,
         workdir: _,
@@ -77,6 +77,8 @@ pub fn guard_spec(
         sandbox: _,
         artifact: _,
         requirements: _,
+        extra_requirements: _,
+        python_version: _,
         exact_requirements: _,
         env_from_secret: _,
         files: _,
@@ -86,18 +88,7 @@ pub fn guard_spec(
         volumes: _,
         allow: _,
     } = spec;
-    if spec.is_contained() && version < 3 {
-        return Err("containers");
-    }
-    if network.is_some() && version < 5 {
-        return Err("private networks");
-    }
-    if !init && version < 4 {
-        return Err("init: false");
-    }
-    if *reachable_route && version < 4 {
-        return Err("the check of a route's port");
-    }
+    check_version(spec, version)?;
     let named = spec.ports_by_name(ports).into_iter().map(|(name, number)| (name, json!(number)));
     let ports: Map<String, Value> = named.collect();
     let mut fields = json!({
@@ -148,6 +139,18 @@ pub fn guard_spec(
     Ok(fields)
 }
 
+/// Return the way of running a replica that a guard of this version lacks, if any.
+fn check_version(spec: &Spec, version: u32) -> Result<(), &'static str> {
+    let features = [
+        (spec.is_contained(), 3, "containers"),
+        (spec.network.is_some(), 5, "private networks"),
+        (!spec.init, 4, "init: false"),
+        (spec.reachable_route, 4, "the check of a route's port"),
+    ];
+    let lacking = features.into_iter().find(|&(is_used, since, _)| is_used && version < since);
+    lacking.map_or(Ok(()), |(_, _, feature)| Err(feature))
+}
+
 fn hard_limits(place: &Demand) -> Value {
     let memory = place.memory_bytes;
     let cpu = place.cpu_millicores;
@@ -189,6 +192,9 @@ fn health_to_json(
     ports: &Map<String, Value>,
     version: u32,
 ) -> Result<Value, &'static str> {
+    if health.allow_4xx && version < 6 {
+        return Err("health.allow_4xx");
+    }
     let probe = match &health.probe {
         Probe::Http { port, path } => {
             json!({"kind": "http", "port": ports.get(port), "path": path})

@@ -192,6 +192,21 @@ async def test_https_is_probed_where_the_program_listens(runs, tmp_path):
     await session.until(lambda states: states == {77: "healthy"})
 
 
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_a_missing_page_is_healthy_with_allow_4xx(runs, tmp_path, scheme):
+    made = "req -x509 -newkey ed25519 -nodes -subj /CN=web -keyout key.pem -out cert.pem"
+    command = ["openssl", *made.split()]
+    await asyncio.to_thread(subprocess.run, command, cwd=tmp_path, check=True, capture_output=True)
+    server = ["-c", _TLS_SERVER] if scheme == "https" else ["-m", "http.server", "${PORT_HTTP}"]
+    health = {scheme: "/missing", "allow_4xx": True, "every": "2s", "timeout": "1m"}
+    keys = {"workdir": str(tmp_path), "ports": {"http": "auto"}, "health": health}
+    session = Session()
+    web = fake_session.replica(77, exec=[sys.executable, *server], **keys)
+    session.assign({**web, "ports": [free_port()]})
+    runs(session)
+    await session.until(lambda states: states == {77: "healthy"})
+
+
 def test_a_node_without_a_guard_says_so_at_its_start(monkeypatch, tmp_path, caplog):
     monkeypatch.setenv(VARIABLE, str(tmp_path / "none"))
     assert runnable(ServiceSettings(ports=(1, 2), stop_secs=0)) is None

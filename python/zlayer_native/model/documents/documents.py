@@ -18,6 +18,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.env_differences import EnvLine
 from zlayer_native.model.documents.env_files import merge_env_files
 from zlayer_native.model.documents.file_vars import REFERENCE, FileVars
+from zlayer_native.model.documents.shared_settings import SharedSettings
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.model.readers.json_source import read_json
 from zlayer_native.model.reporting.origins import Layer, Origin
@@ -117,6 +118,7 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
     name = name_of(path)
     text = _text(path, name)
     parse = read_json if path.lower().endswith(".json") else _yaml_reader()
+    shared = SharedSettings()
     for document, lines_before in _documents(text, name):
         builder = Builder(lambda line, skip=lines_before: Origin("file", name, line + skip))  # type: ignore[misc]
         try:
@@ -132,7 +134,10 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
                     key: value for key, value in data.items() if not key.startswith(_EXTENSION_KEY)
                 }
                 unread = {problem.path for problem in builder.problems if problem.unread}
-                yield Document(data, builder.origins, path, unread, [], {})
+                if problem_of_sharing := shared.fill(data, builder.origins):
+                    yield problem_of_sharing
+                else:
+                    yield Document(data, builder.origins, path, unread, [], {})
             elif not is_null(data):  # Null is an empty document, or only comments.
                 message = f"got {shown(data)}"
                 yield ConfigProblem((), message, "a block of keys", origin=builder.origins[()])

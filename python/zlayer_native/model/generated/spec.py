@@ -592,6 +592,8 @@ class Health(TypedDict):
     """Time from the start within which the first probe has to succeed, milliseconds."""
     failures: NotRequired[int]
     """Failures in a row that make a healthy replica unhealthy."""
+    allow_4xx: NotRequired[bool]
+    """Whether an HTTP probe also accepts a status of 400 to 499."""
     headers: NotRequired[dict[str, str]]
     """Headers of an HTTP probe."""
 
@@ -653,6 +655,8 @@ class Spec(TypedDict):
     leader sets this field once all nodes are new enough; without it, packages are installed
     as at feature level 4.
     """
+    extra_requirements: NotRequired[list[str]]
+    """Packages that the worker installs beside `requirements`, whose pinned versions are kept."""
     files: NotRequired[dict[str, ReplicaFile]]
     """Files that each replica gets, by name."""
     files_at: NotRequired[dict[str, str]]
@@ -687,6 +691,11 @@ class Spec(TypedDict):
     """Maximum number of processes and threads of a replica; none for no limit."""
     project: NotRequired[str]
     """Name of the service's project; empty in `default`. The leader sets this field."""
+    python_version: NotRequired[str | None]
+    """
+    The Python version that the environment must have, such as `3.12` or `>=3.12,<3.14`. If it
+    is absent, the artifact's files choose the version.
+    """
     reachable_route: NotRequired[bool]
     """
     Whether a replica counts as unhealthy while the route's port listens only on loopback,

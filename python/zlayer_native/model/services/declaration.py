@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 _PROCESS_KEYS = (
     ("artifact",),
     ("requirements",),
+    ("extra_requirements",),
+    ("python_version",),
     ("env_from_secret",),
     ("files",),
     ("volumes",),
@@ -223,6 +225,9 @@ class Service(Workload):
                 ("health", "headers"),
                 field_error("this probe sends none", "http or https with it"),
             )
+        if self.health.allow_4xx and not (self.health.http or self.health.https):
+            message = "this probe gets no HTTP status"
+            yield ("health", "allow_4xx"), field_error(message, "http or https with it")
         if self.health.exec is not None:
             if port is not None:
                 yield (

@@ -142,6 +142,8 @@ def to_spec(service: Service) -> Spec:
         spec["health"] = {"probe": _probe_to_spec(service), **spec["health"]}
         if service.health.headers:
             spec["health"]["headers"] = dict(service.health.headers)
+        if service.health.allow_4xx:
+            spec["health"]["allow_4xx"] = True
     if (route := service.route) is not None:
         spec["route"] = {"hosts": list(route.host), "path": route.path, "port": service.route_port}
         if route.middlewares:
@@ -165,6 +167,10 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
         spec["artifact"] = artifact_to_spec(workload.artifact)
     if workload.requirements is not None:
         spec["requirements"] = requirements_to_spec(workload.requirements)
+    if workload.extra_requirements:
+        spec["extra_requirements"] = list(workload.extra_requirements)
+    if workload.python_version is not None:
+        spec["python_version"] = workload.python_version
     if workload.env_from_secret:
         spec["env_from_secret"] = dict(workload.env_from_secret)
     if workload.build:
@@ -232,6 +238,10 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
         declared["artifact"] = artifact_from_spec(dict(artifact))
     if requirements := spec.get("requirements"):
         declared["requirements"] = requirements_from_spec(requirements)
+    if extra_requirements := spec.get("extra_requirements"):
+        declared["extra_requirements"] = list(extra_requirements)
+    if python_version := spec.get("python_version"):
+        declared["python_version"] = python_version
     if build := spec.get("build"):
         declared["build"] = list(build)
     run = spec["run"]
@@ -245,6 +255,8 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
             declared["health"] = None if health is None else _probe_from_spec(health["probe"])
             if health and (headers := health.get("headers")):
                 declared["health"]["headers"] = dict(sorted(headers.items()))
+            if health and health.get("allow_4xx"):
+                declared["health"]["allow_4xx"] = True
             if route := spec.get("route"):
                 host = route["hosts"] if route["hosts"][1:] else route["hosts"][0]
                 declared["route"] = {"host": host, "path": route["path"], "port": route["port"]}

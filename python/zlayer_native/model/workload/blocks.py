@@ -140,6 +140,8 @@ class Health(Block):
     Attributes:
         http: path that must answer with a status from 200 to 399.
         https: like `http`, but over TLS; the certificate is not checked.
+        allow_4xx: let an `http` or `https` probe accept any status below 500, so that the path
+            need not exist, and may need a login.
         tcp: the port must accept connections.
         exec: command that must exit with code 0.
         port: name of the port to probe; can be omitted if the service has only one.
@@ -154,6 +156,7 @@ class Health(Block):
 
     http: UrlPath | None = None
     https: UrlPath | None = None
+    allow_4xx: Switch = False
     tcp: Switch = False
     exec: Words | None = None
     port: Name | None = None

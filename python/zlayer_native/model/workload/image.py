@@ -46,7 +46,7 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
         if ":" in (keys["user"] or ""):
             yield ("user",), field_error("a group can be set only in an image", "an account's name")
         return
-    for key in filter(keys.get, ("python", "requirements")):
+    for key in filter(keys.get, ("python", "requirements", "python_version")):
         message = "the worker's Python can't run in an image"
         yield (key,), field_error(message, "an image with the packages, and exec; or sandbox: true")
     if keys["args"] and keys["exec"]:

@@ -16,6 +16,8 @@ class ServiceKeywords(TypedDict, total=False):
     kind: Literal["service", "per_node"] | None
     artifact: Mapping[str, Any] | BaseModel | str | PathLike[str] | None
     requirements: str | Sequence[str] | None
+    extra_requirements: Sequence[str] | None
+    python_version: str | None
     build: Sequence[str] | None
     exec: Sequence[str] | None
     python: str | None
@@ -65,6 +67,8 @@ class JobKeywords(TypedDict, total=False):
     kind: Literal["job"] | None
     artifact: Mapping[str, Any] | BaseModel | str | PathLike[str] | None
     requirements: str | Sequence[str] | None
+    extra_requirements: Sequence[str] | None
+    python_version: str | None
     build: Sequence[str] | None
     exec: Sequence[str] | None
     python: str | None

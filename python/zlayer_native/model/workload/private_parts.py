@@ -35,8 +35,9 @@ def without_private_parts(document: Any) -> Any:
         copy["args"] = [HIDDEN] * len(copy["args"])
     if isinstance(artifact := copy.get("artifact"), dict) and artifact.get("url"):
         artifact["url"] = _CREDENTIALS.sub("", artifact["url"])
-    if isinstance(lines := copy.get("requirements"), list):
-        copy["requirements"] = [_CREDENTIALS.sub("", line) for line in lines]
+    for key in ("requirements", "extra_requirements"):
+        if isinstance(lines := copy.get(key), list):
+            copy[key] = [_CREDENTIALS.sub("", line) for line in lines]
     return copy
 
 

@@ -17,6 +17,8 @@ _OPTIONS = {
     "resources.devices": "--gpu",
     "resources.memory": "--memory",
 }
+#: The keys that `zlayerd run` has no option for.
+_WITHOUT_OPTION = ("build", "extra_requirements", "python_version")
 
 
 class Remedy(NamedTuple):
@@ -50,6 +52,7 @@ _NOT_INSTALLED = "{0} is not installed on the node: check its name, or add its p
 _PORT_TAKEN = "stop the other process, or let the cluster choose a free port with `auto` in {key}"
 _NO_MODULE = r"(?:No module named|Could not import module) ['\"]?(\w+)"
 _NOT_LISTENING = r"waiting for the program to listen on \S+:([0-9]+)"
+_SERVER_ERROR = r"(?:check got|answered) .HTTP/1\.[01] (5[0-9][0-9])"
 _TRACEBACK_LINE = r'(?m)^Traceback \(most recent call last\):|^ +File ".+", line [0-9]+'
 
 #: The first rule that matches applies.
@@ -95,6 +98,19 @@ _OF_CAUSE = (
         "{key} is a path in the artifact: put {0} there, and check that it is not ignored",
     ),
     _Rule(
+        r"Python version \([^)]*\) does not satisfy|no wheels with a matching Python"
+        r"|uv: Failed to (?:download and )?build `[\w.-]+==|; this node uses [0-9.]+\. uv: ",
+        "python_version",
+        "a package may not support this node's Python: choose another one with {key}, or change"
+        " the package's version",
+    ),
+    _Rule(
+        r"the build exited with code",
+        "build",
+        "if the build needs a variable or secret of `env` or `env_from_secret`, mention it as $NAME"
+        " in {key}: a build gets no others",
+    ),
+    _Rule(
         r"No solution found|No matching distribution",
         "requirements",
         "correct the names and versions in {key}",
@@ -106,9 +122,21 @@ _OF_CAUSE = (
         " ${{PORT_<NAME>}}, or give its fixed port in {key}",
     ),
     _Rule(
-        r"(?:check got|answered) .HTTP/1\.[01] ([45][0-9][0-9])",
+        r"(?:check got|answered) .HTTP/1\.[01] 400",
         "health",
-        "{key} needs a path that responds with a status below 400, and this one gives {0}",
+        "the program refuses the probe's request: if it checks the host name, as Django does with"
+        " ALLOWED_HOSTS, allow localhost, or set a Host among the headers of {key}",
+    ),
+    _Rule(
+        r"(?:check got|answered) .HTTP/1\.[01] (4[0-9][0-9])",
+        "health",
+        "{key} needs a path that responds with a status below 400, and this one gives {0}; with"
+        " `allow_4xx: true`, it accepts that status",
+    ),
+    _Rule(
+        _SERVER_ERROR,
+        "health",
+        "the page that {key} requests fails with status {0}: correct the program or its settings",
     ),
     _Rule(r"port [0-9]+ is in use by another process", "ports", _PORT_TAKEN),
     _Rule(r"out of memory$", "resources.memory", "raise {key}, or make the program use less"),
@@ -127,6 +155,11 @@ _OF_CAUSE = (
 #: The rules that are matched against the output of a program that has exited with an error.
 _OF_OUTPUT = (
     _Rule(
+        r"No module named 'pkg_resources'",
+        "extra_requirements",
+        'a package needs an older setuptools: add "setuptools<81" to {key}',
+    ),
+    _Rule(
         _NO_MODULE,
         "requirements",
         "if {0} is your own code, send it with {artifact}, and otherwise add its package to {key}",
@@ -144,6 +177,12 @@ _OF_OUTPUT = (
         "requirements",
         _NOT_INSTALLED,
         ("image",),
+    ),
+    _Rule(
+        r"no such table: (\w+)",
+        "exec",
+        "the database lacks the table {0}: run the project's command that creates it, in {key} or"
+        " in a job",
     ),
     _Rule(r"Address already in use", "ports", _PORT_TAKEN),
     _Rule(
@@ -174,13 +213,21 @@ def remedy_for(
     written = "\n".join(output)
     has_crashed = has_exited or "exit code" in cause or re.search(_TRACEBACK_LINE, written)
     # A program that has crashed listens on no port at all, and its output has the reason.
+    # One that is told its port is just slow to start.
+    has_right_port = has_crashed or "${PORT_" in f"{declared.get('exec')}"
     searches = [
-        (rule, cause) for rule in _OF_CAUSE if not (has_crashed and rule.pattern == _NOT_LISTENING)
+        (rule, cause)
+        for rule in _OF_CAUSE
+        if not (has_right_port and rule.pattern == _NOT_LISTENING)
     ]
     if re.search(r"exit code [1-9]", cause) or (has_crashed and re.search(_NOT_LISTENING, cause)):
         searches += [(rule, written) for rule in _OF_OUTPUT]
+    elif re.search(_SERVER_ERROR, cause):  # The output says more than the status.
+        searches[:0] = [(rule, written) for rule in _OF_OUTPUT]
     for rule, text in searches:
         if (match := re.search(rule.pattern, text)) and not any(map(declared.get, rule.unless)):
+            if as_options and rule.key in _WITHOUT_OPTION:
+                continue
             key = _OPTIONS.get(rule.key, f"--{rule.key}") if as_options else rule.key
             artifact = "`--artifact .`" if as_options else "`artifact: .`"
             advice = rule.advice.format(*match.groups(), key=f"`{key}`", artifact=artifact)

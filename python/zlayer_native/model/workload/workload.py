@@ -37,7 +37,7 @@ from zlayer_native.model.workload.files import (
 )
 from zlayer_native.model.workload.image import PROCESS_1_STOP_TIMEOUT, Reference, image_errors
 from zlayer_native.model.workload.network_fields import Networks
-from zlayer_native.model.workload.requirements import Requirements
+from zlayer_native.model.workload.requirements import PackageList, PythonVersion, Requirements
 from zlayer_native.model.workload.volumes import Volumes
 
 #: Errors, each with the key that it is reported at.
@@ -56,8 +56,13 @@ class Workload(Block):
         name: unique name; services and jobs share one set of names.
         artifact: the folder or file that holds the program, relative to the service or job file;
             replicas start in it. A string is short for `artifact.path`.
-        requirements: Python packages that each worker installs: a requirements file or
-            `pyproject.toml` in the artifact, or a list.
+        requirements: Python packages that each worker installs: a requirements file,
+            `pyproject.toml` or `Pipfile` in the artifact, or a list.
+        extra_requirements: packages that are installed beside `requirements`, such as
+            `[gunicorn]`. The versions that `requirements` pins or locks are kept.
+        python_version: the Python that the packages are installed for, such as `3.12` or
+            `">=3.12,<3.14"`. A node that lacks it runs no replica. By default, the artifact's
+            `.python-version`, `runtime.txt` and `requires-python` choose it.
         build: a command that each worker runs once in the artifact, after it has installed the
             requirements. Each replica gets a copy of the built folder. Of the declared variables,
             the command gets only `PATH` and those that it mentions. Without an artifact, the
@@ -122,6 +127,8 @@ class Workload(Block):
         Artifact | None, BeforeValidator(from_text, json_schema_input_type=Artifact | str | None)
     ] = None
     requirements: Requirements | None = None
+    extra_requirements: PackageList = ()
+    python_version: PythonVersion | None = None
     build: Build | None = None
     exec: Words | None = None
     python: Function | None = None
@@ -192,6 +199,9 @@ class Workload(Block):
                 ("requirements",),
                 field_error(message, "artifact beside it, or a list of packages"),
             )
+        if self.extra_requirements and self.requirements is None:
+            message = "there are no requirements to add them to"
+            yield ("extra_requirements",), field_error(message, "requirements in its place")
 
     def _shared_errors(self) -> Errors:
         if self.build and self.artifact is None and not self.files:

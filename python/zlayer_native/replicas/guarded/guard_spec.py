@@ -28,7 +28,7 @@ from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 #: Version of the specification that this daemon writes for a guard that reads it.
-SPEC_VERSION = 5
+SPEC_VERSION = 6
 
 
 def guard_spec(
@@ -114,6 +114,7 @@ def guard_spec(
         program = own_package.current(Path(__file__).with_name("https_probe.py")).read_text()
         # Resolve the link: a virtual environment may be replaced while the replica runs.
         probe["client"] = [str(Path(find_interpreter()).resolve()), "-S", "-P", "-c", program]
+        probe["client"].append("499" if fields["health"].get("allow_4xx") else "399")
     if lane and version >= 3 and "TMPDIR" not in {*spec["env"], *additions.variables}:
         # The path is short, since programs put Unix sockets there. The guard creates the folder,
         # and never reuses one that exists.

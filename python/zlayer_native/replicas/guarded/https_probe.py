@@ -1,4 +1,6 @@
-"""Program of an HTTPS probe: `ADDRESS PORT PATH [REQUEST]`. Exits with 0, or prints the error.
+"""Program of an HTTPS probe: `STATUS_MAX ADDRESS PORT PATH [REQUEST]`.
+
+It exits with 0, or prints the error.
 
 The guard is given this text and runs it with the bare interpreter, so probes go on while the
 package is being upgraded. It may import only the standard library. The certificate is not checked:
@@ -11,8 +13,8 @@ import ssl
 import sys
 
 
-def probe(address: str, port: int, path: str, request: str = "") -> str:
-    """Return the error; empty for a status of 200 to 399. The guard enforces the timeout."""
+def probe(address: str, port: int, path: str, request: str = "", *, status_max: int = 399) -> str:
+    """Return the error; empty for a status of 200 to `status_max`. The guard has the timeout."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -32,11 +34,12 @@ def probe(address: str, port: int, path: str, request: str = "") -> str:
             line = response.readline(80).decode("latin-1").strip()
     except OSError as error:
         return f"{target}: {error}"
-    is_healthy = re.match(r"HTTP/1\.[01] [23][0-9][0-9]", line)
+    status = re.match(r"HTTP/1\.[01] ([0-9]{3})", line)
+    is_healthy = status and 200 <= int(status[1]) <= status_max
     return "" if is_healthy else f"the health check got {line!a}"
 
 
 if __name__ == "__main__":
-    wrong = probe(sys.argv[1], int(sys.argv[2]), *sys.argv[3:])
+    wrong = probe(sys.argv[2], int(sys.argv[3]), *sys.argv[4:], status_max=int(sys.argv[1]))
     sys.stdout.write(wrong)
     sys.exit(bool(wrong))

@@ -73,7 +73,7 @@ class Wanted:
         context = [self.python, sys.version, self.uid]
         # Projects may have different secrets with the same name.
         context += filter(None, [spec.get("project")])
-        if not spec.get("exact_requirements"):
+        if not recipe.is_exact:
             from zlayer_native.replicas.preparing import compat
 
             self.family = self.key = compat.key_of(spec, recipe, context)
@@ -121,7 +121,9 @@ class Wanted:
 def is_wanted(spec: Mapping[str, Any]) -> bool:
     """Return whether a service needs an environment."""
     name = (spec.get("artifact") or {}).get("name", "")
-    return bool(spec.get("requirements")) or name.lower().endswith(".whl")
+    return bool(spec.get("requirements") or spec.get("python_version")) or name.lower().endswith(
+        ".whl"
+    )
 
 
 def find(cache: Cache, wanted: Wanted, fence: int) -> Packages | None:
@@ -131,7 +133,7 @@ def find(cache: Cache, wanted: Wanted, fence: int) -> Packages | None:
         return None
     notes = cache.notes(wanted.key)
     if "environment" not in notes:
-        return Packages(folder / "venv", None, [])
+        return Packages(folder / "venv", None, notes.get("warnings", []))
     cache.claim(fence, notes["environment"])
     if (environment := cache.find(notes["environment"])) is None:
         return None
@@ -160,9 +162,9 @@ async def install(
         cache.new_folder(key, 0o700) as target,
         cache.new_folder(wanted.key, 0o700) if has_layers else contextlib.nullcontext() as code,
     ):
-        kept = ("artifact", "requirements", "exact_requirements")
+        kept = ("artifact", "requirements", "extra_requirements", "exact_requirements")
         order = {
-            "spec": {name: wanted.spec.get(name) for name in kept},
+            "spec": {name: wanted.spec.get(name) for name in (*kept, "python_version")},
             "tree": wanted.tree,
             "target": target,
             "scratch": scratch,
@@ -187,7 +189,7 @@ async def install(
         finally:
             reminder.cancel()
         if code is None:
-            cache.publish(key, target, done["bytes"])
+            cache.publish(key, target, done["bytes"], {"warnings": done["warnings"]})
             return
         keys = {str(folder): known_key for known_key, folder in known.items()}
         if (used := keys.get(done["environment"]["folder"])) is None:

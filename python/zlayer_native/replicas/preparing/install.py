@@ -19,7 +19,8 @@ from zlayer_native.replicas.preparing import compat, trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.index_settings import without_credentials
 from zlayer_native.replicas.preparing.installation import Installation, Order
-from zlayer_native.replicas.preparing.projects import open_project
+from zlayer_native.replicas.preparing.interpreters import choose_python
+from zlayer_native.replicas.preparing.projects import open_pipfile, open_project
 from zlayer_native.replicas.preparing.recipe import PACKAGES, Recipe, file_hash, hash_of
 from zlayer_native.replicas.preparing.resolution import Unlocked
 from zlayer_native.replicas.preparing.uv_errors import MissingTool
@@ -65,7 +66,7 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
     """
     recipe = Recipe(order["spec"], None if order["tree"] is None else Path(order["tree"]))
     target = Path(order["target"])
-    if not order["spec"].get("exact_requirements"):
+    if not recipe.is_exact:
         compat.install(order, recipe, output)
         return {"bytes": trees.size_of(target), "warnings": []}
     parent = target if recipe.is_opaque() else Path(order.get("code") or order["scratch"])
@@ -77,6 +78,9 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
             output(f"warning: {failure}; trying again\n")
         elif failure is not installation.uv.shown:
             output(f"error: {failure}\n")
+        if installation.python_warning and failure.blame in ("version", "unsupported"):
+            # The substitute interpreter is the likely cause.
+            raise Failure(f"{installation.python_warning}. {failure}", failure.blame) from None
         raise
 
 
@@ -91,15 +95,18 @@ def _install(installation: Installation, known: list[Environment]) -> Installed:
         name: installation.for_uv(item) for name, item in recipe.texts.items()
     }
     installation.write({installation.source / name: text.encode() for name, text in texts.items()})
-    listed = [*map(installation.for_uv, recipe.listed)]
+    listed = [*map(installation.for_uv, (*recipe.listed, *recipe.extra))]
     installation.follow_pip(recipe.lines)
     for name in installation.translated.ignored:
         output(f"warning: uv has no equivalent of the worker's pip setting {name}; it is ignored\n")
     for name in sorted(recipe.variables() - installation.uv.variables.keys() - {"PROJECT_ROOT"}):
         output(f"warning: the requirements use ${{{name}}}, which is not set\n")
-    plain = Unlocked(installation, [recipe.file] if recipe.file else [], listed)
+    if recipe.pipfile is not None:
+        plain = open_pipfile(installation, recipe.pipfile)
+    else:
+        plain = Unlocked(installation, [recipe.file] if recipe.file else [], listed)
     if "code" not in order:
-        plain.install(installation.make_venv(order["python"]), None)
+        plain.install(installation.make_venv(choose_python(installation)), None)
         return {"bytes": trees.size_of(target), "warnings": installation.warnings}
     environment, has_packages = _install_layers(installation, plain, known)
     installation.write({installation.source / name: recipe.read(name) for name in texts})
@@ -121,7 +128,7 @@ def _install_layers(
     """Return the environment, and whether the artifact has packages of its own."""
     project = installation.recipe.project
     resolver, python, project_line = (
-        (plain, installation.order["python"], None)
+        (plain, choose_python(installation), None)
         if project is None
         else open_project(installation, project)
     )

@@ -32,7 +32,7 @@ _BOUNDARY = b'[project]\nname = "none"\nversion = "0"\n[tool.uv]\n'
 class Order(TypedDict):
     """The daemon's request for an installation."""
 
-    #: `artifact`, `requirements` and `exact_requirements` of the service.
+    #: The service's `artifact`, and its keys that describe the environment.
     spec: dict[str, Any]
     #: The unpacked artifact, which is only read.
     tree: str | None
@@ -72,6 +72,8 @@ class Installation:
         self._service_variables = order["variables"] | order["secrets"]
         #: Warnings for each replica's log.
         self.warnings: list[str] = []
+        #: The one among them that says that the node lacks the Python that a file asks for.
+        self.python_warning: str | None = None
         self._logins: dict[str, str] = {}
         self.uv = Uv(order["uv"], order["ids"], output, order["secrets"].values())
         self.uv.workdir = self.source

@@ -1,19 +1,22 @@
-"""Finds a project's interpreter and lock file. Runs in the helper process."""
+"""Has the tool of a project's lock file read that file. Runs in the helper process."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+import re
 from pathlib import Path
 
 from zlayer_native.model.workload.requirements_file import lines_of
-from zlayer_native.replicas.preparing import trees
-from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.preparing.failure import Blame, Failure
 from zlayer_native.replicas.preparing.installation import Installation
+from zlayer_native.replicas.preparing.interpreters import choose_python
 from zlayer_native.replicas.preparing.recipe import table_of
-from zlayer_native.replicas.preparing.resolution import Locked, Unlocked
+from zlayer_native.replicas.preparing.resolution import Exported, Locked, Unlocked
 
 _POETRY = ("--from=poetry>=2.1,<3", "--with=poetry-plugin-export>=1.9,<2")
+_PIPENV = "--from=pipenv>=2026.2"
+#: The index that `pipenv` writes into every new Pipfile. A worker's own index replaces it.
+_DEFAULT_INDEX = re.compile(r"-i https://pypi\.(?:python\.)?org/simple/?")
 #: Prints a Poetry version range, such as `^3.12`, in PEP 440 syntax.
 _RANGE = (
     "import sys; from poetry.core.constraints.version import parse_constraint as parse;"
@@ -34,7 +37,7 @@ def open_project(
     wants_poetry = Path(recipe.file or "").name == "poetry.lock"
     if recipe.has(root / "uv.lock") and not wants_poetry:
         editable = "-e ." if root == folder else f"-e ./{folder.relative_to(root)}"
-        return Locked(installation, root, folder), _find_python(installation, source), editable
+        return Locked(installation, root, folder), choose_python(installation), editable
     tool = table_of(declared, "tool")
     has_build = any(recipe.has(folder / name) for name in ("setup.py", "setup.cfg"))
     has_build |= "build-system" in declared or "scripts" in table_of(declared, "project")
@@ -51,7 +54,11 @@ def open_project(
             )
     installation.uv.workdir = source
     file = Path(recipe.file or "").name
-    return Unlocked(installation, [file], ()), _find_python(installation, source), project_line
+    return (
+        Unlocked(installation, [file], [*map(installation.for_uv, recipe.extra)]),
+        choose_python(installation),
+        project_line,
+    )
 
 
 def _open_poetry_project(installation: Installation, folder: Path) -> tuple[Unlocked, str]:
@@ -68,9 +75,7 @@ def _open_poetry_project(installation: Installation, folder: Path) -> tuple[Unlo
         message = "poetry.lock needs Poetry from the worker's index, or `poetry export` to a file"
         blame = "unsupported" if failure.blame == "version" else failure.blame
         raise Failure(f"{message}. {failure}", blame) from None
-    python = _find_python(
-        installation, installation.source / folder, [part.strip() for part in ranges.split("||")]
-    )
+    python = choose_python(installation, [part.strip() for part in ranges.split("||")])
     export = ("poetry", f"--project={installation.source / folder}", "export", "--with-credentials")
     variables = {**installation.uv.variables, "POETRY_VIRTUALENVS_CREATE": "false"}
     variables |= {"POETRY_KEYRING_ENABLED": "false"}
@@ -82,54 +87,42 @@ def _open_poetry_project(installation: Installation, folder: Path) -> tuple[Unlo
         raise Failure(f"poetry: {str(failure).removeprefix('uv: ')}", failure.blame) from None
     lines = lines_of(installation.for_uv(text))
     installation.follow_pip(lines)
-    return Unlocked(installation, [], lines, ["--no-deps"]), python
+    return Exported(installation, lines), python
 
 
-def _find_python(installation: Installation, project: Path, ranges: Sequence[str] = ("*",)) -> str:
-    """Return the worker's interpreter if the project accepts it, or another one on its `PATH`."""
-    find = ("python", "find", "--system")
-    worker_python = installation.uv.run(
-        *find, installation.order["python"], workdir=installation.scratch, blame="unsupported"
-    ).strip()
-    bin_folder = installation.scratch / "bin"
-    with trees.as_user(installation.order["ids"]):
-        bin_folder.mkdir()
-        (bin_folder / "python3").symlink_to(worker_python)
+def open_pipfile(installation: Installation, pipfile: Path) -> Unlocked:
+    """Have Pipenv read its files, and refuse a lock file that is out of date."""
+    tool = ["tool", "run", f"--python={installation.order['python']}", _PIPENV]
+    tool += (*installation.translated.index_arguments, "pipenv")
     variables = {
         **installation.uv.variables,
-        "UV_PYTHON_PREFERENCE": "only-system",
-        "PATH": str(bin_folder),
+        "PIPENV_PIPFILE": str(installation.source / pipfile),
+        "PIPENV_DONT_LOAD_ENV": "1",
     }
-    if not os.environ.get("UV_PYTHON"):
-        variables["PATH"] += f":{os.environ.get('PATH', os.defpath)}"
-        variables["UV_PYTHON_PREFERENCE"] = "system"
-    requests = [[] if spec == "*" else [spec] for spec in ranges]
-    # Without settings, uv respects only `requires-python`, and not `.python-version`.
-    fallback = [["--no-config"]] if requests == [[]] else []
-    for arguments in (*requests, *fallback):
-        # Shims such as pyenv's follow the `.python-version` in the project's folder, and fail there
-        # if they lack that version. Outside that folder, they let uv continue its search.
-        path = installation.uv.attempt(*find, *arguments, variables=variables, workdir=project)
-        outside = (*find, f"--project={project}", *arguments)
+
+    def pipenv(*arguments: str, if_failed: str, blame: Blame = "version") -> str:
         try:
-            path = path or installation.uv.run(
-                *outside, variables=variables, workdir=installation.scratch, silent=True
+            return installation.uv.run_cached(
+                *tool, *arguments, workdir=installation.scratch, variables=variables
             )
         except Failure as failure:
-            if "No interpreter found" not in str(failure):
-                raise
-            wanted = str(failure).partition(" for ")[2].partition(" in ")[0]
-            continue
-        python = Path(path.strip()).resolve()
-        if arguments == ["--no-config"]:
-            installation.warnings.append(
-                f".python-version asks for {wanted}; this node uses {python}"
-            )
-        return str(python)
-    version = installation.uv.run(
-        *find, "--show-version", worker_python, workdir=installation.scratch
-    ).strip()
-    message = (
-        f"the project needs {wanted}, and this node has {version}: put one on the worker's PATH"
+            cause = blame if failure.blame == "version" else failure.blame
+            raise Failure(f"{if_failed}. {str(failure).removeprefix('uv: ')}", cause) from None
+
+    missing = "a Pipfile needs Pipenv from the worker's index, or `pipenv requirements` in a file"
+    pipenv("--version", if_failed=missing, blame="unsupported")
+    lock = pipfile.with_name("Pipfile.lock")
+    if is_locked := installation.recipe.has(lock):
+        pipenv("verify", if_failed=f"{lock} is out of date or invalid: run `pipenv lock`")
+    option = "--hash" if is_locked else "--no-lock"
+    text = pipenv("requirements", option, if_failed=f"Pipenv can't read {pipfile}")
+    lines = [
+        line for line in lines_of(installation.for_uv(text)) if not _DEFAULT_INDEX.fullmatch(line)
+    ]
+    installation.follow_pip(lines)
+    installation.uv.workdir = installation.source / pipfile.parent
+    if is_locked:
+        return Exported(installation, lines)
+    return Unlocked(
+        installation, [], [*lines, *map(installation.for_uv, installation.recipe.extra)]
     )
-    raise Failure(message, "unsupported")

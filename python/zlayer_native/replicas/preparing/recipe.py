@@ -13,12 +13,14 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
+from zlayer_native.model.workload.python_files import PythonWish, python_wish
 from zlayer_native.model.workload.requirements_file import FILE_BYTES_MAX, lines_of, text_of
 from zlayer_native.replicas.preparing.failure import Failure
 
 PACKAGES = (".whl", ".tar.gz", ".zip")
 #: Names of files that stand for the project in their folder.
 _PROJECTS = ("pyproject.toml", "setup.py", "setup.cfg", "uv.lock", "poetry.lock")
+_PIPENV = ("Pipfile", "Pipfile.lock")
 _DECLARED = ("name", "requires-python", "dependencies", "optional-dependencies")
 _INCLUDE = re.compile(r"(?:-r|-c|--requirement|--constraint)[\s=]*(\"[^\"]*|'[^']*|\S+)")
 #: A path as a requirement, after `name @`, or as the value of an option.
@@ -46,8 +48,12 @@ class Recipe:
     Attributes:
         file: the requirements file, or one of the project's files.
         project: the project's folder in the artifact, if `file` belongs to a project.
+        pipfile: the path of the `Pipfile`, if `file` is that file or its lock file.
         listed: the requirements that are listed directly, rather than in a file.
-        lines: `listed`, plus the lines of all requirements files.
+        extra: the requirements that are installed beside the others.
+        python_version: the version that the service demands.
+        is_exact: false for a spec that is installed as at feature level 4.
+        lines: `listed` and `extra`, plus the lines of all requirements files.
         texts: the contents of those files, by path.
         hashes: the hashes of those files, and of the packages that they name.
         has_code: folders of the artifact may be installed, so only uv can tell their dependencies.
@@ -61,7 +67,11 @@ class Recipe:
         self._tree = tree
         self.file: str | None = wanted.get("file")
         self.project: Path | None = None
+        self.pipfile: Path | None = None
         self.listed: list[str] = [*wanted.get("list", ())]
+        self.extra: list[str] = [*(spec.get("extra_requirements") or ())]
+        self.python_version: str | None = spec.get("python_version")
+        self.is_exact = bool(spec.get("exact_requirements") or self.extra or self.python_version)
         self.lines: list[str] = []
         self.texts: dict[str, str] = {}
         self.hashes: dict[str, str] = {}
@@ -71,9 +81,11 @@ class Recipe:
         if self.file is not None and Path(self.file).name in _PROJECTS:
             self.read(self.file)
             self.project = Path(self.file).parent
+        elif self.file is not None and Path(self.file).name in _PIPENV:
+            self._add_pipfile(Path(self.file).with_name("Pipfile"))
         elif self.file is not None:
             self._add_requirements(self.file)
-        for line in self.listed:
+        for line in (*self.listed, *self.extra):
             self._add_line(line, Path())
 
     def has(self, name: str | Path) -> bool:
@@ -94,6 +106,23 @@ class Recipe:
             if self.has(name):
                 return tomllib.loads(self.read(name).decode("utf-8-sig"))
         return {}
+
+    def folders(self) -> list[Path]:
+        """Return the folder of `file`, and those above it in the artifact."""
+        return [*Path(self.file or "-").parents]
+
+    def wished_python(self) -> PythonWish | None:
+        """Return the Python version that the artifact's files ask for, if any."""
+        return python_wish(self.folders(), lambda path: self.read(path) if self.has(path) else b"")
+
+    def required_python(self) -> list[str]:
+        """Return the values of `requires-python` in the nearest `pyproject.toml` and `uv.lock`."""
+        folders = self.folders()
+        folder = next((item for item in folders if self.has(item / "pyproject.toml")), folders[0])
+        tables = [table_of(self.toml(folder / "pyproject.toml"), "project")]
+        tables += [self.toml(folder / "uv.lock")] if self.project is not None else []
+        ranges = (table.get("requires-python") for table in tables)
+        return [*dict.fromkeys(item for item in ranges if isinstance(item, str) and item.strip())]
 
     def uv_settings(self) -> list[dict[str, Any]]:
         """Return uv's settings in the project's folder and above it, or in the artifact's root."""
@@ -125,7 +154,19 @@ class Recipe:
             parts += [table_of(declared, "project").get(key) for key in _DECLARED]
             parts += [table_of(declared, "tool", "poetry", "dependencies")]
             parts += map(self.read, filter(self.has, (folder / "setup.cfg", folder / "setup.py")))
-        return parts
+        newer: list[object] = [self.extra, self.python_version]
+        if self.project is None:  # A project's interpreter is chosen again for each artifact.
+            newer += [self.wished_python(), self.required_python()]
+        # Without any of these, an environment keeps the key that 0.5.0 gave it.
+        return parts + newer if any(newer) else parts
+
+    def _add_pipfile(self, pipfile: Path) -> None:
+        self.pipfile, self.is_exact = pipfile, True
+        text = self.read(pipfile).decode(errors="replace")
+        self.lines += re.findall(r"\$\{\w+\}", text)  # Such as the password of an index.
+        self.has_code = bool(re.search(r"\b(?:path|file) *=", text))
+        for path in (pipfile, pipfile.with_name("Pipfile.lock")):
+            self._add_path(path)
 
     def _add_requirements(self, name: str) -> None:
         if (name := os.path.normpath(name)) not in self.texts:

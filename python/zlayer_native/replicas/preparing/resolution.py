@@ -99,6 +99,19 @@ class Unlocked:
             raise failure from None
 
 
+class Exported(Unlocked):
+    """The complete list of packages that a tool has exported from its lock file."""
+
+    def __init__(self, installation: Installation, lines: Sequence[str]) -> None:
+        super().__init__(installation, [], lines, ["--no-deps"])
+
+    def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
+        """Install the packages, and then the extra ones; return the skipped folders."""
+        folders = super().install(venv, pins)
+        _install_extra(self._installation, venv)
+        return folders
+
+
 class Locked:
     """A project with `uv.lock`, installed as by `uv sync --locked --no-dev`.
 
@@ -136,6 +149,7 @@ class Locked:
             *(f"--no-install-package={name}" for name in local_packages),
             variables={**self._uv.variables, "UV_PROJECT_ENVIRONMENT": str(venv)},
         )
+        _install_extra(self._installation, venv)
         paths = [line for line in lines if line.startswith(("-e ", ".", "/", "file:"))]
         return [item for item in paths if not re.split(r" ;| +--hash", item)[0].endswith(PACKAGES)]
 
@@ -205,3 +219,10 @@ class Locked:
             installation.output(
                 f"The worker's index can't supply these files; trying those of {self._name}\n"
             )
+
+
+def _install_extra(installation: Installation, venv: Path) -> None:
+    """Add `extra_requirements` to an environment from a lock file, whose versions all stay."""
+    if extra := [*map(installation.for_uv, installation.recipe.extra)]:
+        frozen = installation.uv.run("pip", "freeze", f"--python={venv}/bin/python", silent=True)
+        Unlocked(installation, [], extra).install(venv, frozen.splitlines())

@@ -15,7 +15,7 @@ from urllib.parse import quote
 from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Blame, Failure
-from zlayer_native.replicas.preparing.uv_errors import failure_of
+from zlayer_native.replicas.preparing.uv_errors import failure_of, is_error
 
 _LINE_CHARACTERS_MAX = 8192
 _LINES_KEPT = 200
@@ -86,6 +86,8 @@ class Uv:
             workdir: overrides `self.workdir`.
         """
         lines: deque[str] = deque(maxlen=_LINES_KEPT)
+        # A compiler's long output may push out the line that names the package.
+        headline = ""
         # Standard input and output are kept in memory, since either may contain a password.
         with _open_memory_file() as stdin, _open_memory_file() as stdout:
             stdin.writelines(f"{line}\n" for line in given)
@@ -110,12 +112,13 @@ class Uv:
                 while child.stderr and (line := child.stderr.readline(_LINE_CHARACTERS_MAX)):
                     if not _MISLEADING_WARNING.search(line):
                         lines.append(self._redact(line))
+                        headline = headline or (lines[-1] if is_error(line) else "")
                         if not silent:
                             self._output(lines[-1])
             if child.returncode < 0:
                 raise Failure(f"uv was killed by signal {-child.returncode}", "node")
             if child.returncode:
-                failure = failure_of([*lines], blame)
+                failure = failure_of([*lines] if headline in lines else [headline, *lines], blame)
                 self.shown = None if silent else failure
                 raise failure
             stdout.seek(0)

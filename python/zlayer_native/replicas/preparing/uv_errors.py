@@ -52,9 +52,14 @@ class MissingTool(Failure):
     """The node lacks git or a compiler."""
 
 
+def is_error(line: str) -> bool:
+    """Whether a line of uv's output begins an error."""
+    return bool(_ERROR.match(line))
+
+
 def failure_of(lines: list[str], blame: Blame) -> Failure:
     """Return a failure with uv's message. `blame` applies unless that indicates another cause."""
-    begin = next((index for index, line in enumerate(lines) if _ERROR.match(line)), 0)
+    begin = next((index for index, line in enumerate(lines) if is_error(line)), 0)
     plain = [" ".join(_DRAWING.sub("", line).split()) for line in lines[begin:]]
     message = " ".join(filter(None, plain))
     kind = Failure

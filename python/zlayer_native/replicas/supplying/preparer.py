@@ -310,4 +310,5 @@ class Preparer:
 
 
 def _has_program(replica: NewReplica) -> bool:
-    return any(replica["spec"].get(key) for key in ("artifact", "requirements", "build"))
+    keys = ("artifact", "requirements", "python_version", "build")
+    return any(replica["spec"].get(key) for key in keys)

@@ -115,6 +115,8 @@ impl Spec {
             init,
             artifact,
             requirements,
+            extra_requirements,
+            python_version,
             exact_requirements,
             needs,
             note,
@@ -183,14 +185,23 @@ impl Spec {
                 Some(Requirements::File(_) | Requirements::List(_)) => 4,
             },
             if *exact_requirements { 5 } else { FIRST },
+            if extra_requirements.is_empty() && python_version.is_none() { FIRST } else { 9 },
         ])
     }
 }
 
 fn health_level(health: &Health) -> FeatureLevel {
-    let Health { probe, every_ms: _, timeout_ms: _, start_within_ms: _, failures: _, headers } =
-        health;
+    let Health {
+        probe,
+        every_ms: _,
+        timeout_ms: _,
+        start_within_ms: _,
+        failures: _,
+        headers,
+        allow_4xx,
+    } = health;
     match probe {
+        _ if *allow_4xx => 9,
         _ if !headers.is_empty() => 5,
         Probe::Http { port: _, path: _ } | Probe::Tcp { port: _ } | Probe::Exec(_) => FIRST,
         Probe::Endpoint { scheme, port: _, path: _, address: _ } => match scheme {

@@ -187,6 +187,7 @@ mod tests {
             start_within_ms: 1_000,
             failures: 1,
             headers: [].into(),
+            allow_4xx: false,
         });
         assert_eq!(spec.demand().feature_level, ADDRESS_FROM);
     }

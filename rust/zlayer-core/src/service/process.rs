@@ -53,6 +53,9 @@ pub struct Health {
     /// Headers of an HTTP probe.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     pub headers: SortedMap<String, String>,
+    /// Whether an HTTP probe also accepts a status of 400 to 499.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_4xx: bool,
 }
 
 fn every_ms() -> u64 {
@@ -215,6 +218,9 @@ impl Health {
     /// Check the probe. `ports` are the names of the ports that a replica has.
     pub(super) fn check(&self, ports: &[&str]) -> Result<(), ServiceError> {
         self.check_headers()?;
+        if self.allow_4xx && !self.is_http() {
+            return invalid("health.allow_4xx", "only with an http or https probe");
+        }
         if self.every_ms < 10 || self.timeout_ms == 0 || self.failures == 0 {
             return invalid("health", "every at least 10 ms, timeout and failures at least 1");
         }

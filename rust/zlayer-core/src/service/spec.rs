@@ -103,6 +103,13 @@ pub struct Spec {
     /// Python packages that the worker installs for the program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requirements: Option<Requirements>,
+    /// Packages that the worker installs beside `requirements`, whose pinned versions are kept.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_requirements: Vec<String>,
+    /// The Python version that the environment must have, such as `3.12` or `>=3.12,<3.14`. If it
+    /// is absent, the artifact's files choose the version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub python_version: Option<String>,
     /// Whether packages are installed as uv or pip would, including the project itself. The leader
     /// sets this field once all nodes are new enough; without it, packages are installed as at
     /// feature level 4.
@@ -235,6 +242,8 @@ impl Spec {
             init: true,
             artifact: None,
             requirements: None,
+            extra_requirements: Vec::new(),
+            python_version: None,
             exact_requirements: false,
             needs: Vec::new(),
             note: None,
@@ -401,13 +410,17 @@ impl Spec {
         if self.image.is_some() && self.image != former.image {
             return true;
         }
-        (self.artifact.is_some() || self.requirements.is_some())
-            && (&self.artifact, &self.requirements, self.exact_requirements, &self.user)
-                != (&former.artifact, &former.requirements, former.exact_requirements, &former.user)
+        (self.artifact.is_some() || self.installs_packages())
+            && (self.artifact != former.artifact
+                || self.requirements != former.requirements
+                || self.extra_requirements != former.extra_requirements
+                || self.python_version != former.python_version
+                || self.exact_requirements != former.exact_requirements
+                || self.user != former.user)
     }
 
-    /// Whether a worker installs Python packages for the spec: requirements, or an artifact that is
-    /// a wheel.
+    /// Whether a worker makes a Python environment for the spec: it has requirements, a Python
+    /// version, or an artifact that is a wheel.
     pub fn installs_packages(&self) -> bool {
         let is_wheel = |artifact: &Artifact| {
             artifact
@@ -415,7 +428,9 @@ impl Spec {
                 .rsplit_once('.')
                 .is_some_and(|(_, extension)| extension.eq_ignore_ascii_case("whl"))
         };
-        self.requirements.is_some() || self.artifact.as_ref().is_some_and(is_wheel)
+        self.requirements.is_some()
+            || self.python_version.is_some()
+            || self.artifact.as_ref().is_some_and(is_wheel)
     }
 
     /// Return each place where a secret is named.

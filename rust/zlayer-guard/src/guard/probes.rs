@@ -233,12 +233,13 @@ impl Guard {
     /// Continues a probe whose socket is ready.
     pub(super) fn continue_probe(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
+        let allow_4xx = entry.replica.spec.health.as_ref().is_some_and(|health| health.allow_4xx);
         let Some(ProbeRun::Socket { fd, token, target, request, sent, answer }) = &mut entry.probe
         else {
             return;
         };
         let result = if *sent {
-            read_status(fd, answer)
+            read_status(fd, answer, allow_4xx)
         } else {
             match rustix::net::sockopt::socket_error(&*fd) {
                 Ok(Ok(())) => request.as_ref().map_or(Some(Ok(())), |request| {
@@ -294,19 +295,23 @@ fn read_text(pipe: &OwnedFd) -> Option<String> {
 }
 
 /// Reads the status line; `None` while it is incomplete.
-fn read_status(fd: &OwnedFd, response: &mut Vec<u8>) -> Option<Result<(), String>> {
+fn read_status(
+    fd: &OwnedFd,
+    response: &mut Vec<u8>,
+    allow_4xx: bool,
+) -> Option<Result<(), String>> {
     let mut buffer = [0; 512];
     match rustix::io::read(fd, &mut buffer) {
-        Ok(0) => return Some(verdict(response)),
+        Ok(0) => return Some(verdict(response, allow_4xx)),
         Ok(length) => response.extend(&buffer[..length]),
         Err(Errno::AGAIN | Errno::INTR) => return None,
         Err(error) => return Some(Err(std::io::Error::from(error).to_string())),
     }
-    (response.contains(&b'\n') || response.len() > 256).then(|| verdict(response))
+    (response.contains(&b'\n') || response.len() > 256).then(|| verdict(response, allow_4xx))
 }
 
-/// Evaluates an HTTP status line: 200 to 399 is healthy.
-fn verdict(response: &[u8]) -> Result<(), String> {
+/// Evaluates an HTTP status line: 200 to 399 is healthy, and with `allow_4xx` up to 499.
+fn verdict(response: &[u8], allow_4xx: bool) -> Result<(), String> {
     let line = response.split(|&byte| byte == b'\r' || byte == b'\n').next().unwrap_or_default();
     let text = String::from_utf8_lossy(&line[..line.len().min(80)]).into_owned();
     let code = text
@@ -315,6 +320,7 @@ fn verdict(response: &[u8]) -> Result<(), String> {
         .and_then(|code| code.parse::<u16>().ok());
     match code {
         Some(200..=399) => Ok(()),
+        Some(400..=499) if allow_4xx => Ok(()),
         Some(_) => Err(format!("the health check got {text:?}")),
         None => Err(format!("the health check got {text:?}, which is not HTTP")),
     }
@@ -326,8 +332,8 @@ mod tests {
 
     #[test]
     fn only_a_good_status_is_healthy() {
-        assert!(verdict(b"HTTP/1.1 204 No Content\r\n").is_ok());
-        assert!(verdict(b"HTTP/1.0 302 Found\r\n").is_ok());
+        assert!(verdict(b"HTTP/1.1 204 No Content\r\n", false).is_ok());
+        assert!(verdict(b"HTTP/1.0 302 Found\r\n", false).is_ok());
         for bad in [
             &b"HTTP/1.1 500 Oh\r\n"[..],
             b"HTTP/1.1 99",
@@ -336,7 +342,16 @@ mod tests {
             b"HTTP/1.",
             &[255; 300],
         ] {
-            assert!(verdict(bad).is_err());
+            assert!(verdict(bad, false).is_err());
+            assert!(verdict(bad, true).is_err());
+        }
+    }
+
+    #[test]
+    fn a_client_error_is_healthy_only_if_it_is_allowed() {
+        for response in [&b"HTTP/1.1 400 Bad Request\r\n"[..], b"HTTP/1.1 499\r\n"] {
+            assert!(verdict(response, true).is_ok());
+            assert!(verdict(response, false).is_err());
         }
     }
 }

@@ -43,6 +43,9 @@ pub(crate) struct HealthSpec {
     /// Headers of an HTTP request; they replace the default ones of the same name.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     pub(crate) headers: SortedMap<String, String>,
+    /// A status of 400 to 499 is healthy too. The `client` of an HTTPS probe decides that itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) allow_4xx: bool,
 }
 
 const fn default_every_ms() -> u64 {

@@ -139,8 +139,8 @@ pub(crate) struct Spec {
 /// probes, and HTTPS probes; 3 brought `container`, and `wait_for_reader`, `interactive` and
 /// `tmp_prefix` of `tasks`; 4 brought `listening`, and `init` and `hosts` of `container`; 5 brought
 /// `address`, `anchors`, `env_bytes`, `start_timeout_ms`, `pids` of `limits`, and `network` of
-/// `container`.
-pub(crate) const SPEC_VERSION: u32 = 5;
+/// `container`; 6 brought `allow_4xx` of `health`.
+pub(crate) const SPEC_VERSION: u32 = 6;
 
 const MAX_NAME: usize = 128;
 const MAX_STRINGS: usize = 65_536;

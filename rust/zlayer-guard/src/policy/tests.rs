@@ -230,6 +230,7 @@ fn a_lease_only_moves_forward() {
 fn health() -> HealthSpec {
     HealthSpec {
         headers: [].into(),
+        allow_4xx: false,
         probe: Probe::Tcp { port: 80, address: None },
         every_ms: 1000,
         timeout_ms: 300,

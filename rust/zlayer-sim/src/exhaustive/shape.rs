@@ -173,6 +173,7 @@ impl Shape {
             start_within_ms: START_WITHIN_MS,
             failures: 1,
             headers: [].into(),
+            allow_4xx: false,
         });
         spec.update.healthy_for_ms = HEALTHY_FOR_MS;
         spec.update.healthy_within_ms = HEALTHY_WITHIN_MS;

@@ -133,6 +133,7 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later |= {"build": ["make"], "volumes": {"data": {}}}
     later |= {"ports": {"http": "auto"}, "route": {"host": "shop.example.com"}}
     later |= {"certificates": {"a": "a"}}
+    later |= {"extra_requirements": ["gunicorn"], "python_version": "3.12"}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
     placed = {"sandbox": True, "network": "shop", "files": {"a": {"text": "", "at": "/etc/a"}}}
     for contained in ({"image": "docker.io/library/nginx:1", "init": False}, placed):

@@ -11,6 +11,7 @@ use crate::service::artifact::{Artifact, is_sha256};
 use crate::service::error::{ServiceError, invalid};
 use crate::service::files;
 use crate::service::process::{Limit, Logs, check_signal, is_command};
+use crate::service::requirements;
 use crate::service::volumes;
 use crate::workload::needs::{JOB_NEEDS_MAX, NEEDS_MAX, variable_name};
 
@@ -164,6 +165,8 @@ impl Spec {
             ("sandbox", self.sandbox),
             ("artifact", self.artifact.is_some()),
             ("requirements", self.requirements.is_some()),
+            ("extra_requirements", !self.extra_requirements.is_empty()),
+            ("python_version", self.python_version.is_some()),
             ("env_from_secret", !self.env_from_secret.is_empty()),
             ("files", !self.files.is_empty()),
             ("volumes", !self.volumes.is_empty()),
@@ -206,6 +209,8 @@ impl Spec {
         if let Some(requirements) = &self.requirements {
             requirements.check(self.artifact.is_some())?;
         }
+        requirements::check_extra(&self.extra_requirements, self.requirements.is_some())?;
+        self.python_version.as_deref().map_or(Ok(()), requirements::check_python_version)?;
         files::check(&self.env, &self.env_from_secret, &self.files)?;
         self.check_build()?;
         volumes::check(&self.volumes, self.is_job())?;
