@@ -68,7 +68,8 @@ Settings = Annotated[
     typer.Option("--set", metavar="KEY=VALUE", help="Set any configuration key; repeatable."),
 ]
 FileArguments = Annotated[
-    list[str] | None, typer.Argument(metavar="[FILE]...", help="The same as --file.")
+    list[str] | None,
+    typer.Argument(metavar="[FILE]...", help="The same as --file; by default zlayer.yaml."),
 ]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
@@ -80,15 +81,17 @@ new_app = App
 def files(arguments: list[str] | None, flagged: list[str] | None) -> list[str]:
     """Return the files that were given with `--file`, followed by those given as arguments.
 
+    Without any, return `zlayer.yaml`.
+
     Raises:
-        typer.BadParameter: there are none.
+        typer.BadParameter: there are none, and the current folder has no `zlayer.yaml`.
     """
-    if not (arguments or flagged):
+    if arguments or flagged:
+        return [*(flagged or ()), *(arguments or ())]
+    if not Path("zlayer.yaml").exists():
         advice = "name a file or a folder; `zlayerd new` writes zlayer.yaml for your project"
-        if Path("zlayer.yaml").exists():
-            advice = "name a file or a folder, such as zlayer.yaml"
         raise typer.BadParameter(f"missing; {advice}", param_hint="FILE")
-    return [*(flagged or ()), *(arguments or ())]
+    return ["zlayer.yaml"]
 
 
 def labels(values: Sequence[str] | None, option: str) -> dict[str, str]:

@@ -98,7 +98,7 @@ Examples:
   {PROGRAM} dev
   {PROGRAM} run -n 3 -- hostname
   {PROGRAM} new
-  {PROGRAM} apply zlayer.yaml --wait"""
+  {PROGRAM} apply --wait"""
 
 #: The verbs that an installation for macOS or Windows refuses.
 LINUX_VERBS = frozenset(

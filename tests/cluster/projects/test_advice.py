@@ -68,6 +68,7 @@ VALUES = {
     "job apply -f FILE": ["job apply -f job.yaml"],
     "-f FILE": ["-f app/service.yaml"],
     "--from-folder {folder}": ["--from-folder passwords"],
+    "--from-env {file}": ["--from-env .env"],
     "put {secret} FILE": ["put key"],  # `follow` names the file.
     "{FILE_NAME}": ["app/service.yaml"],
     "FOLDER": ["app"],
@@ -99,6 +100,8 @@ NAMED = {
 READING = ("ls", "peers", "show", "status")
 FILES = {
     "passwords/new-key": "first",
+    ".env": "KEY=first",
+    "zlayer.yaml": "name: first\nreplicas: 0\nexec: ['true']",
     "job.yaml": "name: new-job\nkind: job\nexec: ['true']",
     "app/service.yaml": "name: new\nreplicas: 0\nvars: {size: 0}\nexec: [echo, '${var.size}']",
 }
@@ -248,7 +251,8 @@ def test_every_suggested_command_works_and_changes_no_other_project(site, tmp_pa
         answers = {"rm": ["--yes"], "import": ["--yes"], "put": ["job.yaml"]}.get(
             "".join(words[1:2]), []
         )
-        code, said = person.cli(*words, *answers * ("--from-folder" not in words), **env)
+        has_source = not {"--from-folder", "--from-env"}.isdisjoint(words)
+        code, said = person.cli(*words, *answers * (not has_source), **env)
         faults.extend([f"zlayerd {shlex.join(words)}: {said}"] * (code != 0))
 
     def is_safe(words: list[str]) -> bool:
@@ -339,3 +343,12 @@ def test_options_are_inserted_before_a_tasks_command_and_only_where_accepted():
     assert done == message.replace("run --", "run --project lab --ca 'a b' --")
     copy = "`zlayerd cp 'train.0:a -- b' ."
     assert suggestion.with_project(f"{copy}`", "lab") == f"{copy} --project lab`"
+
+
+def test_a_command_for_an_admin_does_not_get_the_callers_credentials():
+    options = {"--addr": "http://a", "--token-file": "member.token", "--context": "mine"}
+    message = "have an admin raise it with `zlayerd project update lab`, or see `zlayerd queue`"
+    assert re.findall("`(.*?)`", suggestion.with_connection(message, options)) == [
+        "zlayerd project update lab --addr http://a",
+        "zlayerd queue --addr http://a --token-file member.token --context mine",
+    ]

@@ -55,6 +55,22 @@ def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine
     return [folder / name for name in names]
 
 
+def read_env_file(path: Path) -> dict[str, str]:
+    """Return the variables of one file.
+
+    Raises:
+        ValueError: the file can't be read or understood. The message has none of its values.
+    """
+    variables: dict[str, str] = {}
+    _read(path, variables, {})
+    return variables
+
+
+def secret_name(prefix: str, variable: str) -> str:
+    """Return the name of the secret that holds a variable, such as `shop.SECRET_KEY`."""
+    return f"{prefix}.{variable.strip('_')}".removeprefix(".")
+
+
 def _read(path: Path, variables: dict[str, str], lines: dict[str, EnvLine]) -> None:
     # Not `dotenv_values`: it skips bad lines, and fills in the caller's own variables.
     from dotenv.parser import parse_stream

@@ -19,6 +19,10 @@ _IN_PROJECT = (
     r"|port-forward|queue|run|secret|service|top|usage|volume)"
     r"(?: |$)"
 )
+#: The text before a command that is meant for someone else.
+_FOR_AN_ADMIN = re.compile(r"\ban admin\b[^`\n;]*`\Z")
+#: The options that say who the caller is, as opposed to where the cluster is.
+_PERSONAL_OPTIONS = ("--context", "--token-file")
 _NAMES_PROJECT = r" (?:--project|--all-projects|--all|-A)(?: |$)"
 
 
@@ -43,13 +47,18 @@ def without_project(message: str, project: str) -> str:
 
 
 def with_connection(message: str, options: Mapping[str, str]) -> str:
-    """Add missing options such as `--context` to the suggested commands that contact a server."""
+    """Add missing options such as `--context` to the suggested commands that contact a server.
+
+    A command that an admin is asked to run does not get the caller's credentials.
+    """
 
     def complete(match: re.Match[str]) -> str:
         if re.match(_LOCAL, match[0]):
             return match[0]
-        words = match[0].split()
-        missing = ((flag, value) for flag, value in options.items() if flag not in words)
+        skipped = match[0].split()
+        if _FOR_AN_ADMIN.search(message, 0, match.start()):
+            skipped += _PERSONAL_OPTIONS
+        missing = ((flag, value) for flag, value in options.items() if flag not in skipped)
         return match[0] + "".join(f" {flag} {shlex.quote(value)}" for flag, value in missing)
 
     return re.sub(_COMMAND, complete, message)

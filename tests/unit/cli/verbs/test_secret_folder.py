@@ -1,4 +1,4 @@
-"""`secret put --from-folder` reads files as people save them."""
+"""`secret put --from-folder` and `--from-env` read files as people save them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from zlayer_native.cli.verbs.access.secret_folder import read_folder
+from zlayer_native.cli.verbs.access.secret_folder import read_folder, read_variables
 from zlayer_native.client.admin.secrets import check_amount
 from zlayer_native.errors import ConfigError, InvalidRequest
 
@@ -57,3 +57,28 @@ def test_the_number_and_size_of_secrets_are_limited(tmp_path: Path) -> None:
         read_folder(tmp_path)
     with pytest.raises(InvalidRequest, match="262,144 bytes"):
         check_amount({str(number): bytes(60_000) for number in range(5)})
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_each_variable_of_an_env_file_is_a_secret(tmp_path: Path, encoding: str) -> None:
+    text = "# keys\r\nexport KEY='a $b #c'\r\nEMPTY=\r\nPEM=\"one\ntwo\"\r\n"
+    (tmp_path / ".env").write_bytes(text.encode(encoding))
+    values, (note,) = read_variables(tmp_path / ".env", "shop")
+    assert values == {"shop.KEY": b"a $b #c", "shop.PEM": b"one\ntwo"}
+    assert note.endswith(": EMPTY")
+
+
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        ("A=1\nB='hunter2\n", r"\.env:2 is not NAME=VALUE"),
+        ("A=hunter2\n_A=hunter2\n", "two variables would be the secret A"),
+        ("A/B=hunter2\n", "A/B is not a valid name"),
+        ("# nothing\n", "has no secrets"),
+    ],
+)
+def test_a_bad_env_file_is_refused_without_its_values(tmp_path: Path, text: str, why: str) -> None:
+    (tmp_path / ".env").write_text(text)
+    with pytest.raises(ConfigError, match=why) as raised:
+        read_variables(tmp_path / ".env", "")
+    assert "hunter2" not in str(raised.value)

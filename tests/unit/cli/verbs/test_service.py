@@ -396,6 +396,16 @@ def test_rm_requires_yes_without_a_terminal(zlayerd: Zlayerd, services: FakeServ
     assert list(services.views) == ["web"]
 
 
+def test_rm_of_several_removes_all_or_none(zlayerd: Zlayerd, services: FakeServices) -> None:
+    services.views["api"] = {**services.views["web"], "name": "api"}
+    services.specs["api"] = services.specs["web"]
+    zlayerd("service", "rm", "web", "typo", "--yes", code=4)
+    assert list(services.views) == ["web", "api"]
+    removed = json.loads(zlayerd("service", "rm", "web", "api", "web", "--yes", "-o", "json").out)
+    assert [item["name"] for item in removed["items"]] == ["web", "api"]
+    assert not services.views
+
+
 @pytest.mark.parametrize(("keys", "code", "left"), [("y\n", 0, []), ("\n", 1, ["web"])])
 def test_rm_asks_a_person(
     settings: dict[str, str], services: FakeServices, keys: str, code: int, left: list[str]

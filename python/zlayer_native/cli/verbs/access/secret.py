@@ -71,6 +71,18 @@ def put(
             " 64 files, and 256 KiB in all.",
         ),
     ] = None,
+    env_file: Annotated[
+        Path | None,
+        typer.Option(
+            "--from-env",
+            metavar="FILE",
+            help="Change several secrets in one step: each NAME=VALUE of a .env file is the secret"
+            " NAME. At most 64 variables, and 32 KiB in all.",
+        ),
+    ] = None,
+    prefix: Annotated[
+        str, typer.Option(metavar="TEXT", help="With --from-env: name the secrets TEXT.NAME.")
+    ] = "",
     wait: Wait = False,
 ) -> None:
     """Create or change a secret. On a terminal, it prompts for the value without echoing it.
@@ -84,12 +96,19 @@ def put(
         zlayerd secret put db
         zlayerd secret put api-key tls.key
         zlayerd secret put --from-folder renewed --wait
+        zlayerd secret put --from-env .env --prefix shop
     """
     from zlayer_native.cli.verbs.access import secret_folder
 
-    if (name is None) == (folder is None):
-        raise typer.BadParameter("expected either the name of a secret, or --from-folder")
-    if folder is not None:
+    if sum(source is not None for source in (name, folder, env_file)) != 1:
+        raise typer.BadParameter(
+            "expected either the name of a secret, or --from-folder, or --from-env"
+        )
+    if prefix and env_file is None:
+        raise typer.BadParameter("--prefix needs --from-env")
+    if env_file is not None:
+        values, notes = secret_folder.read_variables(env_file, prefix)
+    elif folder is not None:
         values, notes = secret_folder.read_folder(folder)
     elif name is not None:
         if file == "-" and _is_terminal():

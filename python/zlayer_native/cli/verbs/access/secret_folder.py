@@ -1,4 +1,4 @@
-"""Reads the secrets of `zlayerd secret put --from-folder`."""
+"""Reads the secrets of `zlayerd secret put --from-folder` and `--from-env`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from pathlib import Path
 
 from zlayer_native.client.admin.secrets import AT_ONCE_MAX
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.documents.env_files import read_env_file, secret_name
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 from zlayer_native.model.scalars import labels
 from zlayer_native.system.files.limited_input import read_limited
@@ -46,6 +47,31 @@ def read_folder(folder: Path) -> tuple[dict[str, bytes], list[str]]:
         reason = f"{folder} has no secrets: expected a file for each, with the secret's name"
         raise ConfigError("; ".join([reason, *notes]))
     return values, notes
+
+
+def read_variables(file: Path, prefix: str) -> tuple[dict[str, bytes], list[str]]:
+    """Return the value of each variable in a `.env` file by its secret's name, and notes.
+
+    Raises:
+        ConfigError: a line can't be a secret, or there are none. No message shows a value.
+    """
+    try:
+        variables = read_env_file(file)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    values = dict[str, bytes]()
+    for variable in filter(variables.get, variables):
+        name = secret_name(prefix, variable)
+        if not labels.is_name(name):
+            expected = f"a secret's name is {labels.NAME_EXPECTED}"
+            raise ConfigError(f"{file}: {name} is not a valid name, since {expected}")
+        if name in values:
+            raise ConfigError(f"{file}: two variables would be the secret {name}: rename one")
+        values[name] = variables[variable].encode()
+    if not values:
+        raise ConfigError(f"{file} has no secrets: expected lines such as NAME=VALUE")
+    empty = [variable for variable, value in variables.items() if not value]
+    return values, [f"left out, since a secret can't be empty: {', '.join(empty)}"] if empty else []
 
 
 def warnings(name: str, value: bytes) -> list[str]:

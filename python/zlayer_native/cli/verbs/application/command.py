@@ -90,10 +90,10 @@ def command(
     the previous release, with or without --wait. Jobs are not run again, and volumes are unchanged.
 
     With --wait, the exit code is 0 when all is done, 3 if a run or an update failed, and 1 on
-    timeout.
+    timeout. The output ends with the URL of each web service.
 
     Examples:
-        zlayerd apply zlayer.yaml --wait
+        zlayerd apply --wait
         zlayerd apply -f shop/ --wait -m "Fix the cart"
         zlayerd apply -f shop/ --app shop --prune --wait
         zlayerd apply -f shop/ --var-file staging.yaml --dry-run

@@ -14,6 +14,7 @@ import typer
 from zlayer_native.cli import output
 from zlayer_native.cli.following import backend_of, complete, each
 from zlayer_native.cli.output.failures import FailureReport, note_reasons
+from zlayer_native.cli.verbs.service.addresses import show_address
 from zlayer_native.cli.verbs.service.replica_causes import ReplicaCauses
 from zlayer_native.client.following.applications import (
     application_states,
@@ -49,10 +50,11 @@ def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None, began:
     from zlayer_native.cli.verbs.job.waiting import wait_for_success
     from zlayer_native.cli.verbs.service.lookup import wait_until_done
 
+    services = []
     for position, outcome in enumerate(done, 1):
         try:
             if outcome.kind == "service":
-                wait_until_done(
+                service = wait_until_done(
                     api,
                     {
                         "name": outcome.name,
@@ -63,6 +65,7 @@ def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None, began:
                     "apply",
                     began,
                 )
+                services.append(service)
             elif outcome.run is not None:
                 seconds = math.inf if limit is None else limit
                 wait_for_success(api, outcome.name, outcome.run, seconds, outcome.notes)
@@ -71,6 +74,8 @@ def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None, began:
                 output.note(f"not waited for: {remaining}")
                 output.note(f"nothing new starts that needs {outcome.name}")
             raise
+    for service in services:
+        show_address(api, service)
 
 
 def wait_for_release(api: Api, begun: ApplicationChanged, limit: float | None) -> None:

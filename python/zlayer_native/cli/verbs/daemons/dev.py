@@ -142,7 +142,7 @@ def _print_intro(cluster: LocalCluster, api: Api) -> None:
     export = f"  export ZLAYER_ADDR={cluster.addresses.api} ZLAYER_TOKEN_FILE={token_file}"
     examples = (
         "  zlayerd node ls; zlayerd service ls; zlayerd events -f; kill -9 <pid of a worker>\n"
-        "  zlayerd new; zlayerd apply zlayer.yaml --wait    # in your project's folder"
+        "  zlayerd new; zlayerd apply --wait    # in your project's folder"
     )
     if _is_default(cluster):
         lines = ["in another terminal:", examples, "in a shell that uses another cluster:", export]

@@ -220,7 +220,12 @@ def rebalance(
 
 def remove(
     remote: ChangingRemote,
-    name: Name,
+    names: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="NAME...", autocompletion=suggestions.services, help="Names of the services."
+        ),
+    ],
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
     wait: Annotated[
         bool,
@@ -239,28 +244,45 @@ def remove(
         bool, typer.Option("--force", help="Even if other owners' runs wait for it.")
     ] = False,
 ) -> None:
-    """Stop all replicas of a service, then delete the service and its versions.
+    """Stop all replicas of services, then delete the services and their versions.
 
-    Example:
+    If a name is unknown, nothing is removed. With several names, -o json prints one document with
+    the list `items`.
+
+    Examples:
         zlayerd service rm web --yes --wait
+        zlayerd service rm web worker
     """
     limit = options.seconds(deadline, "--deadline")
     check_can_ask(yes)
+    names = [*dict.fromkeys(names)]
+    is_list = len(names) > 1 and output.is_document(output_format)
     with remote.connect() as api:
+        if not yes or len(names) > 1:
+            running = sum(api.services_show(name)["running"] for name in names)
         if not yes:
-            running = api.services_show(name)["running"]
-            confirm(f"Remove service {name} and stop its {running} replicas?")
-        answer = api.services_remove(name, force=force)
-        output.outcome(
-            output_format, answer, name, f"{name}: being removed, {answer['stop']} to stop"
-        )
-        if not output.is_document(output_format):
-            # Older servers also give advice on updates here.
-            own_notes = ("still needed", "its volumes", "warning: ", f"{name} belongs to")
-            answer["notes"] = [note for note in answer["notes"] if note.startswith(own_notes)]
-            service_output.draw_notes(answer)
-        if wait:
+            noun, owner = ("services", "their") if names[1:] else ("service", "its")
+            confirm(f"Remove {noun} {', '.join(names)} and stop {owner} {running} replicas?")
+        answers = []
+        try:
+            for name in names:
+                answers.append(api.services_remove(name, force=force))
+                if not is_list:
+                    _show_removal(output_format, name, answers[-1])
+        finally:
+            if is_list and answers:
+                output.document(output_format, {"items": answers})
+        for name in names if wait else ():
             wait_until_gone(api, name, limit)
+
+
+def _show_removal(output_format: Format, name: str, answer: ServiceChanged) -> None:
+    output.outcome(output_format, answer, name, f"{name}: being removed, {answer['stop']} to stop")
+    if not output.is_document(output_format):
+        # Older servers also give advice on updates here.
+        own_notes = ("still needed", "its volumes", "warning: ", f"{name} belongs to")
+        answer["notes"] = [note for note in answer["notes"] if note.startswith(own_notes)]
+        service_output.draw_notes(answer)
 
 
 def _change(

@@ -11,6 +11,7 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.verbs.service import display as service_output
+from zlayer_native.cli.verbs.service.addresses import show_address
 from zlayer_native.cli.verbs.service.lookup import (
     Wait,
     WaitTimeout,
@@ -94,7 +95,7 @@ def apply(
                 output_format, cast("ServiceChanged", outcome.answer), dry_run=dry_run
             )
         if wait:
-            wait_until_done(api, outcome.answer, seconds, "apply")
+            show_address(api, wait_until_done(api, outcome.answer, seconds, "apply"))
 
     with remote.connect() as api:
         apply_sequentially(api, parts, ApplyOptions(dry_run=dry_run), output_format, follow_up)

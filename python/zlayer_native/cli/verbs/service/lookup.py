@@ -45,8 +45,8 @@ class AwaitedChange(TypedDict):
 
 def wait_until_done(
     api: Api, changed: AwaitedChange, timeout: float, verb: str, began: float | None = None
-) -> None:
-    """Wait until the replicas of a changed service are as the change asks.
+) -> ServiceShown:
+    """Wait until the replicas of a changed service are as the change asks; return the service.
 
     Progress, and why replicas are not ready, goes to standard error.
 
@@ -79,20 +79,11 @@ def wait_until_done(
                 causes.show_remarks(service)
                 ready = f"{ready_of(service)} of {service['wanted']} ready"
                 output.note(f"{name}: done, {'stopped' if verb == 'stop' else ready}")
-                if verb == "apply":
-                    _show_address_command(service)
-                return
+                return service
             causes.show_progress(_progress(service))
             causes.show_new(service)
             causes.show_placement_fix(service)
-
-
-def _show_address_command(service: ServiceShown) -> None:
-    """Name the command that shows where a service listens, if it has ports on its nodes."""
-    name, ports = service["name"], [*service["spec"].get("ports", ())]
-    if ports and service["wanted"] and not service["spec"].get("network"):
-        port = f" --port {'http' if 'http' in ports else ports[0]}" if ports[1:] else ""
-        output.note(f"`zlayerd service endpoints {name}{port}` shows where it listens")
+    raise AssertionError("the states of a service end only with an error")
 
 
 def wait_until_gone(api: Api, name: str, timeout: float) -> None:

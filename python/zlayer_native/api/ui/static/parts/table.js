@@ -104,8 +104,12 @@ export const laneState = (state, task) => (state !== "healthy" ? state : task ==
 
 /** Return a line for each port of a replica; its address alone if it has no port. */
 export function addressesOf({ address, ports }) {
-  const lines = Object.entries(ports).map(([port, number]) => html`
-    <div><code>${address.includes(":") ? `[${address}]` : address}:${number}</code> <span class="muted">${port}</span></div>`);
+  const lines = Object.entries(ports).map(([port, number]) => {
+    const endpoint = `${address.includes(":") ? `[${address}]` : address}:${number}`;
+    const code = html`<code>${endpoint}</code>`;
+    const isWeb = port === "http" || port === "https";
+    return html`<div>${isWeb ? html`<a href="${port}://${endpoint}/" rel="noreferrer">${code}</a>` : code} <span class="muted">${port}</span></div>`;
+  });
   return lines.length ? lines : html`<div><code>${address}</code></div>`;
 }
 

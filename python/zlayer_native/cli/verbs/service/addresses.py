@@ -1,0 +1,47 @@
+"""The last lines of `apply --wait`: where a service can be reached."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+from zlayer_native.cli import output
+from zlayer_native.client.http.client import Api
+from zlayer_native.errors import ZLayerError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ServiceShown
+
+
+def show_address(api: Api, service: ServiceShown) -> None:
+    """Print the URL of a web service; for another one with ports, the command that lists them."""
+    name = service["name"]
+    spec: Any = service["spec"]
+    if not service["wanted"]:
+        return
+    if route := spec.get("route"):
+        host = route["host"] if isinstance(route["host"], str) else route["host"][0]
+        output.note(f"{name}: http://{host}{route['path']} (through the ingress)")
+        return
+    ports = [*spec.get("ports", ())]
+    if not ports or spec.get("network"):
+        return
+    if web_port := _web_port(spec):
+        scheme, port = web_port
+        with contextlib.suppress(ZLayerError):  # The update has succeeded regardless.
+            if endpoints := api.discovery_endpoints(name, port=port)["items"]:
+                more = f" (one of {len(endpoints)} replicas)" if endpoints[1:] else ""
+                output.note(f"{name}: {scheme}://{endpoints[0]['endpoint']}/{more}")
+                return
+    port = f" --port {'http' if 'http' in ports else ports[0]}" if ports[1:] else ""
+    output.note(f"`zlayerd service endpoints {name}{port}` shows where it listens")
+
+
+def _web_port(spec: Any) -> tuple[str, str] | None:
+    """Return the scheme and the name of the port that serves HTTP, if the service has one."""
+    health = spec.get("health") or {}
+    probed = [(scheme, health["port"]) for scheme in ("http", "https") if health.get(scheme)]
+    named = [(scheme, scheme) for scheme in ("http", "https") if scheme in spec["ports"]]
+    # A probe knows the protocol of its port, but may use a port that is only for monitoring.
+    probed_and_named = [item for item in probed if item[1] in ("http", "https")]
+    return next(iter(probed_and_named + named + probed), None)
