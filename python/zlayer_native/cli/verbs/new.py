@@ -21,15 +21,16 @@ def new(
 ) -> None:
     """Write zlayer.yaml, a service file for the project in this folder.
 
-    The command that starts the project is taken from its Procfile, its Flask, FastAPI or Django
-    app, or its script. The packages are taken from pyproject.toml or requirements.txt. None of the
-    project's code is run, and an existing file is never overwritten.
+    The command that starts the project is taken from its Procfile, its Django, Flask, FastAPI,
+    Streamlit or Gradio app, or its script. The packages are taken from its lock file or its
+    requirements. It prints what it has guessed, and what you must still do. None of the project's
+    code is run, and an existing file is never overwritten.
 
     Examples:
         zlayerd new
         zlayerd new --job
     """
-    from zlayer_native.model.scaffolding.first_file import FILE_NAME, FILL_IN, first_file
+    from zlayer_native.model.scaffolding.first_file import FILE_NAME, first_file
 
     file = first_file(Path(), is_job=job)
     try:
@@ -41,8 +42,10 @@ def new(
         raise ConfigError(f"{FILE_NAME}: can't be written: {error.strerror}") from None
     written = f"wrote {FILE_NAME}: {'job' if job else 'service'} {file.name}"
     output.plain_line(f"{written}, which starts {file.subject}" if file.subject else written)
+    for note in file.notes:
+        output.note(f"  {note}")
     for warning in file.warnings:
         output.note(f"warning: {warning}")
-    if file.subject is None:
-        output.note(f"can't tell how this project starts: complete the line marked {FILL_IN}")
-    output.note(f"next: `zlayerd apply {FILE_NAME} --wait`")
+    for step in file.steps:
+        output.note(f"to do: {step}")
+    output.note("next: `zlayerd apply --wait`")

@@ -4,139 +4,117 @@ from __future__ import annotations
 
 import json
 import re
-import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from zlayer_native.model.scaffolding.launch import PORT, Launch
-from zlayer_native.model.scaffolding.programs import job_launch, service_launch
+from zlayer_native.model.scaffolding.plan import Plan
 from zlayer_native.model.scaffolding.project import Project
-from zlayer_native.model.text.text import plain
 
 FILE_NAME = "zlayer.yaml"
 #: Marks the line that the user has to complete.
 FILL_IN = "FILL IN"
 #: Text that YAML reads back unchanged without quotes, unless it is one of `_KEYWORDS`.
-_PLAIN = re.compile(r"(?:--?)?[A-Za-z_][\w./-]*", re.ASCII)
+_PLAIN = re.compile(r"(?:--?)?[A-Za-z_][\w./-]*|[./]|/\w[\w./-]*|[0-9]+[sm]", re.ASCII)
 _KEYWORDS = frozenset({"false", "n", "no", "null", "off", "on", "true", "y", "yes"})
-_COMMENT_COLUMN, _LINE_WIDTH, _MODULES_NAMED = 32, 100, 10
+_COMMENT_COLUMN = 32
+#: The keys that have an entry on each line.
+_BLOCKS = ("env", "env_from_secret", "files")
+_COMMENTS = {
+    "artifact": "the folder that the workers get, without what git ignores",
+    "requirements": "each worker installs these packages",
+    "extra_requirements": "and these, which the project does not declare",
+    "env": "environment variables; those of your shell are not passed on",
+    "env_from_secret": "variables with the values of secrets",
+    "files": "serves the static files; WhiteNoise would be faster",
+    "ports": "the port is in $PORT_HTTP; auto is a free one",
+    "settings_from": "the same code, packages, variables and volumes",
+    "replicas": "how many copies to run",
+    "update": "otherwise a new version is rolled back",
+    "count": "how many tasks to run; each gets its number in $TASK_INDEX",
+    "retries": "how often a failed task is tried again",
+}
 
 
 class FirstFile(NamedTuple):
     """A project's first file.
 
     Attributes:
-        name: name of its service or job.
+        name: name of its main service or job.
         text: its content.
         subject: the program to start; None if it is unknown, and `exec` is to be filled in.
-        warnings: what will probably keep it from running.
+        notes: what was guessed.
+        warnings: what will probably go wrong.
+        steps: what the user has to do before `apply`.
     """
 
     name: str
     text: str
     subject: str | None
+    notes: list[str]
     warnings: list[str]
+    steps: list[str]
 
 
 def first_file(folder: Path, *, is_job: bool) -> FirstFile:
-    """Describe the project in a folder as a service, or as a job.
+    """Describe the project in a folder as services, or as a job.
 
     Raises:
-        ConfigError: its `pyproject.toml` is not valid TOML.
+        ConfigError: a file of the project can't be read; the message has its name and line.
     """
     project = Project(folder)
-    launch = (job_launch if is_job else service_launch)(project)
-    requirements, warnings = _requirements(project, launch.packages if launch else ())
+    plan = Plan(project, is_job=is_job)
     kind = "job" if is_job else "service"
-    lines = [
-        f"# Start with `zlayerd apply {FILE_NAME} --wait`. All keys: `zlayerd explain {kind}`.",
-        f"name: {_scalar(project.name)}",
-        *(["kind: job"] if is_job else []),
-        _commented("artifact: .", "the folder that the workers get, without what git ignores"),
-        *requirements,
-        *_exec_lines(launch),
-        *(_JOB_LINES if is_job else _service_lines(launch)),
-    ]
-    text = "".join(f"{line}\n" for line in lines)
-    return FirstFile(project.name, text, launch.subject if launch else None, warnings)
-
-
-def _requirements(project: Project, needed: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the lines of the key `requirements`, and warnings about packages that it lacks."""
-    file = project.requirements_file
-    missing = [package for package in needed if not project.requires(package)]
-    if file is None:
-        # A module's name need not be that of its package, so no package is guessed from it.
-        unknown = sorted(project.foreign_imports() - {*missing, *_framework_modules(missing)})
-        named = ", ".join(unknown[:_MODULES_NAMED])
-        warning = f"the code imports {named}: list the packages in `requirements`, in {FILE_NAME}"
-        line = _commented(f"requirements: {_sequence(missing)}", "each worker installs these")
-        return [line] if missing or unknown else [], [warning] if unknown else []
-    line = _commented(f"requirements: {_scalar(file)}", "each worker installs these packages")
-    if not missing:
-        return [line], []
-    lacked = " and ".join(missing)
-    if any(re.match(r"[-./]|.* --", entry) for entry in project.requirements):
-        return [line], [f"add {lacked} to {file}: the command needs it"]  # A list has no options.
-    remark = f"{file} lacks {lacked}. Once you have added it there, write `requirements: {file}`."
-    return [*_comment(remark), f"requirements: {_sequence([*project.requirements, *missing])}"], []
-
-
-def _framework_modules(packages: Sequence[str]) -> Iterator[str]:
-    """Yield the modules that applications import from the dependencies of their framework."""
-    if "flask" in packages:
-        yield from ("click", "itsdangerous", "jinja2", "markupsafe", "werkzeug")
-    if "fastapi" in packages:
-        yield from ("anyio", "pydantic", "starlette", "typing_extensions")
-
-
-def _exec_lines(launch: Launch | None) -> list[str]:
-    if launch is None:
-        return [_commented("exec: []", f"{FILL_IN}: the command, such as [python3, main.py]")]
-    remarks = [line for remark in launch.remarks for line in _comment(f"Note: {remark}.")]
-    return [*_comment(f"Starts {launch.subject}."), *remarks, f"exec: {_sequence(launch.command)}"]
-
-
-def _service_lines(launch: Launch | None) -> Iterator[str]:
-    if launch is None or launch.port is None:
-        yield _commented("# ports: {http: auto}", "for a server: a free port, in $PORT_HTTP")
-        yield _ENV_LINE
+    lines = [f"# Start with `zlayerd apply --wait`. All keys: `zlayerd explain {kind}`."]
+    lines += _lines(plan.main)
+    if "env" not in plan.main:
+        lines += [_commented("# env: {GREETING: hello}", _COMMENTS["env"])]
+    if is_job:
+        lines += _lines({"count": 1, "retries": 0})
+        lines += [_commented("# outputs: [results/]", "files to keep, for `zlayerd job get NAME`")]
+    elif "ports" in plan.main:
+        lines += _lines({"replicas": 1})
     else:
-        meaning = "a free port, in $PORT_HTTP" if launch.port == "auto" else "the command's port"
-        yield _commented(f"ports: {{http: {launch.port}}}", meaning)
-        if launch.reads_port_variable:
-            yield _commented(f"env: {{PORT: {_scalar(PORT)}}}", _ENV_MEANING)
+        lines += [_commented("# ports: {http: auto}", "for a server: a free port, in $PORT_HTTP")]
+        lines += ["# health: {http: /, allow_4xx: true}", *_lines({"replicas": 1})]
+    for document in plan.others:
+        lines += ["---", *_lines(document)]
+    text = "".join(f"{line}\n" for line in lines)
+    subject = plan.launch.subject if plan.launch.command else None
+    steps = [f"complete the line marked {FILL_IN}"] * (subject is None) + plan.steps
+    return FirstFile(project.name, text, subject, plan.notes, plan.warnings, steps)
+
+
+def _lines(document: Mapping[str, Any]) -> Iterator[str]:
+    for key, value in document.items():
+        if key == "exec" and not value:
+            yield _commented("exec: []", f"{FILL_IN}: the command, such as [python3, main.py]")
+        elif key in _BLOCKS:
+            yield _commented(f"{key}:", _COMMENTS[key])
+            for name, entry in value.items():
+                yield from _entry_lines(name, entry)
         else:
-            yield _ENV_LINE
-        yield _commented("health: {tcp: true}", "or request a page, as in {http: /health}")
-    yield _commented("replicas: 1", "how many copies to run")
-    yield _commented("update: {healthy_for: 3s}", "a new version that fails sooner is rolled back")
+            yield _commented(f"{key}: {_flow(value)}", _COMMENTS.get(key, ""))
+
+
+def _entry_lines(name: str, entry: str | Mapping[str, str]) -> Iterator[str]:
+    if isinstance(entry, str):
+        yield f"  {_flow(name)}: {_flow(entry)}"
+    else:
+        yield from (f"  {_flow(name)}:", "    text: |")
+        yield from (f"      {line}" for line in entry["text"].splitlines())
 
 
 def _commented(line: str, comment: str) -> str:
-    return f"{line:{_COMMENT_COLUMN - 2}}  # {comment}"
+    return f"{line:{_COMMENT_COLUMN - 2}}  # {comment}" if comment else line
 
 
-_ENV_MEANING = "environment variables; those of your shell are not passed on"
-_ENV_LINE = _commented("# env: {GREETING: hello}", _ENV_MEANING)
-_JOB_LINES = (
-    _ENV_LINE,
-    _commented("count: 1", "how many tasks to run; each gets its number in $TASK_INDEX"),
-    _commented("retries: 0", "how often a failed task is tried again"),
-    _commented("# outputs: [results/]", "files to keep, for `zlayerd job get NAME`"),
-)
-
-
-def _comment(text: str) -> list[str]:
-    return [f"# {line}" for line in textwrap.wrap(plain(text), _LINE_WIDTH - 2)]
-
-
-def _sequence(words: Sequence[str]) -> str:
-    return f"[{', '.join(map(_scalar, words))}]"
-
-
-def _scalar(text: str) -> str:
-    if _PLAIN.fullmatch(text) and text.lower() not in _KEYWORDS:
-        return text
-    return json.dumps(text, ensure_ascii=not text.isprintable())
+def _flow(value: object) -> str:
+    """Return a value as YAML on one line."""
+    if isinstance(value, list):
+        return f"[{', '.join(map(_flow, value))}]"
+    if isinstance(value, dict):
+        return f"{{{', '.join(f'{_flow(key)}: {_flow(item)}' for key, item in value.items())}}}"
+    if isinstance(value, str) and _PLAIN.fullmatch(value) and value.lower() not in _KEYWORDS:
+        return value
+    return json.dumps(value, ensure_ascii=not str(value).isprintable())

@@ -1,163 +1,164 @@
-"""Finds a project's Flask, FastAPI or Django application, and the server to run it with."""
+"""The rules that recognise a web framework, and return the command to serve it with.
+
+To support another framework, add a function to `RULES`. It returns None if the project does not use
+the framework, and raises `Unsure` if it would have to guess.
+"""
 
 from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from pathlib import PurePosixPath
-from typing import NamedTuple
 
-from zlayer_native.model.scaffolding.launch import ADDRESS, PORT, Launch
+from zlayer_native.model.scaffolding.choosing import Choice, choose_app, choose_script
+from zlayer_native.model.scaffolding.django_project import django
+from zlayer_native.model.scaffolding.launch import (
+    ADDRESS,
+    GOOD_ANSWER,
+    PORT,
+    ROOT,
+    Command,
+    Launch,
+    Unsure,
+    gunicorn,
+    uvicorn,
+)
+from zlayer_native.model.scaffolding.migrations import Import, find_migration, setup_warnings
+from zlayer_native.model.scaffolding.packages import find_packages
 from zlayer_native.model.scaffolding.project import Project
-from zlayer_native.model.scaffolding.sources import Source
+from zlayer_native.model.scaffolding.sources import Source, argument, last_name
+from zlayer_native.model.scaffolding.web_apps import WebApp
 
-#: Among files at the same depth, these names win, in this order.
-_USUAL_NAMES = ("wsgi", "asgi", "main", "app", "application", "server", "api", "__init__")
-_LISTEN = ("--host", ADDRESS, "--port", PORT)
-_DEVELOPMENT_SERVER = "this is {}'s development server; for production, use gunicorn"
+_CHECKS_HOST = re.compile(r"(?m)^[^#\n]*\b(?:TrustedHostMiddleware|TRUSTED_HOSTS)\b")
 
 
-class _App(NamedTuple):
-    """An application object, or the function that creates one."""
-
-    framework: str
-    source: Source
-    name: str
-    is_factory: bool
-
-
-def web_launch(project: Project) -> Launch | None:
-    """Return the command for the project's web application; None if it has none."""
-    if django := _django(project):
-        return django
-    apps = sorted((app for source in project.sources for app in _apps_in(source)), key=_rank)
-    if not apps:
+def flask(project: Project) -> Launch | None:
+    """Serve a Flask application with gunicorn."""
+    if (found := choose_app(project, "Flask")) is None:
         return None
-    app = apps[0]
-    launch = (_flask if app.framework == "Flask" else _fastapi)(project, app)
-    if other := next((other for other in apps if other.source != app.source), None):
-        remark = f"{other.source.path} also has an app; change `exec` if you meant that one"
-        launch = replace(launch, remarks=(*launch.remarks, remark))
+    app, choice = found
+    imported = _import_of(project, app)
+    words = gunicorn(f"{imported.module}:{imported.expression}", *imported.path)
+    launch = _launch("Flask", choice, Command(words, imported.folder), "gunicorn")
+    return _with_database_and_hosts(launch, project, app, imported)
+
+
+def fastapi(project: Project) -> Launch | None:
+    """Serve a FastAPI application with uvicorn."""
+    if (found := choose_app(project, "FastAPI")) is None:
+        return None
+    app, choice = found
+    if app.arguments:
+        reason = f"uvicorn can't pass arguments to {app.name} in {app.source.path}"
+        raise Unsure(f"{reason}: assign its result to a variable there", app.source)
+    imported = _import_of(project, app)
+    options = [word for folder in imported.path for word in ("--app-dir", folder)]
+    options += [] if app.arguments is None else ["--factory"]
+    words = uvicorn(f"{imported.module}:{app.name}", *options)
+    launch = _launch("FastAPI", choice, Command(words, imported.folder), "uvicorn")
+    return _with_database_and_hosts(launch, project, app, imported)
+
+
+def streamlit(project: Project) -> Launch | None:
+    """Serve a Streamlit script."""
+    if not (pages := [source for source in project.sources if "streamlit" in source.imports]):
+        return None
+    scripts = [source for source in pages if source.path.parent.name != "pages"] or pages
+    choice = choose_script(project, "Streamlit", scripts)
+    command = _script_command(project, choice.source, "streamlit", "run")
+    return under_streamlit(_launch("Streamlit", choice, command))
+
+
+def gradio(project: Project) -> Launch | None:
+    """Run a script that launches a Gradio interface."""
+    if not any("gradio" in source.imports for source in project.sources):
+        return None
+    calls = {
+        source: node
+        for source in project.sources
+        for node in source.nodes
+        if isinstance(node, ast.Call) and last_name(node) == "launch"
+    }
+    if not calls:
+        return None
+    choice = choose_script(project, "Gradio", [*calls])
+    launch = replace(
+        _launch("Gradio", choice, _script_command(project, choice.source, "python")),
+        healthy_within="2m",  # Such a script often loads a model first.
+        env={"GRADIO_SERVER_NAME": ADDRESS, "GRADIO_SERVER_PORT": PORT, "PORT": PORT},
+    )
+    match argument(calls[choice.source], "server_port"):
+        case ast.Constant(value=int(port)) as node:
+            warning = (
+                f"{choice.source.place(node)} fixes the port, so an update stops the old version"
+                " first: remove server_port there, and write auto in `ports`"
+            )
+            return replace(launch, port=port, warnings=[warning])
     return launch
 
 
-def _rank(app: _App) -> tuple[int, int, bool, bool]:
-    path = app.source.path
-    usual = _USUAL_NAMES.index(path.stem) if path.stem in _USUAL_NAMES else len(_USUAL_NAMES)
-    return len(path.parts), usual, app.name not in ("app", "application"), app.is_factory
+#: If two rules find applications that are equally near to the root, the first wins.
+RULES: Sequence[Callable[[Project], Launch | None]] = (django, flask, fastapi, streamlit, gradio)
 
 
-def _apps_in(source: Source) -> Iterator[_App]:
-    if not re.search(r"\b(Flask|FastAPI)\b", source.text):
-        return
-    functions = [node for node in source.tree.body if isinstance(node, ast.FunctionDef)]
-    factories = {
-        function.name: framework
-        for function in functions
-        for node in ast.walk(function)
-        if (framework := _callee_name(node)) in ("Flask", "FastAPI")
-    }
-    for node in source.tree.body:
-        match node:
-            case (
-                ast.Assign(targets=[*_, ast.Name(id=name)], value=ast.Call() as call)
-                | ast.AnnAssign(target=ast.Name(id=name), value=ast.Call() as call)
-            ):
-                framework = factories.get(_callee_name(call), _callee_name(call))
-                if framework in ("Flask", "FastAPI"):
-                    yield _App(framework, source, name, is_factory=False)
-    for function in functions:
-        if function.name in factories and len(function.args.args) == len(function.args.defaults):
-            yield _App(factories[function.name], source, function.name, is_factory=True)
-
-
-def _callee_name(node: ast.AST) -> str:
-    """Return the name that a call invokes, such as `b` for `a.b()`; "" for any other node."""
-    match node:
-        case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)):
-            return name
-    return ""
-
-
-def _import_path(project: Project, source: Source) -> tuple[str, str]:
-    """Return the folder that has to be on `sys.path` to import a file, and its module's name."""
-    paths = {other.path for other in project.sources}
-    root, imports = source.path.parent, source.imports()
-    if root.name and root / "__init__.py" not in paths and not imports.isdisjoint((".", root.name)):
-        root = root.parent  # A package without `__init__.py`.
-    while root.name and root / "__init__.py" in paths:
-        root = root.parent
-    module = ".".join(source.path.relative_to(root).with_suffix("").parts)
-    return str(root), module.removesuffix(".__init__")
-
-
-def _gunicorn(root: str, target: str) -> tuple[str, ...]:
-    path = () if root == "." else ("--pythonpath", root)
-    return ("gunicorn", *path, "--bind", f"{ADDRESS}:{PORT}", target)
-
-
-def _uvicorn(root: str, target: str, *options: str) -> tuple[str, ...]:
-    path = () if root == "." else ("--app-dir", root)
-    return ("uvicorn", *path, *options, *_LISTEN, target)
-
-
-def _flask(project: Project, app: _App) -> Launch:
-    subject = f"the Flask app in {app.source.path}"
-    root, module = _import_path(project, app.source)
-    name = f"{app.name}()" if app.is_factory else app.name
-    if project.requires("gunicorn") or project.requirements_file is None:
-        command = _gunicorn(root, f"{module}:{name}")
-        packages = () if project.requirements_file else ("flask", "gunicorn")
-        return Launch(subject, command, "auto", packages=packages)
-    target = module if root == "." else app.source.path
-    command = ("flask", "--app", f"{target}:{name}", "run", *_LISTEN)
-    return Launch(subject, command, "auto", remarks=(_DEVELOPMENT_SERVER.format("Flask"),))
-
-
-def _fastapi(project: Project, app: _App) -> Launch:
-    subject = f"the FastAPI app in {app.source.path}"
-    root, module = _import_path(project, app.source)
-    command = _uvicorn(root, f"{module}:{app.name}", *["--factory"] * app.is_factory)
-    extras = ("all", "standard", "standard-no-fastapi-cloud-cli")
-    has_server = project.requires("fastapi", *extras) or project.requires("fastapi-cli")
-    packages = () if has_server else ("uvicorn",)
-    if project.requirements_file is None:
-        packages = ("fastapi", *packages)
-    return Launch(subject, command, "auto", packages=packages)
-
-
-def _django(project: Project) -> Launch | None:
-    manage = next(
-        (
-            source.path
-            for source in project.sources
-            if source.path.name == "manage.py" and "django" in source.text
-        ),
-        None,
-    )
-    if manage is None:
+def web_launch(project: Project) -> Launch | None:
+    """Return the launch of the web application nearest to the project's root, if there is one."""
+    launches = []
+    for rule in RULES:
+        try:
+            launches.append(rule(project))
+        except Unsure as unsure:
+            launches.append(unsure.launch)
+    found = [(launch.source, launch) for launch in launches if launch and launch.source]
+    if not found:
         return None
-    subject = f"the Django project of {manage}"
-    remarks = [
-        "add the host names that clients use to ALLOWED_HOSTS, and keep the database outside this"
-        " folder: each version gets a fresh copy of the folder"
-    ]
-    if project.requires("gunicorn") and (module := _module_beside(project, manage, "wsgi.py")):
-        command = _gunicorn(str(manage.parent), f"{module}:application")
-    elif project.requires("uvicorn") and (module := _module_beside(project, manage, "asgi.py")):
-        command = _uvicorn(str(manage.parent), f"{module}:application")
-    else:
-        command = ("python", str(manage), "runserver", "--noreload", f"{ADDRESS}:{PORT}")
-        remarks.insert(0, _DEVELOPMENT_SERVER.format("Django"))
-    packages = ("django",) if project.requirements_file is None else ()
-    return Launch(subject, command, "auto", packages=packages, remarks=(*remarks,))
+    source, first = min(found, key=lambda item: (item[0].depth, item[1].command is None))
+    return replace(first, rivals=[*first.rivals, *(other for other, _ in found if other != source)])
 
 
-def _module_beside(project: Project, manage: PurePosixPath, file_name: str) -> str | None:
-    """Return the module of the nearest file with this name, as `manage.py` would import it."""
-    for source in project.sources:
-        if source.path.name == file_name and source.path.is_relative_to(manage.parent):
-            return ".".join(source.path.relative_to(manage.parent).with_suffix("").parts)
-    return None
+def under_streamlit(launch: Launch) -> Launch:
+    """Add the settings of `streamlit run`. Its pages are static, so the probe runs the script."""
+    env = {
+        "STREAMLIT_SERVER_ADDRESS": ADDRESS,
+        "STREAMLIT_SERVER_PORT": PORT,
+        "STREAMLIT_SERVER_HEADLESS": "true",
+        "STREAMLIT_SERVER_SCRIPT_HEALTH_CHECK_ENABLED": "true",
+    }
+    health = {"http": "/_stcore/script-health-check", "every": "30s", "timeout": "1m"}
+    return replace(launch, health=health, healthy_within="2m", env=env)
+
+
+def _launch(framework: str, choice: Choice, command: Command, *servers: str) -> Launch:
+    subject = f"the {framework} app in {choice.source.path}"
+    packages = [framework.lower(), *servers]
+    return Launch(subject, command, choice.source, "auto", packages=packages, rivals=choice.rivals)
+
+
+def _import_of(project: Project, app: WebApp) -> Import:
+    root, module = project.modules.import_path(app.source)
+    expression = app.name if app.arguments is None else f"{app.name}({app.arguments})"
+    # Relative paths start above a folder `src`, unless that folder has the files.
+    has_files = any((project.folder / root / name).is_dir() for name in ("static", "templates"))
+    if root.name == "src" and not has_files:
+        return Import(module, expression, root.parent, ["src"])
+    return Import(module, expression, root, [])
+
+
+def _with_database_and_hosts(
+    launch: Launch, project: Project, app: WebApp, imported: Import
+) -> Launch:
+    migration = find_migration(project, app, imported)
+    warnings = [] if migration else [*setup_warnings(project, app)]
+    used = project.modules.reached_from(app.source)
+    if checker := next((source for source in used if _CHECKS_HOST.search(source.text)), None):
+        warnings.append(f"{checker.path} checks the host name: allow localhost and 127.0.0.1 there")
+        launch = replace(launch, health=GOOD_ANSWER)
+    return replace(launch, migration=migration, warnings=warnings)
+
+
+def _script_command(project: Project, script: Source, *program: str) -> Command:
+    """Run a script from the folder of its project files, as its relative paths expect."""
+    file = find_packages(project, script).file
+    folder = file.parent if file and script.path.is_relative_to(file.parent) else ROOT
+    return Command([*program, str(script.path.relative_to(folder))], folder)

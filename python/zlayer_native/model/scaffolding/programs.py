@@ -6,88 +6,122 @@ import re
 import shlex
 from dataclasses import replace
 
-from zlayer_native.model.scaffolding.frameworks import web_launch
-from zlayer_native.model.scaffolding.launch import PORT, Launch
-from zlayer_native.model.scaffolding.project import Project
+from zlayer_native.model.scaffolding.frameworks import under_streamlit, web_launch
+from zlayer_native.model.scaffolding.launch import PORT, Command, Launch, Unsure
+from zlayer_native.model.scaffolding.packages import find_packages
+from zlayer_native.model.scaffolding.project import Project, setting
 from zlayer_native.model.scaffolding.sources import Source
+from zlayer_native.model.scaffolding.variables import reads_in
 
 _USUAL_SCRIPTS = ("main.py", "app.py", "__main__.py", "run.py", "server.py")
-_MAIN_GUARD = re.compile(r"""^if __name__ == ["']__main__["']""", re.MULTILINE)
 _PORT_VARIABLE = re.compile(r"\$PORT\b|\$\{PORT(?::?-\d+)?}")
 #: A port number in a command, as in `--port 8000` or `--bind 0.0.0.0:8000`.
-_FIXED_PORT = re.compile(r"(?:--port[ =]|(?:[\d\s]|localhost):)(\d{2,5})\b")
+_FIXED_PORT = re.compile(
+    r"((?:[-.]port[ =]|(?:-b|--bind|--listen|runserver)[ =]+['\"]?[\w.*]*:))\d{2,5}\b"
+)
 #: What only a shell understands, including a variable that is set before the command.
 _SHELL_SYNTAX = re.compile(r"[$`;&|<>*?~#]|^\w+=")
+#: The packages of the servers that a Procfile may name.
+_SERVERS = re.compile(r"(?<![\w./-])(gunicorn|uvicorn|daphne|hypercorn|waitress|streamlit)\b")
+#: Modules of programs that serve pages. Such a script needs a port, and maybe another command.
+_WEB_MODULES = frozenset(
+    {"aiohttp.web", "bottle", "dash", "django", "falcon", "fastapi", "flask", "gradio", "litestar"}
+    | {"nicegui", "quart", "sanic", "starlette", "streamlit", "tornado", "uvicorn", "http.server"}
+)
 
 
-def service_launch(project: Project) -> Launch | None:
-    """Return the command that runs the project as a service; None if that is unknown."""
-    processes = project.processes
-    processes.pop("release", None)
-    launch = _procfile_web(project, processes["web"]) if "web" in processes else None
-    launch = launch or web_launch(project)
-    if launch is None and processes:
-        kind = "web" if "web" in processes else next(iter(processes))
-        launch = _procfile_launch(kind, processes[kind])
-    if launch is None:
-        return _script_launch(project, may_listen=True)
-    if len(project.processes) > 1:
-        remark = "this is one process of the Procfile; each other needs a service or job of its own"
-        launch = replace(launch, remarks=(*launch.remarks, remark))
-    return launch
+def main_launch(project: Project, *, is_job: bool) -> Launch:
+    """Return the launch of the project's main service, or of its job."""
+    try:
+        return _script_launch(project) if is_job else _service_launch(project)
+    except Unsure as unsure:
+        return unsure.launch
 
 
-def job_launch(project: Project) -> Launch | None:
-    """Return the command that runs the project as a job; None if that is unknown."""
-    return _script_launch(project, may_listen=False)
+def _service_launch(project: Project) -> Launch:
+    processes = {kind: line for kind, line in project.processes.items() if kind != "release"}
+    web = web_launch(project)
+    if "web" in processes:
+        return _procfile_web(project, processes["web"], web)
+    if web is None and processes:
+        kind, line = next(iter(processes.items()))
+        return Launch(f"the Procfile's process {kind}", procfile_command(line), process=kind)
+    return web or _as_service(project, _script_launch(project))
 
 
-def _procfile_launch(kind: str, line: str) -> Launch:
-    subject = f"the Procfile's process {kind}"
+def _script_launch(project: Project) -> Launch:
+    """Return the launch of the project's script."""
+    scripts: list[str] = []
+    if str(find_packages(project, None).file) == "pyproject.toml":
+        for table in ("project.scripts", "tool.poetry.scripts"):
+            scripts += setting(project.toml("pyproject.toml"), table, dict)
+    if len(scripts) == 1:
+        return Launch(f"the script {scripts[0]} of pyproject.toml", Command(scripts))
+    if (source := _main_source(project)) is None:
+        raise Unsure("can't tell how this project starts")
+    if source.problem:
+        raise Unsure(source.problem, source)
+    package = source.path.parent
+    is_package = source.path.name == "__main__.py" and len(package.parts) == 1
+    arguments = ("-m", package.name) if is_package else (str(source.path),)
+    return Launch(str(source.path), Command(["python3", *arguments]), source)
+
+
+def procfile_command(line: str) -> Command:
+    """Return a Procfile's command, which needs no shell if it uses no variable but `$PORT`."""
     if not _SHELL_SYNTAX.search(_PORT_VARIABLE.sub("", line)):
         try:
-            return Launch(subject, tuple(shlex.split(_PORT_VARIABLE.sub(PORT, line))))
+            return Command(shlex.split(_PORT_VARIABLE.sub(PORT, line)))
         except ValueError:
             pass  # The shell reports the open quote.
-    return Launch(subject, ("sh", "-c", line))
+    return Command(line=line)
 
 
-def _procfile_web(project: Project, line: str) -> Launch | None:
-    """Return the launch of a Procfile's `web` process; None if its port is unknown."""
-    launch = _procfile_launch("web", line)
-    if not _PORT_VARIABLE.search(line) and (fixed := _FIXED_PORT.search(line)):
-        return replace(launch, port=int(fixed[1]))
+def _procfile_web(project: Project, line: str, web: Launch | None) -> Launch:
+    """Return the launch of a Procfile's `web` process, with what its framework needs."""
+    # With a port of its own, a new version can start before the old one stops.
+    line = _FIXED_PORT.sub(lambda match: f"{match[1]}${{PORT}}", line)
+    if re.search(r"\buvicorn [^;&|]*$", line) and "--port" not in line:
+        line += " --port $PORT"
+    servers = _SERVERS.findall(line)
+    known = Launch("", None, web.source if web else None)
+    if "streamlit" in servers:
+        known = under_streamlit(known)
+    elif web and web.command and not (servers and "streamlit" in web.packages):
+        known = web
+    is_told = _PORT_VARIABLE.search(line) or PORT in known.env.values()
     # Without an address of its own, gunicorn listens on `PORT`.
-    if (
-        _PORT_VARIABLE.search(line)
-        or "gunicorn" in line
-        or _reads_env_variable(project.sources, "PORT")
-    ):
-        return replace(launch, port="auto", reads_port_variable=True)
-    return None
-
-
-def _script_launch(project: Project, *, may_listen: bool) -> Launch | None:
-    if len(project.scripts) == 1:
-        (script,) = project.scripts
-        launch = Launch(f"the script {script} of pyproject.toml", (script,))
-    elif source := _main_source(project):
-        package = source.path.parent
-        is_package = source.path.name == "__main__.py" and len(package.parts) == 1
-        arguments = ("-m", package.name) if is_package else (str(source.path),)
-        launch = Launch(str(source.path), ("python3", *arguments))
-    else:
-        return None
-    if not may_listen:
-        return launch
-    if _reads_env_variable(project.sources, "PORT_HTTP"):
-        return replace(launch, port="auto")
-    if _reads_env_variable(project.sources, "PORT"):
-        return replace(launch, port="auto", reads_port_variable=True)
-    remark = (
-        "a service is restarted whenever it exits; `zlayerd new --job` is for a program that ends"
+    if not (is_told or "gunicorn" in line or _reads(project.sources, "PORT")):
+        reason = "the Procfile's process web does not listen on $PORT"
+        if known.command is None:
+            raise Unsure(reason)
+        return replace(known, warnings=[*known.warnings, f"{reason}, so its command is not used"])
+    return replace(
+        known,
+        subject="the Procfile's process web",
+        command=procfile_command(line),
+        port=known.port or "auto",
+        env={**known.env, "PORT": PORT},
+        packages=servers,
+        process="web",
+        rivals=(),
     )
-    return replace(launch, remarks=(remark,))
+
+
+def _as_service(project: Project, launch: Launch) -> Launch:
+    """Give a script a port if it reads one."""
+    used = project.modules.reached_from(launch.source) if launch.source else project.sources
+    if _reads(used, "PORT_HTTP"):
+        return replace(launch, port="auto")
+    if _reads(used, "PORT"):
+        return replace(launch, port="auto", env={"PORT": PORT})
+    for module in sorted(_WEB_MODULES):
+        imports = re.compile(rf"(?m)^\s*(?:from|import) {re.escape(module)}\b")
+        if source := next((item for item in used if imports.search(item.text)), None):
+            reason = f"{source.path} imports {module}, but reads no port from the variable PORT"
+            raise Unsure(f"{reason}: make it do so, or give its port in `ports`", source)
+    warning = "a service is restarted whenever it exits; `zlayerd new --job` is for one that ends"
+    return replace(launch, warnings=[warning])
 
 
 def _main_source(project: Project) -> Source | None:
@@ -98,18 +132,17 @@ def _main_source(project: Project) -> Source | None:
     by_path = {str(source.path): source for source in sources}
     if usual := next((name for name in _USUAL_SCRIPTS if name in by_path), None):
         return by_path[usual]
-    top_level = [source for source in sources if len(source.path.parts) == 1]
+    top_level = [source for source in sources if not source.depth]
     for candidates in (
-        [source for source in top_level if _MAIN_GUARD.search(source.text)],
+        [source for source in top_level if source.main_block],
         top_level,
         [source for source in sources if source.path.name in _USUAL_SCRIPTS],
-        [source for source in sources if _MAIN_GUARD.search(source.text)],
+        [source for source in sources if source.main_block],
     ):
         if candidates:
             return candidates[0] if len(candidates) == 1 else None
     return None
 
 
-def _reads_env_variable(sources: list[Source], variable: str) -> bool:
-    pattern = re.compile(rf"""(?:environ(?:\.get)?|getenv)\s*[(\[]\s*["']{variable}["']""")
-    return any(pattern.search(source.text) for source in sources)
+def _reads(sources: list[Source], variable: str) -> bool:
+    return any(read.name == variable for source in sources for read in reads_in(source))

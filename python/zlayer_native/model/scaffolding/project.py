@@ -1,116 +1,109 @@
-"""What a project's folder says about its name, its packages and its processes."""
+"""A project's folder, and the readers of its files."""
 
 from __future__ import annotations
 
+import functools
 import re
-import sys
 import tomllib
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Any
 
 from zlayer_native.errors import ConfigError
-from zlayer_native.model.scaffolding.sources import find_sources, read_text
+from zlayer_native.model.documents.env_files import read_env_file
+from zlayer_native.model.scaffolding.modules import Modules
+from zlayer_native.model.scaffolding.sources import find_sources
+from zlayer_native.model.workload.requirements_file import FILE_BYTES_MAX, text_of
+from zlayer_native.system.files.limited_input import read_limited
 
-_REQUIREMENTS_FILES = (
-    "requirements.txt",
-    *(f"requirements/{name}.txt" for name in ("production", "prod", "base")),
-)
-#: A requirement's name and extras.
-_REQUIREMENT = re.compile(r"([A-Za-z0-9][\w.-]*)\s*(?:\[([^]]*)])?")
-_INCLUDE = re.compile(r"(?:-r|--requirement)[\s=]*(\S+)")
-_INCLUDES_MAX = 20
-#: Leaves room in a name of 63 characters for a replica's number.
-_NAME_CHARACTERS_MAX = 50
+#: Leaves room in a name of 63 characters for the name of a process or a variable.
+_NAME_CHARACTERS_MAX = 30
+_PROCESS = re.compile(r"([\w-]{1,30})\s*:\s*(\S.*)", re.ASCII)
+_PROCESSES_MAX = 50
 
 
 class Project:
     """A project's folder, as far as it can be read without running anything.
 
+    Its methods raise `ConfigError`, with the file and the line, for a file that can't be read.
+
     Attributes:
         sources: its Python files.
-        requirements_file: the file that declares its packages, if there is one.
-        requirements: the packages in that file, as requirement specifiers.
-
-    Raises:
-        ConfigError: its `pyproject.toml` is not valid TOML.
+        modules: the imports between them.
     """
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.sources = find_sources(folder)
-        try:
-            self._pyproject = tomllib.loads(read_text(folder / "pyproject.toml"))
-        except (tomllib.TOMLDecodeError, RecursionError) as error:
-            raise ConfigError(f"pyproject.toml: {error}") from None
-        self.requirements_file, self.requirements = self._declared()
+        self.modules = Modules(self.sources)
 
-    @property
+    @functools.cached_property
     def name(self) -> str:
         """A valid name for its service or job."""
-        written = self._setting("project.name", str) or self._setting("tool.poetry.name", str)
+        declared = self.toml("pyproject.toml")
+        written = setting(declared, "project.name", str) or setting(
+            declared, "tool.poetry.name", str
+        )
         name = re.sub(r"[^a-z0-9]+", "-", (written or self.folder.resolve().name).lower())
         return name[:_NAME_CHARACTERS_MAX].strip("-") or "app"
 
-    @property
-    def scripts(self) -> list[str]:
-        """The commands that installing the project creates."""
-        if self.requirements_file != "pyproject.toml":
-            return []
-        return [
-            *self._setting("project.scripts", dict),
-            *self._setting("tool.poetry.scripts", dict),
-        ]
-
-    @property
+    @functools.cached_property
     def processes(self) -> dict[str, str]:
         """The commands of its Procfile, by process type."""
-        text = read_text(self.folder / "Procfile")
-        return dict(re.findall(r"^([\w-]+):[ \t]*(\S.*?)\s*$", text, re.MULTILINE))
+        processes: dict[str, str] = {}
+        for number, line in enumerate(map(str.strip, self.text("Procfile").split("\n")), 1):
+            if not line or line.startswith(("#", "//")):
+                continue
+            if not (match := _PROCESS.fullmatch(line)):
+                raise ConfigError(f"Procfile:{number}: expected a line such as `web: COMMAND`")
+            kind = match[1].lower().replace("_", "-").strip("-") or "process"
+            if kind in processes:
+                raise ConfigError(f"Procfile:{number}: a second process {kind}: remove one")
+            if len(processes) == _PROCESSES_MAX:
+                raise ConfigError(f"Procfile:{number}: more than {_PROCESSES_MAX} processes")
+            processes[kind] = match[2]
+        return processes
 
-    def requires(self, package: str, *extras: str) -> bool:
-        """Whether it declares a package; with `extras`, only together with one of them."""
-        for match in filter(None, map(_REQUIREMENT.match, self.requirements)):
-            declared = {extra.strip() for extra in (match[2] or "").split(",")}
-            if match[1].lower() == package and (not extras or not declared.isdisjoint(extras)):
-                return True
-        return False
+    def has(self, path: PurePath | str) -> bool:
+        """Whether the project has this regular file."""
+        try:
+            return (self.folder / path).is_file()
+        except (OSError, ValueError):
+            return False
 
-    def foreign_imports(self) -> set[str]:
-        """Return the modules that it imports, and that are neither its own nor Python's."""
-        own = {part.removesuffix(".py") for source in self.sources for part in source.path.parts}
-        imported = {name for source in self.sources for name in source.imports()}
-        return imported - own - sys.stdlib_module_names - {"."}
+    def content(self, path: PurePath | str) -> bytes:
+        """Return a file's bytes; nothing if there is no such file."""
+        if not self.has(path):
+            return b""
+        try:
+            content = read_limited((self.folder / path).absolute(), FILE_BYTES_MAX)
+        except OSError as error:
+            raise ConfigError(f"{path}: can't be read: {error.strerror}") from None
+        return content
 
-    def _setting(self, path: str, kind: type) -> Any:
-        """Return a value of `pyproject.toml`; an empty one if it is missing or of another type."""
-        value: Any = self._pyproject
-        for key in path.split("."):
-            value = value.get(key) if isinstance(value, dict) else None
-        return value if isinstance(value, kind) else kind()
+    def text(self, path: PurePath | str) -> str:
+        """Return a file's text; nothing if there is no such file."""
+        try:
+            return text_of(self.content(path), str(path))
+        except ValueError as error:
+            raise ConfigError(str(error)) from None
 
-    def _declared(self) -> tuple[str | None, list[str]]:
-        listed = [*map(str, self._setting("project.dependencies", list))]
-        for name, value in self._setting("tool.poetry.dependencies", dict).items():
-            extras = value.get("extras") if isinstance(value, dict) else None
-            if name != "python":
-                listed.append(f"{name}[{','.join(map(str, extras))}]" if extras else name)
-        is_locked = any((self.folder / name).is_file() for name in ("uv.lock", "poetry.lock"))
-        if not (is_locked and self._pyproject):
-            for file in _REQUIREMENTS_FILES:
-                if (self.folder / file).is_file():
-                    return file, self._lines_of(self.folder / file)
-        is_package = self._setting("project", dict) or self._setting("tool.poetry", dict)
-        return ("pyproject.toml", listed) if is_package else (None, [])
+    def toml(self, path: PurePath | str) -> dict[str, Any]:
+        """Parse a TOML file; empty if there is no such file."""
+        try:
+            return tomllib.loads(self.text(path))
+        except (tomllib.TOMLDecodeError, RecursionError) as error:
+            raise ConfigError(f"{path}: {error}") from None
 
-    @staticmethod
-    def _lines_of(first: Path) -> list[str]:
-        """Return the lines of a requirements file and of those that it includes."""
-        files, lines = [first], []
-        for file in files:
-            for written in read_text(file).replace("\\\n", " ").splitlines():
-                line = re.sub(r"(^|\s)#.*", "", written).strip()
-                if (include := _INCLUDE.fullmatch(line)) and len(files) < _INCLUDES_MAX:
-                    files.append(file.parent / include[1])
-                elif line:
-                    lines.append(line)
-        return lines
+    def variables(self, path: PurePath | str) -> dict[str, str]:
+        """Return the variables of a file such as `.env`; none if there is no such file."""
+        try:
+            return read_env_file(self.folder / path) if self.has(path) else {}
+        except ValueError as error:
+            raise ConfigError(str(error)) from None
+
+
+def setting(document: object, path: str, kind: type) -> Any:
+    """Return a value of a TOML document; an empty one if it is missing or of another type."""
+    for key in path.split("."):
+        document = document.get(key) if isinstance(document, dict) else None
+    return document if isinstance(document, kind) else kind()

@@ -1,0 +1,176 @@
+"""`zlayerd new` gives an application its other processes, its data and its variables."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.unit.model.scaffolding.projects import FASTAPI, FLASK, SQLITE, django, new
+
+MIGRATE = "python manage.py migrate --no-input"
+COLLECT = "python manage.py collectstatic --no-input"
+FROM_URL = "import dj_database_url\nDATABASES = {'default': dj_database_url.config(%s)}\n"
+VOLUME = "${VOLUME_SHOP_DATA}"
+
+
+def test_each_process_of_a_procfile_is_a_service_that_needs_the_release(tmp_path: Path) -> None:
+    procfile = "release: ./manage.py migrate\nweb: gunicorn conf.wsgi\nmail_queue: celery worker\n"
+    written = new(tmp_path, django(FROM_URL % "", Procfile=procfile))
+    release, worker = written.others
+    assert (release["kind"], release["exec"]) == ("job", ["./manage.py", "migrate"])
+    assert (worker["name"], worker["exec"]) == ("shop-mail-queue", ["celery", "worker"])
+    assert written.main["needs"] == worker["needs"] == [release["name"]]
+    assert written.file.text.count("requirements.txt") == 1
+
+
+@pytest.mark.parametrize(
+    "database",
+    [FROM_URL % "", FROM_URL % "default='sqlite:///db.sqlite3'"],
+    ids=["server", "volume"],
+)
+def test_a_database_that_outlives_replicas_is_migrated_once(tmp_path: Path, database: str) -> None:
+    written = new(tmp_path, django(database))
+    (job,) = written.others
+    assert (" ".join(job["exec"]), written.main["needs"]) == (MIGRATE, [job["name"]])
+    assert "migrate" not in written.command
+
+
+def test_a_database_in_the_folder_is_migrated_by_each_replica(tmp_path: Path) -> None:
+    written = new(tmp_path, django(SQLITE))
+    assert written.command.startswith(f"sh -c {MIGRATE} && exec gunicorn")
+    assert written.others == []
+
+
+def test_tables_that_only_the_script_would_create_are_created(tmp_path: Path) -> None:
+    app = f"{FLASK}URI = 'sqlite:///a.db'\nif __name__ == '__main__':\n    db.create_all()\n"
+    assert "db.create_all()' && exec gunicorn" in new(tmp_path, {"app.py": app}).command
+
+
+def test_a_setup_that_may_drop_the_tables_is_named_and_not_run(tmp_path: Path) -> None:
+    app = f"{FLASK}if __name__ == '__main__':\n    if '--reset' in argv:\n        init_db()\n"
+    written = new(tmp_path, {"app.py": app})
+    assert "init_db" not in written.file.text
+    assert "app.py:5 creates the tables, but is not run" in written.warnings
+
+
+def test_static_files_are_collected_where_the_settings_have_their_variables(tmp_path: Path) -> None:
+    settings = "STATIC_ROOT = 'static'\n"
+    assert " ".join(new(tmp_path / "a", django(settings)).main["build"]) == COLLECT
+    written = new(tmp_path / "b", django(f"{settings}SECRET_KEY = os.environ['KEY']"))
+    assert (COLLECT in written.command, "build" in written.main) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("files", "variable", "value"),
+    [
+        (django(FROM_URL % "default='sqlite:///db'"), "DATABASE_URL", f"sqlite:///{VOLUME}/"),
+        (django(SQLITE.replace("'db'", "os.environ['DB']")), "DB", f"{VOLUME}/"),
+        (
+            django(f"{SQLITE}if 'DATABASE_URL' in os.environ:\n    X = dj_database_url.config()"),
+            "DATABASE_URL",
+            f"sqlite:///{VOLUME}/",
+        ),
+        (
+            {"app.py": f"{FLASK}URI = os.getenv('URI') or 'sqlite:///' + path"},
+            "URI",
+            f"sqlite:///{VOLUME}/",
+        ),
+        (
+            {"main.py": f"{FASTAPI}class S(BaseSettings):\n    db: str = 'sqlite+aiosqlite:///a'"},
+            "DB",
+            f"sqlite+aiosqlite:///{VOLUME}/",
+        ),
+        (
+            {"bot.py": "FILE = os.getenv('FILE', 'bot.db')\nsqlite3.connect(FILE)"},
+            "FILE",
+            f"{VOLUME}/",
+        ),
+        (
+            {"app.py": f"{FLASK}URI = os.getenv('URI')", ".env": "URI=sqlite:///mine.db"},
+            "URI",
+            f"sqlite:///{VOLUME}/",
+        ),
+    ],
+)
+def test_sqlite_is_kept_in_a_volume_if_a_variable_can_move_it(
+    tmp_path: Path, files: dict[str, str], variable: str, value: str
+) -> None:
+    written = new(tmp_path, files)
+    assert written.main["volumes"] == {"shop-data": {"shared": True}}
+    assert written.main["env"][variable].startswith(value)
+    assert "deleted" not in written.warnings
+
+
+@pytest.mark.parametrize(
+    ("files", "place"),
+    [
+        (django(SQLITE), "conf/settings.py:2"),
+        (django(SQLITE, Procfile="web: gunicorn conf.wsgi"), "conf/settings.py:2"),
+        (django(f"{SQLITE}if ON_HEROKU:\n    X = dj_database_url.config()"), "conf/settings.py:2"),
+        ({"app.py": f"{FLASK}URI = 'sqlite:///a.db'"}, "app.py:3"),
+        ({"bot.py": "sqlite3.connect(os.getenv('DB'))", ".env": "DB=data"}, "bot.py:1"),
+        ({"main.py": FASTAPI, "db.py": "aiosqlite.connect(PATH)"}, "db.py:1"),
+        ({"bot.py": "sqlite3.connect(os.getenv('A'))\nsqlite3.connect('b')"}, "bot.py:2"),
+        (
+            {
+                "app.py": f"{FLASK}class Dev:\n    URI = 'sqlite:///a'\n"
+                "class Live:\n    URI = os.getenv('DATABASE_URL')"
+            },
+            "app.py:4",
+        ),
+    ],
+)
+def test_any_other_sqlite_database_gets_a_warning(
+    tmp_path: Path, files: dict[str, str], place: str
+) -> None:
+    assert f"SQLite database of {place} is deleted" in new(tmp_path, files).warnings
+
+
+def test_a_server_in_the_env_file_is_not_replaced_by_sqlite(tmp_path: Path) -> None:
+    files = django(FROM_URL % "default='sqlite:///db'", **{".env": "DATABASE_URL=postgres://db/x"})
+    main = new(tmp_path, files).main
+    assert ("volumes" in main, [*main["env_from_secret"]]) == (False, ["DATABASE_URL"])
+
+
+def test_a_database_without_an_address_has_to_be_supplied(tmp_path: Path) -> None:
+    written = new(tmp_path, {"main.py": f"{FASTAPI}import asyncpg\nos.getenv('DATABASE_URI')"})
+    assert written.main["env_from_secret"] == {"DATABASE_URI": "shop.DATABASE_URI"}
+    assert "main.py:3 uses PostgreSQL" in written.warnings
+
+
+def test_the_env_file_gives_its_names_and_never_its_values(tmp_path: Path) -> None:
+    code = f"{FLASK}A = os.environ['TOKEN']\nB = os.environ['OTHER']\nC = os.getenv('OPTIONAL')"
+    written = new(tmp_path, {"app.py": code, ".env": "TOKEN=hunter2\nDEBUG=hunter3\n"})
+    assert "hunter" not in repr(written.file)
+    names = {name: f"shop.{name}" for name in ("TOKEN", "DEBUG", "OTHER")}
+    assert written.main["env_from_secret"] == names
+    assert written.file.steps == [
+        "store the variables: `zlayerd secret put --from-env .env --prefix shop`",
+        "app.py:4 needs OTHER: `zlayerd secret put shop.OTHER`",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("settings", "allows_4xx", "host"),
+    [
+        ("DEBUG = True\nALLOWED_HOSTS = []", True, None),
+        ("DEBUG = os.getenv('DEBUG')\nALLOWED_HOSTS = []", False, None),
+        ("if DEBUG:\n    ALLOWED_HOSTS = ['*']\nelse:\n    ALLOWED_HOSTS = ['a.b']", False, None),
+        ("ALLOWED_HOSTS = ['127.0.0.1']", True, "127.0.0.1"),
+        ("ALLOWED_HOSTS = ['shop.example.com']", False, None),
+        ("DEBUG = False\nALLOWED_HOSTS = []", False, None),
+    ],
+)
+def test_a_refused_host_does_not_pass_for_health(
+    tmp_path: Path, settings: str, allows_4xx: bool, host: str | None
+) -> None:
+    written = new(tmp_path, django(settings))
+    health = written.main["health"]
+    assert ("allow_4xx" in health, health.get("headers", {}).get("Host")) == (allows_4xx, host)
+    assert "ALLOWED_HOSTS in conf/settings.py:" in written.warnings
+
+
+def test_allowed_hosts_from_a_variable_get_the_replicas_address(tmp_path: Path) -> None:
+    main = new(tmp_path, django("ALLOWED_HOSTS = os.environ['HOSTS'].split(' ')")).main
+    assert main["env"] == {"HOSTS": "localhost ${REPLICA_ADDRESS}"}
