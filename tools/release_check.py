@@ -74,7 +74,7 @@ SLOW_TESTS = {
             *_below(
                 "cluster", "faults/test_swarm_failover.py", "membership/test_swarm.py", "bench"
             ),
-            "tests/security/test_s22_reconnect.py",
+            "tests/security/test_fleet_reconnection.py",
         ),
         needs_speed=True,
     ),

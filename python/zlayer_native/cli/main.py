@@ -9,7 +9,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from zlayer_native.cli import habits
+from zlayer_native.cli import foreign_commands
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
 from zlayer_native.cli.verb_table import HELP_OPTIONS, PROGRAM, SUMMARY, VERBS, exit_codes, overview
 from zlayer_native.system.processes import exits
@@ -35,7 +35,7 @@ class _Verbs(TyperGroup):
         return overview()
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if not ctx.resilient_parsing and (hint := habits.verb_hint(args[0], args[1:])):
+        if not ctx.resilient_parsing and (hint := foreign_commands.verb_hint(args[0], args[1:])):
             ctx.fail(hint)
         return super().resolve_command(ctx, args)
 
@@ -56,7 +56,9 @@ class _Verb(TyperCommand):
         if not extra.get("resilient_parsing"):  # Not during shell completion.
             check_repeats(command, args, parent)
             if isinstance(command, TyperGroup) and args and args[0] not in command.commands:
-                hint = habits.command_hint(str(self.name), args[0], args[1:], command.commands)
+                hint = foreign_commands.command_hint(
+                    str(self.name), args[0], args[1:], command.commands
+                )
                 if hint:
                     command.context_class(command, info_name=info_name, parent=parent).fail(hint)
         try:

@@ -127,7 +127,7 @@ def servers(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def configuration_keys() -> list[str]:
     """Suggest the keys of the configuration."""
-    from zlayer_native.node.config.since import SINCE
+    from zlayer_native.node.config.key_versions import SINCE
 
     return [*SINCE]
 

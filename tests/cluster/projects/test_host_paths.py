@@ -15,8 +15,8 @@ from zlayer_native.errors import InvalidRequest, NoLeader
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.reach import Reach
 from zlayer_native.replicas.storage.host_paths import HostPaths
+from zlayer_native.replicas.trusted_symlinks import Reach
 from zlayer_native.system.files.folders import LinkRefused
 
 USER = Ids(1234, 1234, [44])

@@ -19,7 +19,7 @@ from tests.unit.api.fake_core import FakeCore
 from tests.unit.api.live import Live, frames, live, served
 from zlayer_native.api import Scope
 from zlayer_native.api.messages.problem import Problem
-from zlayer_native.api.messages.resuming import Resumption
+from zlayer_native.api.messages.resume_position import Resumption
 from zlayer_native.api.routes import events
 from zlayer_native.api.routes.events import Events, EventsParameters
 from zlayer_native.api.security.auth import ApiToken

@@ -13,7 +13,7 @@ import yaml
 from tests.unit.cli.all_commands import COMMANDS
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.cli import habits
+from zlayer_native.cli import foreign_commands
 from zlayer_native.client.http import dev_clusters
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.dev_clusters import DevCluster
@@ -151,8 +151,10 @@ def test_a_habit_gets_a_command_that_works_as_printed(
 
 
 def test_habits_name_only_commands_that_exist_and_hide_none() -> None:
-    assert {command for commands in habits._VERBS.values() for command in commands} <= {*COMMANDS}
-    assert habits._VERBS.keys().isdisjoint(name.split()[0] for name in COMMANDS)
+    assert {command for commands in foreign_commands._VERBS.values() for command in commands} <= {
+        *COMMANDS
+    }
+    assert foreign_commands._VERBS.keys().isdisjoint(name.split()[0] for name in COMMANDS)
 
 
 def test_a_hint_does_not_repeat_a_secret(alone: Zlayerd) -> None:

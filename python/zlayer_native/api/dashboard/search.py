@@ -27,7 +27,7 @@ from zlayer_native.api.dashboard.node_index import STATES, NodeSort
 from zlayer_native.api.dashboard.service_health import HEALTHS, health_of
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.links import next_page
-from zlayer_native.api.operations.observing import observe
+from zlayer_native.api.operations.node_observations import observe
 from zlayer_native.model.generated.jobs import JobSummary
 from zlayer_native.model.generated.services import HealthState, ServiceSummary
 from zlayer_native.model.generated.views import NodesPage, NodeState

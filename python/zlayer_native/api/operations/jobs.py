@@ -21,8 +21,8 @@ from zlayer_native.model.generated.services import ReasonCount, RevivedRun, Verb
 from zlayer_native.model.generated.spec import VersionNote
 from zlayer_native.model.jobs import task_ranges
 from zlayer_native.model.jobs.declaration import Job
-from zlayer_native.model.jobs.only import only_to_spec
 from zlayer_native.model.jobs.spec import job_to_spec
+from zlayer_native.model.jobs.task_selection import only_to_spec
 from zlayer_native.model.services.advice import advise
 
 if TYPE_CHECKING:

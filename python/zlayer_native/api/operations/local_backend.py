@@ -17,8 +17,8 @@ from zlayer_native.api.operations.artifacts import ArtifactOperations
 from zlayer_native.api.operations.feeds import services_of_core, watch_core_events
 from zlayer_native.api.operations.jobs import JobOperations, read_job
 from zlayer_native.api.operations.listing import page_of
+from zlayer_native.api.operations.node_observations import observe
 from zlayer_native.api.operations.nodes import NodeOperations
-from zlayer_native.api.operations.observing import observe
 from zlayer_native.api.operations.opening import open_stream
 from zlayer_native.api.operations.output import run_parts, service_parts
 from zlayer_native.api.operations.secrets import SecretOperations

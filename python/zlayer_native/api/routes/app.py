@@ -14,7 +14,6 @@ from starlette.routing import Route
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api import document
-from zlayer_native.api.catching_up import CatchUp
 from zlayer_native.api.dashboard.live_view import Dashboard
 from zlayer_native.api.messages.consistency import Reads
 from zlayer_native.api.messages.problem import Problem
@@ -56,6 +55,7 @@ from zlayer_native.api.security.auth import Authenticator, Scope
 from zlayer_native.api.security.sessions import Sessions
 from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.stale_proxies import ROUTES_PATH
+from zlayer_native.api.token_catch_up import CatchUp
 from zlayer_native.api.ui.files import PageFiles
 
 #: Route constructors that accept project tokens, which a plain `ApiRoute` rejects.

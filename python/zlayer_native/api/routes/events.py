@@ -25,7 +25,7 @@ from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
-from zlayer_native.api.messages.resuming import Marks, Resumption
+from zlayer_native.api.messages.resume_position import Marks, Resumption
 from zlayer_native.api.security import access
 from zlayer_native.api.security.stream_limits import OpenStreams, watch_token
 from zlayer_native.errors import PASSING

@@ -25,8 +25,8 @@ from zlayer_native.api.operations.logs.cursors import PATTERN
 from zlayer_native.api.operations.logs.run_output import read_run_output
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.model.generated.jobs import JobDetails, JobsPage
-from zlayer_native.model.jobs import only as only_tasks
 from zlayer_native.model.jobs import task_ranges
+from zlayer_native.model.jobs import task_selection as only_tasks
 from zlayer_native.model.jobs.declaration import COUNT_MAX, Job
 from zlayer_native.model.jobs.runs import WAIT_MS_MAX
 from zlayer_native.model.jobs.spec import job_declaration_of

@@ -17,8 +17,8 @@ from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
+from zlayer_native.api.operations.node_observations import observe
 from zlayer_native.api.operations.nodes import NodeOperations
-from zlayer_native.api.operations.observing import observe
 from zlayer_native.api.security import access, actor
 from zlayer_native.errors import ConfigError, NodeNotFound
 from zlayer_native.model.generated.admin import DrainPreview, DrainQuery

@@ -17,7 +17,7 @@ from zlayer_native.api.messages import compat, fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
-from zlayer_native.api.messages.resuming import Marks, Resumption
+from zlayer_native.api.messages.resume_position import Marks, Resumption
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.security import access
 from zlayer_native.errors import PASSING

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from zlayer_native.client.apply import checks, choosing
+from zlayer_native.client.apply import checks, only_option
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.diff import diff_lines
 from zlayer_native.client.apply.parts import ApplyOptions, Part
@@ -108,7 +108,7 @@ async def prepare_parts(
     for part in parts:
         part.current = await find(backend, part.kind, part.name)
     if how.only is not None:
-        parts = choosing.limit_to_tasks(parts, how.only)
+        parts = only_option.limit_to_tasks(parts, how.only)
     for part in parts:
         await shipper.prepare(part)
     await checks.plan_all(backend, parts, how)

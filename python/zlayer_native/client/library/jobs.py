@@ -15,8 +15,8 @@ from zlayer_native.client.library.workloads import applied, list_all_jobs
 from zlayer_native.errors import InvalidRequest, JobFailed, JobTimeout, Refused
 from zlayer_native.model.jobs import runs, task_ranges
 from zlayer_native.model.jobs.declaration import Job
-from zlayer_native.model.jobs.only import only_text
 from zlayer_native.model.jobs.removal import OVERTAKEN, removals
+from zlayer_native.model.jobs.task_selection import only_text
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView

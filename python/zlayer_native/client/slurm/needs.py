@@ -11,7 +11,7 @@ from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.facts import read_facts
 from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ApiError
-from zlayer_native.model.jobs.only import only_text
+from zlayer_native.model.jobs.task_selection import only_text
 
 #: `SLURM_JOB_ID` of an array's task is its job's number times this, plus its index.
 _TASK_ID_FACTOR = 10**7

@@ -23,7 +23,7 @@ from collections.abc import Mapping
 from zlayer_native.model.reporting.origins import Layer, Origin
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem, nearest
 from zlayer_native.node.config.keys import kinds
-from zlayer_native.node.config.texts import put_text
+from zlayer_native.node.config.text_values import put_text
 
 PREFIX = "ZLAYER_"
 #: Variables that are not configuration keys: they tell the CLI where to find a server, and a daemon

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from zlayer_native.model.reporting.origins import Layer, Origin, Path, UntypedText
 from zlayer_native.model.reporting.problems import ConfigProblem
-from zlayer_native.node.config.texts import put_text
+from zlayer_native.node.config.text_values import put_text
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,9 +19,9 @@ from pathlib import Path
 from zlayer_native.errors import ConfigError, EnrollmentError, FolderInUse, Refused, ZLayerError
 from zlayer_native.node.setup import folders, joining, links, preflight, systemctl, units
 from zlayer_native.node.setup.daemon import UNITS, account, installed, is_profile_loaded
+from zlayer_native.node.setup.former_member_files import moves_of
 from zlayer_native.node.setup.managed_file import ManagedFile
 from zlayer_native.node.setup.request import Request
-from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import CONFIGS, Rejoin, Target, decide, proxy_file
 from zlayer_native.node.setup.unit_text import GUARD_NAMES, UNIT_NAMES
 from zlayer_native.node.worker.guard_folder import GuardFolder

@@ -28,7 +28,7 @@ from zlayer_native.replicas.guard import (
 )
 from zlayer_native.replicas.guard_health import GuardHealth
 from zlayer_native.replicas.guard_program import find_guard, is_run_by
-from zlayer_native.replicas.guarded.attended import DAMAGED, AttendedLanes
+from zlayer_native.replicas.guarded.assisted_lanes import DAMAGED, AttendedLanes
 from zlayer_native.replicas.guarded.guard_spec import check_sendable, guard_spec
 from zlayer_native.replicas.guarded.leftovers import Leftovers
 from zlayer_native.replicas.guarded.logs import keep_ms, read_logs

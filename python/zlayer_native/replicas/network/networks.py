@@ -15,7 +15,7 @@ from zlayer_native.replicas.network.places import Places
 
 if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
-    from zlayer_native.replicas.network.keeper import Keeper, ProcessDriver
+    from zlayer_native.replicas.network.map_poller import Keeper, ProcessDriver
 
 
 class Networks:
@@ -88,7 +88,7 @@ class Networks:
     def _open(self) -> Keeper:
         if self._keeper is None:
             from zlayer_native.replicas.network.hub import Hub
-            from zlayer_native.replicas.network.keeper import Keeper
+            from zlayer_native.replicas.network.map_poller import Keeper
 
             hub = Hub(self._places, self._driver.network, self._private_key)
             self._keeper = Keeper(self._session, self._driver, hub)

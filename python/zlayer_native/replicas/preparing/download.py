@@ -14,7 +14,7 @@ import urllib3
 
 from zlayer_native.replicas.preparing import formats
 from zlayer_native.replicas.preparing.failure import Blame, Failure
-from zlayer_native.replicas.preparing.web import cause, get, shown
+from zlayer_native.replicas.preparing.http_get import cause, get, shown
 from zlayer_native.system.network.proxies import find_proxy
 
 _CHUNK_BYTES = 1 << 20

@@ -156,7 +156,8 @@ class HostPaths:
         is_complete: bool,
         has_hanging: bool,
     ) -> dict[str, str]:
-        from zlayer_native.replicas.reach import Reach  # Imported late: few workers need it.
+        # Imported late: few workers need it.
+        from zlayer_native.replicas.trusted_symlinks import Reach
 
         worker_folders = [
             (str(locate(self._folder)), True) for locate in (work_folder, volumes_folder)

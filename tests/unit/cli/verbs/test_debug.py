@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
-from tests.vanishing import vanishing
+from tests.vanishing_files import vanishing
 from zlayer_native.model.services import parse_service, to_spec
 
 PASSWORD = "correct-horse-battery-staple"

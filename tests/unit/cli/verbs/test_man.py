@@ -9,7 +9,7 @@ import pytest
 from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.verb_table import VERBS
 from zlayer_native.cli.verbs.man import pages
-from zlayer_native.node.config.since import SINCE
+from zlayer_native.node.config.key_versions import SINCE
 
 
 @pytest.fixture(scope="module")

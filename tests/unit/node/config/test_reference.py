@@ -12,8 +12,8 @@ from zlayer_native.cli.verbs.daemons.config import app
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.config import load_config
 from zlayer_native.node.config.display.reference import Key, reference
+from zlayer_native.node.config.key_versions import SINCE
 from zlayer_native.node.config.keys import kinds
-from zlayer_native.node.config.since import SINCE
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +22,7 @@ def keys() -> list[Key]:
 
 
 def test_every_key_is_there_with_the_version_that_it_came_with(keys: list[Key]) -> None:
-    """A new key belongs into `node/config/since.py`, and into its class's docstring."""
+    """A new key belongs into `node/config/key_versions.py`, and into its class's docstring."""
     listed = {key.key for key in keys}
     assert {".".join(map(str, path)) for path in kinds()} <= listed
     assert listed == set(SINCE)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.vanishing import vanishing
+from tests.vanishing_files import vanishing
 from zlayer_native.errors import IdentityError
 from zlayer_native.system.files import modes
 from zlayer_native.system.files import private_files as files

@@ -13,9 +13,9 @@ import yaml
 from tests.folders import tree
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.setup import daemon, folders, proxy, server_addresses, target
+from zlayer_native.node.setup.former_member_files import moves_of
 from zlayer_native.node.setup.managed_file import ManagedFile
 from zlayer_native.node.setup.request import Request
-from zlayer_native.node.setup.set_aside import moves_of
 from zlayer_native.node.setup.target import Rejoin, Target, decide
 from zlayer_native.node.setup.unit_text import Unit
 from zlayer_native.node.setup.units import build_unit

@@ -15,7 +15,7 @@ from tests.unit.replicas.isolation.failing_steps import (
 )
 from tests.unit.replicas.isolation.node import ARTIFACT, Node
 from tests.unit.replicas.isolation.steps import Steps
-from zlayer_native.replicas import storing
+from zlayer_native.replicas import task_uploads
 
 
 def kinds(folder: Path) -> list[dict[str, Any]]:
@@ -37,7 +37,7 @@ def kinds(folder: Path) -> list[dict[str, Any]]:
 async def test_only_that_replica_fails_or_waits(
     node: Node, fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(storing, "STOPPED_SECS", 0)
+    monkeypatch.setattr(task_uploads, "STOPPED_SECS", 0)
     steps, tried = Steps(monkeypatch), set[tuple[str, str]]()
     for kind in kinds(tmp_path):
         for step in await sound_life(node, steps, kind):

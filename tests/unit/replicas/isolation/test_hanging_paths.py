@@ -15,7 +15,7 @@ import pytest
 
 from tests.hanging_mount import HangingMount
 from tests.unit.replicas.isolation.node import Node
-from zlayer_native.replicas import guard, status, storing
+from zlayer_native.replicas import guard, status, task_uploads
 from zlayer_native.replicas.isolation import bulkhead
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.storage import host_paths, volume_disk
@@ -118,9 +118,9 @@ async def test_while_its_outputs_are_packed_it_can_be_cancelled(
         return await run_step(*arguments)
 
     packing = asyncio.Event()
-    monkeypatch.setattr(storing, "run_step", hanging_step)
-    monkeypatch.setattr(storing, "STOPPED_SECS", 3600)
-    monkeypatch.setattr(storing, "KILLED_SECS", 0)
+    monkeypatch.setattr(task_uploads, "run_step", hanging_step)
+    monkeypatch.setattr(task_uploads, "STOPPED_SECS", 3600)
+    monkeypatch.setattr(task_uploads, "KILLED_SECS", 0)
     fence = node.add("echo x >out", job={"outputs": ["out"]}, workdir=str(mount.path))
     await node.so(packing.is_set)
     monkeypatch.setattr(bulkhead, "LOOK_UP_SECS", 3600 if is_killed else 0.2)

@@ -14,7 +14,7 @@ from tests.unit.replicas.fake_session import replica
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
-from zlayer_native.replicas.network import keeper
+from zlayer_native.replicas.network import map_poller
 from zlayer_native.replicas.network.hub import Outcome
 from zlayer_native.replicas.network.networks import Networks
 
@@ -46,11 +46,11 @@ async def test_a_fixed_port_waits_until_the_map_no_longer_publishes_it(tmp_path)
 
 
 async def test_replicas_report_a_map_that_no_server_confirms(tmp_path, monkeypatch):
-    monkeypatch.setattr(keeper, "CHECK_SECS", 0.01)
-    monkeypatch.setattr(keeper, "_RETRY_SECS", 0.01)
-    monkeypatch.setattr(keeper, "_STALE_SECS", 3600)
+    monkeypatch.setattr(map_poller, "CHECK_SECS", 0.01)
+    monkeypatch.setattr(map_poller, "_RETRY_SECS", 0.01)
+    monkeypatch.setattr(map_poller, "_STALE_SECS", 3600)
     clock = Mock(monotonic=lambda: time.monotonic() + clock.ahead, ahead=0)
-    monkeypatch.setattr(keeper, "time", clock)
+    monkeypatch.setattr(map_poller, "time", clock)
     answers, session, driver = asyncio.Queue(), Mock(servers=()), GuardDriver(tmp_path, 1000)
 
     async def poll(*_):
@@ -70,7 +70,7 @@ async def test_replicas_report_a_map_that_no_server_confirms(tmp_path, monkeypat
 
     session.client().replica_material = poll
     hub = Mock(adopt=lambda: None, apply=Mock(return_value=Outcome(faults={3: "no tunnel"})))
-    following = keeper.Keeper(session, driver, hub)
+    following = map_poller.Keeper(session, driver, hub)
     text = json.dumps({"replicas": [{"fence": 1}, {"fence": 3}], "ingresses": [2]})
     try:
         assert await faults_after(f"7 {len(text)}\n{text}".encode()) == {3: "no tunnel"}

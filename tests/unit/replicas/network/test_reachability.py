@@ -11,7 +11,7 @@ import pytest
 from tests.patience import PATIENCE
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.network.hub import Outcome
-from zlayer_native.replicas.network.keeper import Keeper
+from zlayer_native.replicas.network.map_poller import Keeper
 from zlayer_native.replicas.network.reachability import network_report, without_targets_on
 
 MAP = {

@@ -7,7 +7,7 @@ import codecs
 import re
 from typing import TYPE_CHECKING, cast
 
-from zlayer_native.api.operations.logs import piece_runs
+from zlayer_native.api.operations.logs import response_splitting
 from zlayer_native.api.operations.logs.cursors import Cursor, DeliveredPrefix
 from zlayer_native.model.output import missing_logs
 from zlayer_native.model.output.lines import MISSING, Piece, Progress, RawPiece
@@ -157,15 +157,17 @@ class ReplicaOutput:
         shown, cursor.shown = cursor.shown, DeliveredPrefix()
         self._add_records(part)
         new = self.pieces[first:]
-        if shown.characters and (rest := piece_runs.strip_prefix(shown, new)) is not None:
+        if shown.characters and (rest := response_splitting.strip_prefix(shown, new)) is not None:
             new = rest
         else:
             shown = DeliveredPrefix()
-        taken = self.pieces[first:] = new if room is None else piece_runs.truncate_to_fit(new, room)
+        taken = self.pieces[first:] = (
+            new if room is None else response_splitting.truncate_to_fit(new, room)
+        )
         self.is_cut = taken != new
         if self.is_cut:
             cursor.position, cursor.unfinished, self._end = before
-            cursor.shown = piece_runs.extend_prefix(shown, taken)
+            cursor.shown = response_splitting.extend_prefix(shown, taken)
             cursor.is_done = self._has_ended = False
 
     def _add_records(self, part: LogsPart) -> None:

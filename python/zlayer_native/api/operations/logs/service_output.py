@@ -11,8 +11,8 @@ from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from zlayer_native.api.operations.logs.cursors import Cursor, Cursors
-from zlayer_native.api.operations.logs.piece_runs import json_bytes
 from zlayer_native.api.operations.logs.replica_output import ReplicaOutput, raw_bytes_of
+from zlayer_native.api.operations.logs.response_splitting import json_bytes
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.output.lines import MISSING, Output
 

@@ -222,8 +222,8 @@ def set_up_machine(
 ) -> None:
     """Carry out `zlayerd setup` with these options."""
     from zlayer_native.node.setup import preflight, steps
+    from zlayer_native.node.setup.rejoin_decision import choose_rejoin_mode
     from zlayer_native.node.setup.request import Request
-    from zlayer_native.node.setup.standing import choose_rejoin_mode
     from zlayer_native.node.setup.target import decide
 
     def set_up(target: Target) -> None:

@@ -78,7 +78,7 @@ def apply(
     from zlayer_native.client.apply.parts import ApplyOptions, read_file_parts
     from zlayer_native.client.apply.pulling import pull_again
     from zlayer_native.model.jobs.declaration import Job
-    from zlayer_native.model.jobs.only import only_text
+    from zlayer_native.model.jobs.task_selection import only_text
 
     limit = time_limit(timeout)
     if dry_run and wait:

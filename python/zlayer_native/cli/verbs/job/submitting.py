@@ -55,7 +55,7 @@ class Repeat(NamedTuple):
 
 def repeat_of(api: Api, name: str, only: str) -> Repeat:
     """Check `--only`, and that `name` is a job that `zlayerd run` may replace."""
-    from zlayer_native.model.jobs.only import only_text
+    from zlayer_native.model.jobs.task_selection import only_text
 
     only = only_text(only)
     try:

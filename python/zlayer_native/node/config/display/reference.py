@@ -17,7 +17,7 @@ from zlayer_native.node.config.display.docstrings import attributes
 from zlayer_native.node.config.display.plain import Data, to_data
 from zlayer_native.node.config.document import Config
 from zlayer_native.node.config.environment import PREFIX
-from zlayer_native.node.config.since import SINCE
+from zlayer_native.node.config.key_versions import SINCE
 
 
 @dataclass(frozen=True)

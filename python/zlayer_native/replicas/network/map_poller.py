@@ -51,7 +51,7 @@ _APPLY_SECS, _END_SECS = 120.0, 20.0
 
 _T = TypeVar("_T")
 
-_log = get_logger(__name__)
+_log = get_logger("zlayer_native.replicas.network.keeper")
 
 
 class ProcessDriver(Driver, Protocol):

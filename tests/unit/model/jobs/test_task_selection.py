@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.model.jobs.only import only_text, only_to_spec
+from zlayer_native.model.jobs.task_selection import only_text, only_to_spec
 
 
 def test_indexes_become_ranges() -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.unit.replicas.isolation.node import ARTIFACT, Node
-from zlayer_native.replicas.guarded.lane_facts import has_fresh_folders, read_facts
+from zlayer_native.replicas.guarded.lane_resume_file import has_fresh_folders, read_facts
 
 #: As 0.2.0 wrote them.
 FIRST_FACTS = {

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from zlayer_native.client.apply.parts import Part
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.model.jobs.only import FAILED
+from zlayer_native.model.jobs.task_selection import FAILED
 
 
 def limit_to_tasks(parts: Sequence[Part], only: str) -> list[Part]:

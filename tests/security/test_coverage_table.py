@@ -44,10 +44,9 @@ def test_a_row_has_a_test_that_names_it(row: str) -> None:
 
 def test_every_security_test_is_in_the_table() -> None:
     named = {file for files, _ in table().values() for file in files}
-    there = {
-        str(path.relative_to(ROOT))
-        for path in (*FOLDER.glob("test_s*.py"), *ROOT.glob("tests/unit/**/test_s[0-9]*.py"))
-    }
+    paths = (*FOLDER.glob("test_*.py"), *ROOT.glob("tests/unit/**/test_*.py"))
+    with_rows = (path for path in paths if re.search(r"def test_s\d", path.read_text()))
+    there = {str(path.relative_to(ROOT)) for path in with_rows}
     assert there
     assert there <= named
 

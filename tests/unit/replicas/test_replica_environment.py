@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.unit.replicas.fake_session import replica
-from tests.vanishing import vanishing
+from tests.vanishing_files import vanishing
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.services import Service, normalized
 from zlayer_native.model.workload.variables import variable_warnings

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.unit.api.api import NODES, problem
-from zlayer_native.api import ApiTokens, Scope, catching_up, new_secret
+from zlayer_native.api import ApiTokens, Scope, new_secret, token_catch_up
 from zlayer_native.errors import NoLeader
 
 
@@ -32,31 +32,31 @@ async def test_an_unknown_secret_is_still_refused(api, secret, asked, refusal):
 
 
 async def test_a_flood_shares_barriers_and_holds_few_connections(monkeypatch):
-    monkeypatch.setattr(catching_up, "WAIT_SECS", 60)
+    monkeypatch.setattr(token_catch_up, "WAIT_SECS", 60)
     gate, begun = asyncio.Event(), []
 
     async def barrier():
         begun.append(gate.is_set())
         await gate.wait()
 
-    catch_up = catching_up.CatchUp(barrier)
+    catch_up = token_catch_up.CatchUp(barrier)
     calls = [asyncio.create_task(catch_up()) for _ in range(500)]
     await asyncio.sleep(0)
-    assert sum(not call.done() for call in calls) == catching_up.WAITING_MAX
+    assert sum(not call.done() for call in calls) == token_catch_up.WAITING_MAX
     gate.set()
     await asyncio.gather(*calls)
     assert begun == [False, True], "those who came during the first need a second, and share it"
 
 
 async def test_a_barrier_that_hangs_is_given_up(monkeypatch):
-    monkeypatch.setattr(catching_up, "WAIT_SECS", 0)
+    monkeypatch.setattr(token_catch_up, "WAIT_SECS", 0)
     begun = []
 
     async def barrier():
         begun.append(True)
         await asyncio.Event().wait()
 
-    catch_up = catching_up.CatchUp(barrier)
-    for _ in range(catching_up.WAITING_MAX + 1):
+    catch_up = token_catch_up.CatchUp(barrier)
+    for _ in range(token_catch_up.WAITING_MAX + 1):
         await catch_up()
-    assert len(begun) == catching_up.WAITING_MAX + 1, "each has given its place back"
+    assert len(begun) == token_catch_up.WAITING_MAX + 1, "each has given its place back"

@@ -25,7 +25,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import is_contained, name_of
 from zlayer_native.replicas.driver import CannotStart
-from zlayer_native.replicas.guarded.lane_facts import LaneFacts, has_fresh_folders, read_facts
+from zlayer_native.replicas.guarded.lane_resume_file import LaneFacts, has_fresh_folders, read_facts
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
 from zlayer_native.replicas.isolation.faults import NODE, Faults, log_if_unexpected, text_of
 from zlayer_native.replicas.lanes import keeps_changes
@@ -436,7 +436,7 @@ class AttendedLanes:
         facts, fence = lane.facts, outcome["fence"]
         if not (facts["outputs"] or "checkpoint" in facts):
             return {}
-        from zlayer_native.replicas.storing import store_files
+        from zlayer_native.replicas.task_uploads import store_files
 
         arguments = (
             self._files / f"{fence}.tar",
