@@ -79,6 +79,8 @@ pub enum PlanBug {
     EqualsBackfill,
     /// A reservation does not move to nodes that are free sooner.
     ReservationStays,
+    /// A run reserves nothing while it waits for earlier tasks that have no time limit.
+    UnknownEndsNotBooked,
     /// A new leader starts tasks before it has computed the reservations.
     ReservationsNotAwaited,
     /// A task that starts again goes to any of the run's replicas, regardless of its earlier

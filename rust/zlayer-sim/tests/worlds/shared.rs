@@ -49,6 +49,7 @@ fn every_planted_bug_of_backfill_is_detected() {
         (PlanBug::BackfillGoesOn, "backfill"),
         (PlanBug::EqualsBackfill, "backfill"),
         (PlanBug::ReservationsNotAwaited, "backfill"),
+        (PlanBug::UnknownEndsNotBooked, "backfill"),
         (PlanBug::ReservationStays, "expected start"),
     ];
     for (bug, invariant) in planted {

@@ -76,6 +76,30 @@ fn run_that_waits_for_older_tasks_keeps_its_expected_start() {
 }
 
 #[test]
+fn run_that_waits_for_older_tasks_without_a_limit_is_not_overtaken() {
+    for later in [job(1, array(1)), limited(1, WEEK, array(1)), job(1, array(50))] {
+        let mut rig = cluster(&[8]);
+        submit(&mut rig, "first-20", job(4, array(1)));
+        submit(&mut rig, "large", job(7, array(1)));
+        assert_eq!(submit(&mut rig, "spare", later.clone()), 1, "one core is to spare");
+        assert_eq!(submit(&mut rig, "later", later), 0);
+        assert_eq!(expected_start(&rig, "large"), None);
+        rig.pass(22_000);
+        assert_eq!(rig.started("large"), [0]);
+    }
+}
+
+#[test]
+fn run_without_an_expected_start_claims_only_the_nodes_that_it_needs() {
+    let mut rig = cluster(&[4, 4, 4]);
+    submit(&mut rig, "first-20", job(3, array(3)));
+    submit(&mut rig, "large", job(4, gang(2)));
+    assert_eq!(submit(&mut rig, "later", job(1, array(3))), 1);
+    rig.pass(22_000);
+    assert_eq!(rig.started("large").len(), 2);
+}
+
+#[test]
 fn without_an_expected_start_only_tasks_that_the_run_may_preempt_backfill() {
     let mut rig = cluster(&[4]);
     submit(&mut rig, "first-11", job(1, array(1)));

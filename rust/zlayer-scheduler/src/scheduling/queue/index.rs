@@ -131,7 +131,7 @@ impl Queue {
         self.lacking > 0
     }
 
-    /// Whether any run has a time limit or is preemptible. Otherwise nothing can backfill.
+    /// Whether any run has a time limit or is preemptible. Otherwise no start can be predicted.
     pub(super) fn allows_backfill(&self) -> bool {
         self.limited > 0
     }

@@ -77,10 +77,10 @@ impl Timetable<'_> {
     }
 }
 
-/// Whether a booking's expected start depends on the exit of this lane, which comes later in the
+/// Whether a booking's start depends on the exit of this lane, which comes later in the
 /// queue.
 fn waits_for(booking: &Booking, occupant: &Occupant<'_>, round: Round<'_>) -> bool {
-    booking.start != UNKNOWN
+    booking.limits_others
         && !occupant.is_ahead_of(booking.position)
         && occupant.end_for(booking.position, round.time) <= booking.start
 }
@@ -89,7 +89,8 @@ fn waits_for(booking: &Booking, occupant: &Occupant<'_>, round: Round<'_>) -> bo
 /// was assigned.
 fn has_missed_its_gap(occupant: &Occupant<'_>, booking: &Booking, round: Round<'_>) -> bool {
     let Occupant { started, tenure, .. } = *occupant;
-    waits_for(booking, occupant, round)
+    booking.start != UNKNOWN
+        && waits_for(booking, occupant, round)
         && started.is_some_and(|at| at.0.saturating_add(tenure.longest_ms) <= booking.start.0)
         && !booking.is_vacated_by(tenure, round)
 }

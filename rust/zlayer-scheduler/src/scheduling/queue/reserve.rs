@@ -134,7 +134,7 @@ impl<'a> Filling<'a> {
         let rank = |lane: &HeldLane<'_>| self.kept_before.get(&(lane.service.id, lane.slot));
         let kept = lanes.iter().filter(|lane| rank(lane).is_some());
         round.mark_occupied(self.fleet, leaving, kept, &waiters, self.places, &mut reservations);
-        if !round.queue.allows_backfill() {
+        if !round.queue.allows_backfill() && self.blocked.is_empty() {
             round.preempt(lanes, &waiters, &mut reservations, &mut concerned);
             return (reservations, concerned);
         }

@@ -1,8 +1,8 @@
 //! Gives reservations their expected starts, and moves them to the nodes that are free soonest.
 //!
 //! `reserve` ignores time: it gives a run only the capacity that earlier runs in the queue leave
-//! unused. This module can also book the capacity of those earlier runs, if their tasks have time
-//! limits.
+//! unused. This module also books the capacity of those earlier runs. If their tasks have no time
+//! limits, such a booking has no expected start, but still keeps later runs from overtaking.
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
@@ -10,7 +10,7 @@ use zlayer_core::time::UnixMs;
 
 use super::occupant::UNKNOWN;
 use super::round::Waiter;
-use super::timetable::Timetable;
+use super::timetable::{Awaits, FreeTime, Timetable};
 use crate::reconcile::{PlanBug, Reservations};
 
 /// Maximum number of runs for which one round searches for the nodes that are free soonest. Each
@@ -41,6 +41,7 @@ impl Timetable<'_> {
             let waits_for_quota = has_lanes && nodes.is_empty();
             let mut openings = self.openings_on(&nodes, waiter);
             let start = first_start(&openings);
+            let mut awaits = Awaits::Foreseeable;
             if searches < NODE_SEARCHES_MAX && !waits_for_quota && self.may_move(waiter, start) {
                 searches += 1;
                 let before =
@@ -48,18 +49,23 @@ impl Timetable<'_> {
                 if let Some(sooner) = self.soonest(waiter, before, &nodes) {
                     openings.truncate(openings.len().saturating_sub(sooner.len()));
                     openings.splice(..0, sooner);
+                } else if openings.is_empty()
+                    && !self.round.view.planted.is(PlanBug::UnknownEndsNotBooked)
+                {
+                    awaits = Awaits::All;
+                    openings = self.least_occupied(waiter).unwrap_or_default();
                 }
             }
             claim.expected_start = Some(first_start(&openings)).filter(|start| *start != UNKNOWN);
             for &Opening { node, start } in &openings {
-                if has_lanes && self.share(node, waiter) {
+                if has_lanes && awaits == Awaits::Foreseeable && self.share(node, waiter) {
                     claim.nodes.push(node);
                     claim.ready += u32::from(start == self.round.time);
                 }
             }
             for together in openings.chunk_by(PartialEq::eq) {
                 let Opening { node, start } = together[0];
-                self.book(node, waiter, together.len(), start);
+                self.book(node, waiter, together.len(), start, awaits);
                 reservations.hold(node, waiter.position, &waiter.service.name);
             }
         }
@@ -87,8 +93,8 @@ impl Timetable<'_> {
         waiter: &Waiter<'_>,
         count: u32,
     ) -> impl Iterator<Item = Opening> + use<> {
-        let times = self.free_times(node, waiter, count as usize);
-        times.into_iter().map(move |start| Opening { start, node })
+        let times = self.free_times(node, waiter, count as usize, Awaits::Foreseeable);
+        times.into_iter().map(move |FreeTime { start, .. }| Opening { start, node })
     }
 
     /// Whether other nodes could let a waiter start before `start`.
@@ -126,22 +132,44 @@ impl Timetable<'_> {
         before: UnixMs,
         current: &[NodeId],
     ) -> Option<Vec<Opening>> {
-        let Waiter { queued, service, avoid, .. } = waiter;
-        let fleet = self.round.fleet;
-        let demand = &queued.demand;
-        let nodes = fleet.nodes_for(demand).filter(|node| !fleet.is_passed_over(*node, demand));
-        let openings = nodes.flat_map(|node| self.openings(node, waiter, queued.needed));
+        let needed = waiter.queued.needed;
+        let openings = self.nodes_for(waiter).flat_map(|node| self.openings(node, waiter, needed));
         let mut openings: Vec<_> = openings.filter(|opening| opening.start < before).collect();
+        let current: SortedSet<_> = current.iter().copied().collect();
+        openings.sort_by_key(|&Opening { start, node }| (start, !current.contains(&node), node));
+        self.first_allowed(openings, waiter)
+    }
+
+    /// Find openings for a run whose start can't be predicted: those that wait for the fewest lanes.
+    /// That number only falls on a booked node, so the booking stays unless another node is emptier.
+    fn least_occupied(&self, waiter: &Waiter<'_>) -> Option<Vec<Opening>> {
+        let mut times = Vec::new();
+        for node in self.nodes_for(waiter) {
+            let free = self.free_times(node, waiter, waiter.queued.needed as usize, Awaits::All);
+            times.extend(free.into_iter().map(|time| (time, node)));
+        }
+        times.sort_unstable();
+        let openings = times.into_iter().map(|(time, node)| Opening { start: time.start, node });
+        self.first_allowed(openings.collect(), waiter)
+    }
+
+    fn nodes_for(&self, waiter: &Waiter<'_>) -> impl Iterator<Item = NodeId> {
+        let fleet = self.round.fleet;
+        let demand = &waiter.queued.demand;
+        fleet.nodes_for(demand).filter(move |node| !fleet.is_passed_over(*node, demand))
+    }
+
+    /// Return the first openings that the run's constraints allow, if it can start with them.
+    fn first_allowed(&self, openings: Vec<Opening>, waiter: &Waiter<'_>) -> Option<Vec<Opening>> {
+        let Waiter { queued, service, avoid, .. } = waiter;
         if openings.len() < queued.needed as usize {
             return None;
         }
-        let current: SortedSet<_> = current.iter().copied().collect();
-        openings.sort_by_key(|&Opening { start, node }| (start, !current.contains(&node), node));
         // Placing the replicas on empty nodes checks all constraints other than resources.
-        let mut empty = fleet.without_work(false);
-        let allowed = openings
-            .into_iter()
-            .filter(|opening| empty.place_on(service.id, demand, opening.node, avoid).is_ok());
+        let mut empty = self.round.fleet.without_work(false);
+        let allowed = openings.into_iter().filter(|opening| {
+            empty.place_on(service.id, &queued.demand, opening.node, avoid).is_ok()
+        });
         usable(allowed.take(queued.needed as usize).collect(), waiter)
     }
 }

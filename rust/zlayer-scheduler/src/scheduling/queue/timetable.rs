@@ -25,6 +25,26 @@ pub(super) struct Booking {
     /// The resources that remain free at `start`, after subtracting this booking and earlier
     /// bookings in the queue.
     pub(super) spare: NodeCopy,
+    /// Whether later runs are limited to `spare`. If not, the start is unknown, and `reserve` has
+    /// already divided the node between them and this booking.
+    pub(super) limits_others: bool,
+}
+
+/// When a node has room for one replica.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FreeTime {
+    pub(super) start: UnixMs,
+    /// Number of lanes that have to end first.
+    pub(super) awaited: usize,
+}
+
+/// Which lanes a search for room may wait for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaits {
+    /// Those whose end is known, and those that have to make way for the waiter.
+    Foreseeable,
+    /// Also those ahead of the waiter whose end is unknown.
+    All,
 }
 
 impl Booking {
@@ -47,7 +67,7 @@ impl Booking {
         // If a run waits only for tasks to stop, those tasks may still hold the capacity that
         // counts as spare. New tasks would take the run's free capacity instead, and a stream of
         // them would keep the run waiting for ever.
-        let has_spare = self.start != UNKNOWN && self.start != any_moment(round.time);
+        let has_spare = self.limits_others && self.start != any_moment(round.time);
         self.is_vacated_by(tenure, round) || has_spare && self.spare.fits(demand)
     }
 
@@ -89,31 +109,33 @@ impl<'a> Timetable<'a> {
     }
 
     /// Return when a node will have room for each of `count` replicas, in ascending order. The list
-    /// is shorter if too much is held by services, by bookings, and by lanes ahead of the waiter
-    /// whose end is unknown.
+    /// is shorter if too much is held by services, by bookings, and by lanes that it does not await.
     pub(super) fn free_times(
         &self,
         node: NodeId,
         waiter: &Waiter<'_>,
         count: usize,
-    ) -> Vec<UnixMs> {
+        awaits: Awaits,
+    ) -> Vec<FreeTime> {
         let now = self.round.time;
         let mut times = Vec::new();
         let Some(mut copy) = self.copy(node) else { return times };
         let occupants = self.occupants_of(node).iter();
         let mut ends: Vec<_> = occupants
             .map(|occupant| (occupant.end_for(waiter.position, now), occupant))
-            .filter(|(end, occupant)| *end != UNKNOWN || !occupant.is_ahead_of(waiter.position))
+            .filter(|(end, occupant)| {
+                awaits == Awaits::All || *end != UNKNOWN || !occupant.is_ahead_of(waiter.position)
+            })
             .collect();
         ends.sort_by_key(|(end, _)| *end);
         let mut ends = ends.into_iter();
-        let mut time = now;
+        let mut time = FreeTime { start: now, awaited: 0 };
         while times.len() < count {
             if copy.take(&waiter.queued.demand).is_some() {
                 times.push(time);
             } else if let Some((end, Occupant { lane, .. })) = ends.next() {
                 copy.release(&lane.spec.place, lane.grant);
-                time = end;
+                time = FreeTime { start: end, awaited: time.awaited + 1 };
             } else {
                 break;
             }
@@ -122,7 +144,14 @@ impl<'a> Timetable<'a> {
     }
 
     /// Book a node for `count` replicas that start together.
-    pub(super) fn book(&mut self, node: NodeId, waiter: &Waiter<'_>, count: usize, start: UnixMs) {
+    pub(super) fn book(
+        &mut self,
+        node: NodeId,
+        waiter: &Waiter<'_>,
+        count: usize,
+        start: UnixMs,
+        awaits: Awaits,
+    ) {
         let Waiter { queued, position, .. } = *waiter;
         let Some(mut booked) = self.copy(node) else { return };
         let mut spare = booked.clone();
@@ -134,22 +163,36 @@ impl<'a> Timetable<'a> {
         for grant in (0..count).map_while(|_| spare.take(&queued.demand)) {
             booked.hold(&queued.demand, &grant);
         }
+        if awaits == Awaits::All {
+            // The start may come at any time, so the tasks of later runs use up the spare capacity.
+            // `close_lanes` deducts the lanes that go on to another task.
+            let soon = any_moment(self.round.time);
+            for occupant in self.occupants_of(node) {
+                let stays = !occupant.is_ahead_of(position) && !occupant.has_more_tasks;
+                let end = occupant.end_for(position, self.round.time);
+                if stays && soon < end && end <= start {
+                    spare.hold(&occupant.lane.spec.place, occupant.lane.grant);
+                }
+            }
+        }
         self.booked.insert(node, booked);
-        self.bookings.entry(node).or_default().push(Booking { position, start, spare });
+        let limits_others = start != UNKNOWN || awaits == Awaits::All;
+        let booking = Booking { position, start, spare, limits_others };
+        self.bookings.entry(node).or_default().push(booking);
     }
 
     /// Deduct one replica of a waiter from the spare capacity of the node's bookings. Only bookings
-    /// that are ahead of the waiter and have an expected start count. Return whether each had
+    /// that are ahead of the waiter and limit others count. Return whether each had
     /// enough spare capacity.
     pub(super) fn share(&mut self, node: NodeId, waiter: &Waiter<'_>) -> bool {
         let demand = &waiter.queued.demand;
         let now = self.round.time;
         let bookings = self.bookings.get_mut(&node).into_iter().flatten();
-        bookings
-            .filter(|booking| booking.position < waiter.position && booking.start != UNKNOWN)
-            .all(|Booking { start, spare, .. }| {
+        bookings.filter(|booking| booking.position < waiter.position && booking.limits_others).all(
+            |Booking { start, spare, .. }| {
                 // A run that starts now chooses its devices first, as the copy assumes.
                 if *start == now { spare.take(demand).is_some() } else { spare.set_aside(demand) }
-            })
+            },
+        )
     }
 }

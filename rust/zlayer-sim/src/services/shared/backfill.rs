@@ -1,5 +1,5 @@
 //! Scenario in which a large run is first in the queue while small jobs keep arriving. Tasks end
-//! early, the leader changes, and a node may be lost.
+//! early or have no time limit, the leader changes, and a node may be lost.
 //!
 //! At each step, the processes on the machines determine when the large run could start if no other
 //! task started before it. The invariants compare the scheduler with that time:
@@ -35,6 +35,8 @@ struct Setup {
     nodes: u64,
     /// Whether the tasks that run before the large run arrives have time limits.
     has_limits: bool,
+    /// Whether some of the later tasks have time limits.
+    has_later_limits: bool,
     has_preemptible: bool,
     loses_node_at: Option<Ms>,
     /// The large run's priority, its number of tasks, and the cores of each.
@@ -78,7 +80,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
             return Err(("backfill", format!("the large run could have started at {deadline} ms")));
         }
         let reported = cluster.expected_start(LARGE).unwrap_or(Ms::MAX);
-        if reported.abs_diff(possible) <= 1_000 {
+        // Without limits, a run that could start now has been overtaken, which is checked above.
+        if reported.abs_diff(possible) <= 1_000 || !setup.has_limits && possible <= now {
             reported_at = now;
         } else if now > reported_at + REACTION_MS {
             return Err(("expected start", format!("{reported} ms instead of {possible} ms")));
@@ -102,19 +105,22 @@ fn limited(cores: u64, limit_ms: Ms, has_limit: bool, tasks: JobSpec) -> Spec {
 
 impl Setup {
     fn draw(rng: &mut SimRng) -> Self {
-        let has_limits = !rng.once_in(4);
-        let nodes = if has_limits { rng.between(1, 4) } else { 1 };
-        let loses_node_at = (nodes > 1 && rng.once_in(2)).then(|| rng.between(5_000, 40_000));
-        // At priority 0, the first tasks are ahead of the large run. They then have to have limits,
-        // and must not start again.
-        let may_be_behind = has_limits && loses_node_at.is_none();
+        let has_limits = !rng.once_in(3);
+        let nodes = rng.between(1, if has_limits { 4 } else { 3 });
+        let loses_node = has_limits && nodes > 1 && rng.once_in(2);
+        // At priority 0, the first tasks are ahead of the large run, and must not start again.
+        let priority = (loses_node || rng.once_in(2)).into();
+        // Without limits nobody knows which nodes are free first, so the large run needs them all.
+        let members =
+            if has_limits { rng.between(1, nodes - u64::from(loses_node)) } else { nodes };
         Self {
             nodes,
             has_limits,
-            has_preemptible: !has_limits || rng.once_in(2),
-            loses_node_at,
-            priority: (!may_be_behind || rng.once_in(2)).into(),
-            members: rng.between(1, nodes - u64::from(loses_node_at.is_some())),
+            has_later_limits: has_limits || rng.once_in(2),
+            has_preemptible: rng.once_in(2),
+            loses_node_at: loses_node.then(|| rng.between(5_000, 40_000)),
+            priority,
+            members,
             cores: if has_limits { rng.between(CORES - 1, CORES) } else { CORES },
         }
     }
@@ -130,7 +136,7 @@ impl Setup {
         let count = self.members as u32;
         let tasks =
             JobSpec { count, gang: count > 1, priority: self.priority, ..JobSpec::default() };
-        cluster.submit("ada", LARGE, limited(self.cores, 60_000, true, tasks))?;
+        cluster.submit("ada", LARGE, limited(self.cores, 60_000, self.has_later_limits, tasks))?;
         cluster.run_for(500)
     }
 
@@ -145,7 +151,8 @@ impl Setup {
         let tasks =
             JobSpec { count: count as u32, gang, preemptible, priority, ..JobSpec::default() };
         let limit_ms = rng.skewed(5_000, 200_000);
-        let mut spec = limited(rng.between(1, 2), limit_ms, !rng.once_in(5), tasks);
+        let has_limit = self.has_later_limits && !rng.once_in(5);
+        let mut spec = limited(rng.between(1, 2), limit_ms, has_limit, tasks);
         if gang {
             spec.env.insert("LONGEST_MS".into(), limit_ms.to_string());
         }

@@ -64,14 +64,28 @@ pub(super) fn large_run(cluster: &mut Cluster) -> Checked {
     let nodes = cluster.rng.between(1, 3);
     let cores = 2 * cluster.rng.between(1, 2);
     cluster.add_nodes(nodes, cores);
+    gang_starts(cluster, (nodes, cores), ["first", "other", "gang", "own"])
+}
+
+/// Check that a gang that needs its project's whole quota starts. It can reserve no nodes.
+pub(super) fn large_run_in_quota(cluster: &mut Cluster) -> Checked {
+    let nodes = cluster.rng.between(1, 3);
+    let cores = 2 * cluster.rng.between(1, 2);
+    cluster.add_nodes(nodes + 1, cores);
+    cluster.add_project("p", 1, Some(nodes * cores));
+    gang_starts(cluster, (nodes, cores), ["p..first", "p..other", "p..gang", "p..own"])
+}
+
+fn gang_starts(cluster: &mut Cluster, (nodes, cores): (u64, u64), names: [&str; 4]) -> Checked {
+    let [first, other, gang, own] = names;
     let tasks = |count: u64, gang| JobSpec { count: count as u32, gang, ..JobSpec::default() };
-    cluster.submit("ada", "first", job(1, 2_000, tasks(20 * nodes * cores, false)))?;
-    cluster.submit("bob", "other", endless(2_000))?;
+    cluster.submit("ada", first, job(1, 2_000, tasks(20 * nodes * cores, false)))?;
+    cluster.submit("bob", other, endless(2_000))?;
     cluster.run_for(1_000)?;
-    cluster.submit("ada", "gang", job(cores, 2_000, tasks(nodes, true)))?;
+    cluster.submit("ada", gang, job(cores, 2_000, tasks(nodes, true)))?;
     cluster.run_for(1_000)?;
-    cluster.submit("ada", "own", endless(2_000))?;
-    all_succeed(cluster, &["gang", "own", "other"], 3 * MINUTE)
+    cluster.submit("ada", own, endless(2_000))?;
+    all_succeed(cluster, &[gang, own, other], 3 * MINUTE)
 }
 
 /// Check that owners get work done even if their turns end before their lanes are prepared.

@@ -72,6 +72,7 @@ impl SharedWorld {
     pub fn run(self) -> Result<SharedSummary, Box<ServiceFailure>> {
         let preempted = self.run_scenario(mixed::run)?;
         self.run_scenario(fairness::large_run)?;
+        self.run_scenario(fairness::large_run_in_quota)?;
         self.run_scenario(fairness::slow_lanes)?;
         self.run_backfill()?;
         Ok(SharedSummary { share_error: self.run_scenario(fairness::shares)?, preempted })
