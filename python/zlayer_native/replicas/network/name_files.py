@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 _Entry = tuple[str, str]
 
 _OPTIONS = re.compile(r"(?m)^(?:search|domain|options)\b.*")
+_TIMEOUT = re.compile(r"\stimeout:(\d{1,4})")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,252}")
 #: The stub resolver of systemd-resolved answers only its own machine, so replicas use its upstream
 #: servers, which the file `_BEHIND_STUB` lists.
@@ -31,7 +32,7 @@ class NameFiles:
     Attributes:
         resolv_conf: /etc/resolv.conf of a replica with a resolver.
         direct_resolv_conf: that of a replica whose resolver can't start.
-        upstreams: the resolver's list of the node's name servers.
+        upstreams: the resolver's list of the node's name servers, with the timeout of its clients.
     """
 
     def __init__(self, network_map: NetworkMap, host: str) -> None:
@@ -41,7 +42,10 @@ class NameFiles:
         self._networks = [(network, _replica_lines(network)) for network in networks]
         self._machine_hosts = [*_machine_hosts()]
         settings = _read("/etc/resolv.conf")
+        self._node_names = [*_distinct((name, host) for name in _local_names())]
         self.upstreams = "".join(_upstream_lines(settings)) or "127.0.0.1:53\n"
+        if timeouts := _TIMEOUT.findall(" ".join(_OPTIONS.findall(settings))):
+            self.upstreams += f"timeout {max(int(timeouts[-1]), 1)}\n"
         # With ndots:0, a short name is tried as it is before any search domain is appended.
         lines = [f"nameserver {RESOLVER_ADDRESS}", *_OPTIONS.findall(settings), "options ndots:0"]
         self.resolv_conf = "\n".join([*lines, ""])
@@ -55,7 +59,8 @@ class NameFiles:
         """Return a replica's /etc/hosts. The names of other replicas are only in DNS."""
         networks = self._networks_of(replica)
         in_dns = {name.lower() for network in networks for name in network.get("hosts", ())}
-        inherited = [entry for entry in self._machine_hosts if entry[0].lower() not in in_dns]
+        of_node = [*self._machine_hosts, *self._node_names]
+        inherited = [entry for entry in of_node if entry[0].lower() not in in_dns]
         lines = ["127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback"]
         for name, address in _distinct([*self._entries(replica, needed), *inherited]):
             # musl compares the names in this file letter for letter.
@@ -68,7 +73,7 @@ class NameFiles:
         peers = (
             lines for network, lines in self._networks if replica["address"] in network["members"]
         )
-        return "".join([*(f"{name} {address}\n" for name, address in entries), *peers])
+        return "".join([*_lines(entries), *peers, *_lines(self._node_names)])
 
     def _networks_of(self, replica: LocalReplica) -> list[NetworkMembers]:
         return [
@@ -86,6 +91,10 @@ class NameFiles:
         if replica.get("hostname") or all(name.lower() != hostname.lower() for name, _ in entries):
             entries.insert(0, (hostname, replica["address"]))
         return entries
+
+
+def _lines(entries: Iterable[_Entry]) -> Iterator[str]:
+    return (f"{name} {address}\n" for name, address in entries)
 
 
 def _distinct(entries: Iterable[_Entry]) -> Iterator[_Entry]:
@@ -106,12 +115,32 @@ def _replica_lines(network: NetworkMembers) -> str:
     )
 
 
-def _machine_hosts() -> Iterator[_Entry]:
-    """Yield the entries of the node's /etc/hosts whose addresses a replica can reach."""
+def _hosts_lines() -> Iterator[tuple[str, list[str]]]:
+    """Yield the address and the names of each IPv4 line of the node's /etc/hosts."""
     for line in _read("/etc/hosts").splitlines():
         address, *names = line.partition("#")[0].split() or [""]
-        if ":" not in address and not address.startswith("127."):
+        if ":" not in address:
+            yield address, names
+
+
+def _machine_hosts() -> Iterator[_Entry]:
+    """Yield the entries of the node's /etc/hosts whose addresses a replica can reach."""
+    for address, names in _hosts_lines():
+        if not address.startswith("127."):
             yield from ((name, address) for name in names)
+
+
+def _local_names() -> list[str]:
+    """Return the node's own names, unless they lead to an address that a replica can reach.
+
+    Debian lists them for 127.0.1.1, and systemd resolves a name without a domain by itself.
+    """
+    own = os.uname().nodename
+    for address, names in _hosts_lines():
+        if own.lower() in map(str.lower, names):
+            is_loopback = address.startswith("127.")
+            return [name for name in names if is_loopback and not name.startswith("localhost")]
+    return [] if "." in own else [own]
 
 
 def _upstream_lines(settings: str) -> Iterator[str]:

@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::answer::{Action, MESSAGE_BYTES_MAX, Transport, decide};
-use super::upstreams::Upstreams;
+use super::upstreams::{SilentServers, Upstreams, is_conclusive};
 
 /// Maximum number of open connections. Further ones are closed at once.
 const RESOLVER_CONNECTIONS_MAX: usize = 64;
 
 /// How long a client may leave its connection idle.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+static SILENT: SilentServers = SilentServers::new();
 
 pub(super) struct TcpServer {
     listener: TcpListener,
@@ -53,7 +55,10 @@ fn serve(client: &TcpStream) -> io::Result<()> {
         let query = read_message(client, MESSAGE_BYTES_MAX)?;
         let response = match decide(&query, Transport::Tcp) {
             Some(Action::Respond(response)) => response,
-            Some(Action::Forward { failure }) => forward(&query).unwrap_or(failure),
+            Some(Action::Forward(fallbacks)) => match forward(&query) {
+                Some(response) => fallbacks.relay(&response).to_vec(),
+                None => fallbacks.failure,
+            },
             None => return Ok(()),
         };
         write_message(client, &response)?;
@@ -61,12 +66,15 @@ fn serve(client: &TcpStream) -> io::Result<()> {
 }
 
 fn forward(query: &[u8]) -> Option<Vec<u8>> {
-    let mut upstreams = Upstreams::read();
+    let mut upstreams = Upstreams::read(&SILENT);
     loop {
         let (server, timeout) = upstreams.next()?;
-        if let Ok(response) = ask(server, query, timeout)
-            && upstreams.accepts(&response)
-        {
+        let Ok(response) = ask(server, query, timeout) else {
+            SILENT.add(server);
+            continue;
+        };
+        SILENT.remove(server);
+        if is_conclusive(&response) || upstreams.is_exhausted() {
             return Some(response);
         }
     }

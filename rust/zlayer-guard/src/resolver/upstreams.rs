@@ -1,37 +1,76 @@
 //! The node's name servers, to which unknown names are forwarded.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Header, ResponseCode};
 use hickory_proto::serialize::binary::BinDecodable;
 
-/// How long to wait for a server before asking the next. glibc and musl wait 5 s for us.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long glibc, musl and Go wait for us, unless the node's `resolv.conf` says otherwise.
+const DEFAULT_CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longest wait for a server before the next is asked.
+const TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// How long to wait for the last server.
 const LAST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a server that has not responded is asked last. Then it gets its place back, because an
+/// earlier server may know names that a later one does not.
+const SILENCE_MEMORY: Duration = Duration::from_secs(30);
+
+/// The servers that have not responded over one transport, each with the time of its timeout.
+pub(super) struct SilentServers(Mutex<Vec<(SocketAddr, Instant)>>);
+
+impl SilentServers {
+    pub(super) const fn new() -> Self {
+        Self(Mutex::new(Vec::new()))
+    }
+
+    pub(super) fn add(&self, server: SocketAddr) {
+        self.remove(server);
+        self.current().push((server, Instant::now()));
+    }
+
+    pub(super) fn remove(&self, server: SocketAddr) {
+        self.current().retain(|(silent, _)| *silent != server);
+    }
+
+    fn contains(&self, server: SocketAddr) -> bool {
+        self.current().iter().any(|(silent, _)| *silent == server)
+    }
+
+    fn current(&self) -> MutexGuard<'_, Vec<(SocketAddr, Instant)>> {
+        let mut servers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        servers.retain(|(_, since)| since.elapsed() < SILENCE_MEMORY);
+        servers
+    }
+}
+
 /// The servers that have not been asked yet. Iterating yields each with its timeout.
-pub(super) struct Upstreams(std::vec::IntoIter<SocketAddr>);
+pub(super) struct Upstreams {
+    servers: std::vec::IntoIter<SocketAddr>,
+    timeout: Duration,
+}
 
 impl Upstreams {
-    /// Read the daemon's list, which has one `ADDRESS:PORT` on each line.
-    pub(super) fn read() -> Self {
+    /// Read the daemon's list, and put the `silent` servers last.
+    pub(super) fn read(silent: &SilentServers) -> Self {
         let text = std::fs::read_to_string("upstreams").unwrap_or_default();
-        Self(text.lines().filter_map(|line| line.parse().ok()).collect::<Vec<_>>().into_iter())
+        let all = text.lines().filter_map(|line| line.parse::<SocketAddr>().ok());
+        let (last, mut servers): (Vec<_>, Vec<_>) =
+            all.partition(|server| silent.contains(*server));
+        servers.extend(last);
+        let seconds = text.lines().find_map(|line| line.strip_prefix("timeout ")?.parse().ok());
+        let client_timeout = seconds.map_or(DEFAULT_CLIENT_TIMEOUT, Duration::from_secs);
+        // Every server gets its turn before the client gives up.
+        let timeout = TIMEOUT_MAX.min(client_timeout / servers.len().max(1) as u32);
+        Self { servers: servers.into_iter(), timeout }
     }
 
-    /// Whether to relay a response instead of asking the next server.
-    pub(super) fn accepts(&self, response: &[u8]) -> bool {
-        use ResponseCode::{NotImp, Refused, ServFail};
-        Header::from_bytes(response).is_ok_and(|header| {
-            self.is_exhausted() || !matches!(header.response_code, NotImp | Refused | ServFail)
-        })
-    }
-
-    fn is_exhausted(&self) -> bool {
-        self.0.as_slice().is_empty()
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.servers.as_slice().is_empty()
     }
 }
 
@@ -39,6 +78,13 @@ impl Iterator for Upstreams {
     type Item = (SocketAddr, Duration);
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some((self.0.next()?, if self.is_exhausted() { LAST_TIMEOUT } else { TIMEOUT }))
+        Some((self.servers.next()?, if self.is_exhausted() { LAST_TIMEOUT } else { self.timeout }))
     }
+}
+
+/// Whether a response settles its query, so that no other server needs to be asked.
+pub(super) fn is_conclusive(response: &[u8]) -> bool {
+    use ResponseCode::{NotImp, Refused, ServFail};
+    Header::from_bytes(response)
+        .is_ok_and(|header| !matches!(header.response_code, NotImp | Refused | ServFail))
 }

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+import socket
+import struct
 import subprocess
 import time
 from socket import SOCK_DGRAM
@@ -72,6 +74,18 @@ def test_a_false_source_address_gets_nowhere(machines):
         with bound(node.replica(1), 0, SOCK_DGRAM, address_of(1)) as sender:
             sender.sendto(b"true", (address_of(2), 53))
         assert (receiver.recv(9), has_mail(receiver)) == (b"true", False)
+
+
+def test_a_raw_socket_cannot_forge_a_source_address(machines):
+    node, _ = machines
+    node.apply([1, 2, 3], {"shop": [1, 2, 3]})
+    with bound(node.replica(2), 53, SOCK_DGRAM) as receiver, kernel.inside(node.replica(3)):
+        with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
+            for claimed in (address_of(1), node.node["host"], "192.0.2.2", address_of(3)):
+                addresses = socket.inet_aton(claimed) + socket.inet_aton(address_of(2))
+                header = struct.pack("!B7xBB2x", 0x45, 64, socket.IPPROTO_UDP) + addresses
+                raw.sendto(header + struct.pack("!4H", 5000, 53, 8, 0), (address_of(2), 0))
+        assert (receiver.recvfrom(9)[1][0], has_mail(receiver)) == (address_of(3), False)
 
 
 def test_an_address_that_is_given_again_inherits_no_flow(machines):

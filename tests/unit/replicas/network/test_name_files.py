@@ -2,12 +2,39 @@
 
 from __future__ import annotations
 
+import os
+from types import SimpleNamespace
+
 import pytest
 
 from zlayer_native.replicas.network import name_files
 from zlayer_native.replicas.network.loopback import on_loopback
 
 HOST = "10.199.0.1"
+
+
+@pytest.fixture(autouse=True)
+def machine(monkeypatch):
+    machine = SimpleNamespace(nodename="cloud.example.com")
+    monkeypatch.setattr(name_files, "os", SimpleNamespace(**vars(os) | {"uname": lambda: machine}))
+    return machine
+
+
+@pytest.mark.parametrize(
+    ("name", "hosts", "expected"),
+    [
+        ("cloud", "127.0.1.1 cloud.example.com cloud", {"cloud": HOST, "cloud.example.com": HOST}),
+        ("cloud", "127.0.0.1 localhost", {"cloud": HOST}),
+        ("cloud", "192.0.2.5 cloud", {"cloud": "192.0.2.5"}),
+        ("cloud.example.com", "", {}),  # The node's name servers know it.
+    ],
+)
+def test_the_nodes_name_leads_to_the_node(monkeypatch, machine, name, hosts, expected):
+    machine.nodename = name
+    monkeypatch.setattr(name_files, "_read", lambda _: hosts)
+    replica = {"address": "10.199.0.4", "hostname": "web-0"}
+    lines = name_files.NameFiles({"networks": {}}, HOST).hosts(replica, {}).splitlines()
+    assert {line.split()[1]: line.split()[0] for line in lines if "cloud" in line} == expected
 
 
 def test_a_replica_knows_the_names_of_its_own_networks_before_the_machines(monkeypatch):

@@ -22,7 +22,7 @@ from zlayer_native.replicas.network import kernel, name_files, names, resolver
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 RESOLVER = ("127.0.0.11", 53)
-A, PTR, AAAA, AXFR = 1, 12, 28, 252
+A, PTR, TXT, AAAA, AXFR = 1, 12, 16, 28, 252
 NOERROR, FORMERR, SERVFAIL, NOTIMP, REFUSED = 0, 1, 2, 4, 5
 WEB, CACHE, WIKI = "10.199.2.1", "10.199.2.2", "10.199.2.3"
 MANY = [f"10.199.3.{number}" for number in range(100, 200)]
@@ -150,6 +150,43 @@ def test_other_names_go_from_the_nodes_loopback_to_a_server_that_answers(node, f
         second.sendto(b"id" + answer[2:], source)
         second.sendto(answer, source)
         assert client.recv(512) == answer
+
+
+def test_a_silent_server_is_asked_last_until_it_responds(empty_node, monkeypatch):
+    settings = "nameserver 127.0.0.53\nnameserver 127.0.0.54\noptions timeout:1\n"
+    monkeypatch.setattr(name_files, "_read", {"/etc/resolv.conf": settings, "/etc/hosts": ""}.get)
+    node, answer = empty_node, query("pay.example", flags=0x8180)
+    node.again()
+    assert (node.places.names_folder(1) / "upstreams").read_text().endswith("timeout 1\n")
+    with (
+        bound(node.host, 53, SOCK_DGRAM, "127.0.0.53") as first,
+        bound(node.host, 53, SOCK_DGRAM, "127.0.0.54") as second,
+        connected(node, 1) as client,
+    ):
+
+        def look_up(server):
+            client.send(query("pay.example"))
+            server.sendto(answer, server.recvfrom(512)[1])
+            assert client.recv(512) == answer
+
+        look_up(second)
+        _, unanswered = first.recvfrom(512)
+        look_up(second)
+        assert not has_mail(first)
+        first.sendto(answer, unanswered)
+        look_up(first)
+        assert not has_mail(client)
+
+
+def test_other_record_types_of_a_known_name_are_forwarded_but_never_deny_it(node):
+    with bound(node.host, 53, SOCK_DGRAM, "127.0.0.53") as server, connected(node, 1) as client:
+        for flags in (0x8580, 0x8183):
+            client.send(query("tasks.cache", TXT))
+            server.sendto(query("tasks.cache", TXT, flags), server.recvfrom(512)[1])
+            assert parsed(client.recv(512)) == Response(NOERROR, [])
+        for message in (query("tasks.cache", AAAA), query("cache", TXT)):
+            assert ask(node, 1, message) == Response(NOERROR, [])
+        assert not has_mail(server)
 
 
 def test_a_query_over_tcp_is_forwarded_over_tcp(node):
