@@ -60,8 +60,12 @@ class PrivateFolders:
         #: changes inside a replica's folder.
         self._lock = threading.Lock()
 
-    def write(self, fence: int, files: Mapping[str, bytes], ids: Ids | None) -> Path:
+    def write(
+        self, fence: int, files: Mapping[str, bytes], ids: Ids | None, modes: Mapping[str, int] = {}
+    ) -> Path:
         """Make a replica's folder with these files, which only its user can read. Blocks.
+
+        A file is read-only, unless `modes` has its name.
 
         Raises:
             OSError: the files can't be written.
@@ -77,6 +81,8 @@ class PrivateFolders:
         for name, content in files.items():
             with open(path / name, "xb", opener=_open_read_only) as file:
                 file.write(content)
+                if name in modes:
+                    os.fchmod(file.fileno(), modes[name])
                 if ids is not None:
                     os.fchown(file.fileno(), ids.uid, ids.gid)
         if ids is not None:
@@ -85,14 +91,16 @@ class PrivateFolders:
                 let_users_through(self._folder, self._data_dir, always=True)
         return path
 
-    def write_for_image(self, fence: int, files: Mapping[str, bytes]) -> Path:
+    def write_for_image(
+        self, fence: int, files: Mapping[str, bytes], modes: Mapping[str, int] = {}
+    ) -> Path:
         """Create a folder that any user in an image can read, but no other host user. Blocks."""
         path = self.write(fence, {}, None) / "files"
         path.mkdir()
         path.chmod(0o755)
         for name, content in files.items():
             (path / name).write_bytes(content)
-            (path / name).chmod(0o444)
+            (path / name).chmod(modes.get(name, 0o444))
         return path
 
     def fences(self) -> set[int]:

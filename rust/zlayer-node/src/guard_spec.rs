@@ -84,6 +84,8 @@ pub fn guard_spec(
         files: _,
         certificates: _,
         files_at: _,
+        files_mode: _,
+        mounts: _,
         build: _,
         volumes: _,
         allow: _,

@@ -19,6 +19,7 @@ from tests.cluster.support.operating import Operator
 from tests.folders import matching
 from tests.harness import ZLAYERD, eventually
 from tests.patience import PATIENCE
+from zlayer_native.api.operations.volume_naming import SLOT_NAMED_HEADER
 from zlayer_native.errors import (
     ApiError,
     InvalidRequest,
@@ -69,6 +70,29 @@ def test_a_volume_is_exported_moved_and_imported(
     started(operator, "db", 2)
     assert ((path / "rows").read_bytes(), (path / "newer").exists()) == (rows, False)
     assert sorted(folders(operator, "db.0")) == [path, path.with_name("wal")]
+
+
+def test_a_move_and_an_import_keep_whether_data_is_named_after_its_node(
+    operator: Operator, api: Any, tmp_path: Path
+) -> None:
+    def after_a_round_trip(archive: bytes) -> bytes:
+        (given := tmp_path / "given.tar").write_bytes(archive)
+        where = [] if exports else ["--node", next(iter(OTHER))]
+        operator.zlayerd("volume", "import", "mq.0.data", "--yes", "--file", str(given), *where)
+        node = next(volume.node for volume in api.volumes.list() if volume.name == "mq.0.data")
+        api.volumes.move("mq.0.data", to=OTHER[node])
+        exports.append(file := tmp_path / f"{len(exports)}.tar")
+        operator.zlayerd("volume", "export", "mq.0.data", "--file", str(file))
+        return file.read_bytes()
+
+    exports: list[Path] = []
+    (tmp_path / "queue").touch()
+    of_tar = subprocess.check_output(["tar", "-C", tmp_path, "-c", "queue"])
+    new = after_a_round_trip(of_tar)
+    assert new.startswith(SLOT_NAMED_HEADER)
+    old = new.removeprefix(SLOT_NAMED_HEADER)
+    assert [after_a_round_trip(archive) for archive in (old, new)] == [old, new]
+    api.volumes.remove("mq.0.data")
 
 
 def test_a_move_is_abandoned_if_the_replica_loses_its_place_on_the_target(

@@ -126,7 +126,7 @@ def test_a_service_that_returns_to_its_volume_is_told_its_host_name(
     file = write(tmp_path, broker={"data": {}})
     assert "host name" not in apply(caller, file, *options, "--dry-run")
     service = json.loads(file.read_text()) | {"sandbox": True, "network": "shop"}
-    for keys, hostname in (({"hostname": "mq"}, "mq"), ({}, "its node's")):
+    for keys, hostname in (({"hostname": "mq"}, "mq"), ({}, "the default")):
         file.write_text(json.dumps(service | keys))
         warnings = apply(caller, file, *options, "--dry-run")
         assert f"its host name is {hostname}, and volume broker.0.data" in warnings

@@ -10,6 +10,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.generated.spec import VersionNote
 from zlayer_native.model.workload.artifact import LOCAL_PATH
 from zlayer_native.model.workload.files import check_resolved
+from zlayer_native.model.workload.mounts import LOCAL_MOUNTS
 from zlayer_native.model.workload.workload import W
 
 
@@ -57,6 +58,11 @@ def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
         raise Problem(400, "invalid_request", "; ".join(error.problems) or str(error)) from None
     if workload.artifact is not None and workload.artifact.path is not None:
         raise parsing.invalid_field("artifact", LOCAL_PATH)
+    if workload.mounts and workload.artifact is None:
+        raise parsing.invalid_field("mounts", LOCAL_MOUNTS)
+    if workload.image_build is not None:
+        reason = "a server builds no images: push the image, and leave this key out"
+        raise parsing.invalid_field("image_build", reason)
     if isinstance(getattr(workload, "each", None), str | tuple):
         reason = (
             "upload the lines with PUT /api/v1/artifacts/SHA256; give {sha256, size}, and count"

@@ -64,8 +64,8 @@ _SILENCE_SECS = 6 * ALIVE_SECS
 
 
 def new_id() -> int:
-    """Return a random positive id that is small enough for any JSON parser to keep exact."""
-    return secrets.randbits(52) + 1
+    """Return a random positive id that any JSON parser keeps exact, also with `slot_named_bit`."""
+    return secrets.randbits(51) + 1
 
 
 def split(name: str) -> tuple[str, int, str]:
@@ -121,6 +121,24 @@ class Slot:
     def name_of(self, volume: str) -> str:
         """Return the name by which users know one of the slot's volumes."""
         return volume_name(self.service, self.number, volume)
+
+    def copy_id(self, volume: str, number: int, *, is_slot_named: bool | None = None) -> int:
+        """Return the id of a new copy of a volume, from a `new_id`.
+
+        The id says whether the data is named after a node. By default that stays as it is.
+        """
+        bit = self.view.get("slot_named_bit", 0)
+        if is_slot_named is None:
+            is_slot_named = volume not in self.records or bool(self.records[volume]["id"] & bit)
+        return number | bit if is_slot_named else number
+
+    def is_slot_named(self) -> bool:
+        """Whether the data of the named volume is known not to be named after a node."""
+        return bool(self.record["id"] & self.view.get("slot_named_bit", 0))
+
+    def copy_ids(self, number: int) -> dict[str, int]:
+        """Return the ids of new copies of all of the slot's volumes, from a `new_id`."""
+        return {volume: self.copy_id(volume, number) for volume in self.records}
 
     def tied(self) -> list[Slot]:
         """Return the slots that must move with this one. Call `read` on each before using it."""
@@ -240,17 +258,16 @@ class Slot:
         await _with_retries(lambda: self._core.propose(by))
 
     async def switch(self, node_id: int, number: int, others: Sequence[Slot]) -> None:
-        """Atomically point this slot's and the others' volumes at the copies with id `number`."""
+        """Atomically point this slot's and the others' volumes at their `copy_ids`."""
         if not others:
-            ids = dict.fromkeys(self.records, number)
-            await self.change({"switch": {"node_id": node_id, "ids": ids}})
+            await self.change({"switch": {"node_id": node_id, "ids": self.copy_ids(number)}})
             return
         copies: list[SlotCopies] = [
             {
                 "service": slot.service,
                 "slot": slot.number,
                 "token": slot._token,
-                "ids": dict.fromkeys(slot.records, number),
+                "ids": slot.copy_ids(number),
             }
             for slot in (self, *others)
         ]

@@ -12,6 +12,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, TypeAlias, TypedDict
 
+from zlayer_native.api.operations import volume_naming
 from zlayer_native.api.operations.volume_slots import Slot, new_id, receive
 from zlayer_native.client.following.volumes import Tell, Write
 from zlayer_native.errors import InvalidRequest, Refused, ZLayerError
@@ -73,7 +74,12 @@ async def export(slot: Slot, write: Write, tell: Tell, *, stop: bool) -> VolumeC
         slot.held() if stop else contextlib.nullcontext(),
         contextlib.aclosing(_archive(slot, slot.volume, progress, is_held=stop)) as chunks,
     ):
+        header = volume_naming.SLOT_NAMED_HEADER if slot.is_slot_named() else b""
         async for chunk in chunks:
+            if header:  # Nothing is written until the worker has accepted the request.
+                await write(header)
+                await progress.add(len(header))
+                header = b""
             await write(chunk)
     return _result(slot, [slot.name], node_id, progress)
 
@@ -96,7 +102,9 @@ async def import_(
         reason = f"volume {slot.name} is on {slot.label(target)}, which is not connected"
         raise Refused(f"{reason}: start it, or choose another node with --node", code="refused")
     check_can_leave(slot, target, [*slot.records])
-    copy_id, progress = new_id(), _Progress(tell, size)
+    start, chunks = await volume_naming.peek(chunks)
+    copy_id = slot.copy_id(slot.volume, new_id(), is_slot_named=volume_naming.is_slot_named(start))
+    progress = _Progress(tell, size)
 
     async def counted() -> AsyncIterator[bytes]:
         async for chunk in chunks:
@@ -110,7 +118,7 @@ async def import_(
         async with slot.held():
             await slot.change({"switch": {"node_id": target, "ids": {slot.volume: copy_id}}})
     finally:
-        await _clean_up(slot, target, copy_id, [slot.volume])
+        await _clean_up(slot, target, {slot.volume: copy_id})
     await _await_report(slot, target)
     return _result(slot, [slot.name], target, progress)
 
@@ -183,15 +191,15 @@ async def _copy_and_switch(
     """Hold the slots, copy their volumes from one node to the other, and switch all at once."""
     source, target = nodes
     left: list[str] = []
-    volumes = {slot: [*slot.records] for slot in slots}
+    copies = {slot: slot.copy_ids(copy_id) for slot in slots}
     superseded: dict[Slot, dict[str, int]] = {slot: {} for slot in slots}
     try:
         async with contextlib.AsyncExitStack() as holds:
             for slot in slots:
                 await holds.enter_async_context(slot.held())
             for slot in slots:
-                for volume in volumes[slot]:
-                    order = _receive_request(slot, volume, target, copy_id, 0)
+                for volume, volume_id in copies[slot].items():
+                    order = _receive_request(slot, volume, target, volume_id, 0)
                     archive = _archive(slot, volume, progress, is_held=True)
                     async with contextlib.aclosing(archive) as chunks:
                         await _stage(slot, target, order, chunks)
@@ -206,7 +214,7 @@ async def _copy_and_switch(
             await slots[0].switch(target, copy_id, slots[1:])
     finally:
         for slot, marked in superseded.items():
-            is_in_use = await _clean_up(slot, target, copy_id, volumes[slot])
+            is_in_use = await _clean_up(slot, target, copies[slot])
             stay = await _delete_sources(slot, source, marked) if is_in_use else marked
             left += map(slot.name_of, stay)
     project, where = slots[0].project, slots[0].label(source)
@@ -311,19 +319,18 @@ async def _stage(
         await all_of(acknowledged(stream), send(stream))
 
 
-async def _clean_up(slot: Slot, target: int, copy_id: int, volumes: list[str]) -> bool:
+async def _clean_up(slot: Slot, target: int, ids: Mapping[str, int]) -> bool:
     """Activate or delete the staged copies, according to the log; return whether activated."""
     with contextlib.suppress(ZLayerError, TimeoutError):
         async with time_limit(_CLEAN_UP_SECS):
             await slot.read()
-            records = [slot.records.get(volume) for volume in volumes]
-            if all(record and record["id"] == copy_id for record in records):
-                for volume in volumes:
+            if ids.items() <= {(name, record["id"]) for name, record in slot.records.items()}:
+                for volume, copy_id in ids.items():
                     await slot.ask(target, {"activate": slot.qualified(volume), "id": copy_id})
                 return True
             # While the hold lasts, a switch whose response was lost may still commit.
             if slot.is_released:
-                for volume in volumes:
+                for volume, copy_id in ids.items():
                     drop = {"remove": slot.qualified(volume), "id": copy_id, "staged": True}
                     await slot.ask(target, drop)
     return False

@@ -54,6 +54,7 @@ class Connection(ProcessBound):
         pull: bool = False,
         app: str | None = None,
         prune: bool = False,
+        build: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs."""
         return self._loop.run(
@@ -69,6 +70,7 @@ class Connection(ProcessBound):
                 pull=pull,
                 app=app,
                 prune=prune,
+                build=build,
             )
         )
 

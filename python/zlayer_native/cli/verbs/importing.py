@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -14,7 +14,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.system.files.new_file import NewFile
 
 if TYPE_CHECKING:
-    from zlayer_native.client.compose.secret_lock import Holders
+    from zlayer_native.client.compose.importing import Imported
     from zlayer_native.client.compose.secrets import Secret
 
 app = options.new_app()
@@ -34,6 +34,30 @@ def command(
             " network, where all their ports are open.",
         ),
     ] = False,
+    registry: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PREFIX",
+            help="Convert each `build`, for `apply --build`. The images are named below this"
+            " prefix, such as registry.example.com/team.",
+        ),
+    ] = None,
+    ship: Annotated[
+        list[Path] | None,
+        typer.Option(
+            metavar="PATH",
+            help="Ship this mounted folder or file at each apply, although it is writable."
+            " Changes by the service are not kept; repeatable.",
+        ),
+    ] = None,
+    job: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="This service runs once, as a job; repeatable."),
+    ] = None,
+    service: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="This service keeps running; repeatable."),
+    ] = None,
     offline: Annotated[
         bool, typer.Option("--offline", help="Ask no registry for the HEALTHCHECK of an image.")
     ] = False,
@@ -61,16 +85,19 @@ def command(
     Passwords are replaced by secrets, and are never printed. With --network, a service without a
     health check gets that of its image, if `skopeo` is installed to read it from the registry.
 
-    If there are secrets, their names and services are recorded in zlayer-import.lock, next to the
-    first FILE. A later import then gives no service the secret of another.
+    Secrets' names, and folders that became volumes, are recorded in zlayer-import.lock, next to the
+    first FILE. A later import then gives no service the secret of another, or the checkout's files
+    in place of its data.
 
     Examples:
         zlayerd import --network compose.yaml > shop/app.yaml
+        zlayerd import --network compose.yaml --registry registry.example.com/team --out app.yaml
         zlayerd import --network compose.yaml compose.prod.yaml --out app.yaml --secrets passwords
     """
+    from zlayer_native.client.compose.choices import Choices
     from zlayer_native.client.compose.importing import import_project
     from zlayer_native.client.compose.reading import read_project
-    from zlayer_native.client.compose.secret_lock import LOCK_NAME, read_lock
+    from zlayer_native.client.compose.secret_lock import LOCK_NAME, read_data_folders, read_lock
     from zlayer_native.client.compose.skopeo import read_config
 
     for option, path in (("--out", out), ("--secrets", secrets)):
@@ -81,14 +108,18 @@ def command(
     project = read_project(files, env_file or [], profile or [])
     lock = files[0].with_name(LOCK_NAME)
     earlier = read_lock(lock)
+    data_folders = read_data_folders(lock)
     imported = import_project(
         project,
         out and out.absolute().parent,
         is_private=network,
         read_config=None if offline else read_config,
         earlier=earlier,
+        data_folders=data_folders,
+        choices=Choices(registry, ship or (), job or (), service or ()),
     )
     if secrets is not None:
+        _check_not_shipped(secrets, imported.documents, out)
         _write_secrets(secrets, imported.secrets)
     if out is None:
         from zlayer_native.model.text.yaml_text import is_utf8
@@ -116,16 +147,31 @@ def command(
             "if it already runs here from an import without --network, put the old names of its"
             " volumes back, or it starts with empty ones"
         )
-    if imported.holders != earlier:
-        _update_lock(lock, imported.holders, is_new=not earlier)
+    if any("image_build" in document for document in imported.documents):
+        output.note("`zlayerd apply --build` builds and pushes the images")
+    if imported.holders != earlier or {*imported.data_folders} != {*data_folders}:
+        _update_lock(lock, imported, is_new=not (earlier or data_folders))
     _print_needed_secrets(imported.secrets, secrets)
 
 
-def _update_lock(lock: Path, holders: Holders, *, is_new: bool) -> None:
+def _check_not_shipped(
+    secrets: Path, documents: Sequence[dict[str, Any]], out: Path | None
+) -> None:
+    """Refuse to write passwords into a folder that `apply` would upload."""
+    beside = out.parent if out else Path()
+    for mount in (mount for document in documents for mount in document.get("mounts", {}).values()):
+        path = mount if isinstance(mount, str) else mount["path"]
+        if secrets.resolve().is_relative_to((beside / path).resolve()):
+            raise ConfigError(
+                f"--secrets: {secrets} is in {path}, which `apply` ships; choose another folder"
+            )
+
+
+def _update_lock(lock: Path, imported: Imported, *, is_new: bool) -> None:
     from zlayer_native.client.compose.secret_lock import write_lock
 
     try:
-        write_lock(lock, holders)
+        write_lock(lock, imported.holders, imported.data_folders)
     except OSError as error:
         output.note(
             f"warning: {lock} can't be written ({error.strerror}), so a later import may give a"
@@ -133,7 +179,7 @@ def _update_lock(lock: Path, holders: Holders, *, is_new: bool) -> None:
         )
         return
     if is_new:
-        output.note(f"keep {lock}: with it, a later import gives no service the secret of another")
+        output.note(f"keep {lock}: with it, a later import keeps each service's secrets and data")
 
 
 def _write_secrets(folder: Path, secrets: Sequence[Secret]) -> None:

@@ -4,6 +4,7 @@ It serves `zlayerd apply`, `service apply` and `job apply`. A *part* is one of t
 that are applied together.
 
 parts      defines a part, and the options of an `apply`
+building   has the `builder` make and push their images, for `--build`
 shipping   packs the local files of each part
 checks     orders the parts, and has the cluster check each one
 warnings   adds the client's warnings, with `inherited_volumes` and `unused_volumes`

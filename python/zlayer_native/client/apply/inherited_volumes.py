@@ -58,7 +58,7 @@ def _hostname_warnings(part: Part, volume: VolumeSummary) -> Iterator[str]:
     """Warn that an unused volume may come from another host name, which no record has."""
     service = part.workload
     if isinstance(service, Service) and service.network and not volume.get("users"):
-        hostname = service.hostname or "its node's"
+        hostname = service.hostname or "the default"
         yield (
             f"warning: its host name is {hostname}, and volume {volume['name']} may have been"
             " written under another. If the program names its data after the host, as RabbitMQ"

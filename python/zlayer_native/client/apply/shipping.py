@@ -80,8 +80,9 @@ class Shipper:
         self, part: Part, left_out: frozenset[str], admit: Callable[[Contents], None]
     ) -> Shipment:
         workload, inputs = resolve_inputs(part.workload)
+        declarations = left_out | {*map(os.path.realpath, part.files)}
         workload, artifact = resolve(
-            workload, admit, lambda path, _: self._pack(path, admit, left_out)
+            workload, admit, lambda path, _: self._pack(path, admit, left_out), declarations
         )
         return Shipment(workload, artifact, inputs)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Any, cast
 
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.inherited_volumes import warn_of_inherited
@@ -21,6 +22,7 @@ async def add_warnings(backend: ApplyBackend, parts: Sequence[Part]) -> None:
     for part in parts:
         part.warnings += await _address_warnings(backend, by_name, part)
         part.warnings += _image_warnings(part)
+        part.warnings += _hidden_host_paths(part)
         part.warnings += displaced_volumes(part, parts)
         own = part.workload
         part.warnings += swapped_warnings(getattr(own, "publish", ()), own.ports.values())
@@ -47,6 +49,17 @@ async def _address_warnings(
         if warning := warning or unreachable_warning(own.network, need, needed):
             warnings.append(warning)
     return warnings
+
+
+def _hidden_host_paths(part: Part) -> list[str]:
+    """Warn about each path of the host that a shipped file or folder takes the place of."""
+    volumes = cast("Any", part.current["spec"].get("volumes", {})) if part.current else {}
+    return [
+        f"warning: {volume['at']} gets shipped files in place of the node's {volume['host']}; if"
+        " that has live data, put the volume back"
+        for volume in volumes.values()
+        if volume.get("host") and volume.get("at") in part.workload.mounts
+    ]
 
 
 def _image_warnings(part: Part) -> list[str]:

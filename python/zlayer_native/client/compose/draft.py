@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 
@@ -36,6 +38,7 @@ class Draft:
         settings: the texts of its mounted files, by their paths in the container.
         store_port: the usual port of the data store that it runs, if it runs one.
         hosts: the services that its variables, commands and files name as hosts.
+        is_kind_chosen: whether the user has said that it keeps running.
     """
 
     name: str
@@ -45,6 +48,7 @@ class Draft:
     settings: dict[str, str] = field(default_factory=dict)
     store_port: int | None = None
     hosts: set[str] = field(default_factory=set)
+    is_kind_chosen: bool = False
 
     @property
     def is_job(self) -> bool:
@@ -101,3 +105,10 @@ def free_name(preferred: str, taken: Collection[str], *, signs: str = "_-") -> s
     name = re.sub(rf"[^A-Za-z0-9{signs}]+|\.\.+", "-", preferred)[-58:].strip("_.-") or "data"
     numbered = (f"{name}-{number}" for number in range(2, len(taken) + 3))
     return next(item for item in (name, *numbered) if item not in taken)
+
+
+def path_text(path: Path, beside: Path | None) -> str:
+    """Return a local path for the output: relative to the folder `beside`, or else absolute."""
+    if beside is None or beside.anchor != path.anchor:
+        return str(path)
+    return Path(os.path.relpath(path.resolve(), beside.resolve())).as_posix()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeAlias
 
@@ -18,9 +18,18 @@ _LOOKUPS_AT_ONCE = 8
 
 
 class Images:
-    """Reads the images of Compose's `services`. Without `read_config`, every lookup fails."""
+    """Reads the images of Compose's `services`. Without `read_config`, every lookup fails.
 
-    def __init__(self, services: Mapping[str, Any], read_config: ReadConfig | None) -> None:
+    The services in `built` have no image yet.
+    """
+
+    def __init__(
+        self,
+        services: Mapping[str, Any],
+        read_config: ReadConfig | None,
+        built: Container[str] = (),
+    ) -> None:
+        self._built = built
         self._services = services
         self._read_config = read_config
         self._lookups: dict[tuple[str, str], _Lookup] = {}
@@ -33,7 +42,9 @@ class Images:
         return [(draft, self._lookups[self._image_of(draft)]) for draft in drafts]
 
     def _read(self, image: str, arch: str) -> Mapping[str, Any]:
-        if not image or STAND_IN.search(image):
+        if not image:
+            raise ConfigError("it has not been built yet")
+        if STAND_IN.search(image):
             raise ConfigError("it has no name in a registry")
         if self._read_config is None:
             raise ConfigError("--offline")
@@ -42,4 +53,5 @@ class Images:
     def _image_of(self, draft: Draft) -> tuple[str, str]:
         service = self._services[draft.name]
         arch = (service.get("platform") or "").partition("/")[2].partition("/")[0]
-        return service.get("image") or "", arch or "amd64"
+        image = None if draft.name in self._built else service.get("image")
+        return image or "", arch or "amd64"

@@ -5,14 +5,26 @@ from __future__ import annotations
 import copy
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 import yaml
 
-from zlayer_native.client.compose import deploy, keys, need_effects, needs, program, routes
+from zlayer_native.client.compose import (
+    builds,
+    deploy,
+    docker_defaults,
+    keys,
+    kinds,
+    need_effects,
+    needs,
+    program,
+    routes,
+)
+from zlayer_native.client.compose.binds import Binds
+from zlayer_native.client.compose.choices import Choices
 from zlayer_native.client.compose.draft import Draft, Notes
 from zlayer_native.client.compose.exposure import exposure
 from zlayer_native.client.compose.image_checks import add_image_checks
@@ -20,6 +32,7 @@ from zlayer_native.client.compose.images import Images, ReadConfig
 from zlayer_native.client.compose.mounts import Mounts
 from zlayer_native.client.compose.networks import Networks
 from zlayer_native.client.compose.ports import Ports
+from zlayer_native.client.compose.project_files import ProjectFiles
 from zlayer_native.client.compose.publishing import set_published
 from zlayer_native.client.compose.reading import STAND_IN, Project
 from zlayer_native.client.compose.secret_lock import Holders, holders_in, moved_names
@@ -34,17 +47,26 @@ from zlayer_native.model.text.yaml_text import ReadableDumper
 
 #: The order of the keys in the output.
 _ORDER = (
-    *("name", "kind", "image", "pull", "init", "exec", "args", "user", "workdir", "needs"),
+    *(
+        "name",
+        "kind",
+        "image",
+        "image_build",
+        "pull",
+        "init",
+        "exec",
+        "args",
+        "user",
+        "workdir",
+        "needs",
+    ),
     *("replicas", "count", "retries", "backoff", "select", "arch", "place", "resources"),
-    *("env", "env_from_secret", "files", "volumes"),
+    *("env", "env_from_secret", "files", "mounts", "volumes"),
     *("network", "aliases", "hostname", "ports", "publish"),
     *("health", "route", "restart", "update", "disconnect", "stop", "logs"),
 )
 #: The ports of PostgreSQL, MySQL and MongoDB, which store passwords in their data.
 _DATABASE_PORTS = (5432, 3306, 27017)
-_ONE_TIME_NAME = re.compile(
-    r"(?i)(^|[-_.])(init|setup|bootstrap|seed|seeder|migrate|migrator|migrations?)([-_]?db)?$"
-)
 #: Top-level Compose keys that are converted together with the services that use them.
 _OF_SERVICES = frozenset({"name", "services", "networks", "volumes", "secrets", "configs"})
 
@@ -59,7 +81,8 @@ class Imported:
         secrets: the secrets that the documents refer to.
         has_data: whether the project has volumes, whose data stays with Docker.
         exposed: lines that say what the host's network opens to other machines.
-        holders: the content of the lock file, for the next import.
+        holders: the services of each secret, for the lock file.
+        data_folders: the project's folders that became named volumes, for the lock file.
     """
 
     documents: list[dict[str, Any]]
@@ -68,6 +91,7 @@ class Imported:
     has_data: bool
     exposed: list[str]
     holders: Holders = field(default_factory=dict)
+    data_folders: Collection[str] = ()
 
     def text(self, *, allow_unicode: bool = False) -> str:
         """Return the documents as one YAML file, by default in ASCII."""
@@ -83,6 +107,8 @@ def import_project(
     is_private: bool = False,
     read_config: ReadConfig | None = None,
     earlier: Holders | None = None,
+    data_folders: Collection[str] = (),
+    choices: Choices | None = None,
 ) -> Imported:
     """Map a project.
 
@@ -92,18 +118,27 @@ def import_project(
         is_private: use private networks, and not the host's.
         read_config: with `is_private`, finds the images' health checks and variables.
         earlier: the `holders` of the previous import. Their names go to no other service.
+        data_folders: those of the previous import. They stay named volumes.
+        choices: the user's options.
 
     Raises:
-        ConfigError: it has no services, or one that can't be declared here.
+        ConfigError: it has no services, or one that can't be declared here, or a choice does not
+            fit it.
     """
     _check_names(project)
-    images = Images(project.model["services"], read_config if is_private else None)
+    services, choices = project.model["services"], choices or Choices()
+    kinds.check_choices(choices, services)
+    built = builds.builds_of(services) if choices.registry else ()
+    images = Images(services, read_config if is_private else None, built)
     earlier = earlier or {}
     contested: set[str] = set()
     moved: set[str] = set()
     while True:
         names = SecretNames(project.model["name"], contested | moved)
-        imported = _convert(project, Secrets(project, names), images, beside, is_private=is_private)
+        secrets = Secrets(project, names)
+        imported = _convert(
+            project, secrets, images, beside, choices, data_folders, is_private=is_private
+        )
         holders = holders_in(imported.documents)
         if newly_contested := names.contested():
             contested |= newly_contested
@@ -116,7 +151,14 @@ def import_project(
 
 
 def _convert(
-    project: Project, secrets: Secrets, images: Images, beside: Path | None, *, is_private: bool
+    project: Project,
+    secrets: Secrets,
+    images: Images,
+    beside: Path | None,
+    choices: Choices,
+    data_folders: Collection[str],
+    *,
+    is_private: bool,
 ) -> Imported:
     services, notes = project.model["services"], Notes()
     drafts = [
@@ -128,7 +170,9 @@ def _convert(
     for draft in drafts:
         draft.take("profiles")
         draft.store_port = store_port(draft.name, services)
-        _set_kind(draft, services, by_name=is_private)
+        kinds.set_kind(draft, services, choices, by_name=is_private)
+    if choices.registry is not None:
+        builds.carry_over(drafts, project.model, builds.check_registry(choices.registry), beside)
     if is_private:
         Networks(project.model).carry_over(drafts)
         set_published(drafts, project.model)
@@ -145,7 +189,9 @@ def _convert(
         deploy.set_logs(draft)
         ports.carry_over(draft)
         routes.carry_over(draft, ports, routed)
-    mounts = Mounts(project, secrets, beside, prefixes_all=is_private)
+    files = ProjectFiles(project, secrets, beside)
+    binds = Binds(project, files, choices.shipped, data_folders)
+    mounts = Mounts(project, files, binds, prefixes_all=is_private)
     mounts.carry_over(drafts)
     for draft in drafts:
         deploy.prevent_overlap(draft)
@@ -156,9 +202,10 @@ def _convert(
     ports.check([draft for draft in drafts if not draft.networks])
     need_effects.settle_waits(drafts, services)
     need_effects.settle_variables(drafts, images)
+    docker_defaults.note_missing(drafts, project.model)
     advice = keys.ADVICE if is_private else keys.ADVICE_ON_HOST
     for draft in drafts:
-        _note_if_one_time(draft, services[draft.name])
+        kinds.note_if_one_time(draft, services[draft.name])
         if draft.peek("network_mode") == "host":
             draft.take("network_mode")
         for key, text in keys.left_out(draft.left, advice):
@@ -170,7 +217,10 @@ def _convert(
     lines = [
         STAND_IN.sub(lambda service: f"${project.stand_ins[service[0]]}", n) for n in notes.lines()
     ]
-    return Imported(documents, lines, [*secrets.used.values()], mounts.has_data, exposed)
+    used = [*secrets.used.values()]
+    return Imported(
+        documents, lines, used, mounts.has_data, exposed, data_folders=binds.data_folders
+    )
 
 
 def _check_names(project: Project) -> None:
@@ -183,40 +233,6 @@ def _check_names(project: Project) -> None:
             f"services can't have the names {', '.join(bad)}: rename them in the Compose file"
             f" (expected {labels.NAME_EXPECTED})"
         )
-
-
-def _set_kind(draft: Draft, services: Mapping[str, Any], *, by_name: bool) -> None:
-    """Turn a service into a job if others wait for it to exit, or if it evidently runs once.
-
-    With `by_name`, a name such as `db-init` is evidence.
-    """
-    waits = {
-        service["depends_on"][draft.name].get("condition")
-        for service in services.values()
-        if draft.name in service.get("depends_on", ())
-    }
-    policy = draft.peek("deploy.restart_policy.condition") or draft.peek("restart")
-    may_end = policy not in ("always", "unless-stopped", "any") and "service_healthy" not in waits
-    serves = any(map(draft.peek, ("ports", "expose", "healthcheck.test", "labels")))
-    is_store = draft.store_port and not (draft.peek("command") or draft.peek("entrypoint"))
-    if "service_completed_successfully" in waits or draft.peek("deploy.mode") == "replicated-job":
-        draft.document["kind"] = "job"
-    elif policy in ("no", "none") and not (waits or serves or is_store):
-        draft.document["kind"] = "job"
-        advice = "if it keeps running, delete its `kind`"
-        draft.note("restart", f"it is never restarted and has no port, so it is a job; {advice}")
-    elif by_name and may_end and _ONE_TIME_NAME.search(draft.name) and not (serves or is_store):
-        draft.document["kind"] = "job"
-        advice = "if it keeps running, give it `restart: always` and import again"
-        draft.note("restart", f"by its name it runs once, so it is a job; {advice}")
-
-
-def _note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
-    """Note that a service without a restart policy will now restart, unless it is a server."""
-    policy = service.get("deploy", {}).get("restart_policy", {}).get("condition")
-    listens = service.get("ports") or draft.block("ports")
-    if not (draft.is_job or policy or service.get("restart") or listens or draft.block("health")):
-        draft.note("restart", program.ALWAYS_RESTARTS)
 
 
 def _note_project(project: Project, notes: Notes, *, is_private: bool) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 #: Keys that are carried over, and what they become.
 CARRIED = {
     "image pull_policy": "`image`, with `pull: once` unless the policy is `always`",
-    "build": "`image`. Build and push the image yourself; each `apply` resolves its tag again",
+    "build": "with `--registry`, [`image` and `image_build`](#builds)",
     "entrypoint command": "`exec`, or `args` if there is no entrypoint",
     "environment env_file": "`env`, and `env_from_secret` for [passwords](#passwords)",
     "user working_dir platform": "`user`, `workdir` and `arch`",
@@ -21,7 +21,7 @@ CARRIED = {
     "container_name links": "`aliases`",
     "hostname": "`hostname`, and one of the `aliases`",
     "ports expose": "`ports`, with the container's numbers, and `publish` for the published ones",
-    "volumes volumes_from": "[`volumes` and `files`](#volumes-and-files)",
+    "volumes volumes_from": "[`volumes`, `files` and `mounts`](#volumes-and-files)",
     "secrets configs": "entries of `files`, whose `at` is the path in the container",
     "labels": "`route`, from Traefik's rules with `Host` and `PathPrefix`",
     "scale deploy.replicas deploy.mode": "`replicas`, or `kind: per_node`",
@@ -64,7 +64,7 @@ LEFT_OUT = {
     "healthcheck.start_interval": "a starting replica is probed up to ten times as often anyway",
     "deploy.rollback_config": "a rollback uses the settings of `update`",
     "post_start pre_stop": "put the command into the entrypoint, or into a job",
-    "develop": "nothing watches your files: push a new image, and apply again",
+    "develop": "nothing watches your files: run `apply --build` after an edit",
     "annotations label_file": "services have no labels",
     "provider models use_api_socket": "these need Docker's engine",
 }

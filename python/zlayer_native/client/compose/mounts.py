@@ -3,30 +3,20 @@
 from __future__ import annotations
 
 import collections
-import itertools
-import os
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.client.compose.binds import Binds
 from zlayer_native.client.compose.draft import Draft, free_name
+from zlayer_native.client.compose.project_files import ProjectFiles
 from zlayer_native.client.compose.reading import Project
-from zlayer_native.client.compose.secrets import Secrets
-from zlayer_native.model.limits import VALUE_BYTES_MAX
-from zlayer_native.model.workload.files import CONTENT_BYTES_MAX
 
-#: Maximum files of a read-only directory that are mounted individually. A service can have 64.
-_FOLDER_FILES_MAX = 16
-_FILES_MAX = 64
 #: Paths that every node has.
 _OF_EVERY_NODE = re.compile(r"/(etc/localtime|(proc|sys|dev|run|var/run|var/log|tmp|etc)?)/?")
 _ENGINE = re.compile(r".*((docker|podman|containerd)\.sock|docker_engine)")
-#: Mount points that hold configuration, even if they are not mounted read-only.
-_OF_SETTINGS = ("/etc/", "/usr/local/etc/", "/docker-entrypoint")
-#: Files that only keep a folder in git.
-_PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep"})
 
 
 class Mounts:
@@ -34,8 +24,8 @@ class Mounts:
 
     Args:
         project: what Compose has read.
-        secrets: takes the files that have passwords.
-        beside: the folder of the output, if that is known. Paths of files are relative to it.
+        files: adds Compose's secrets and configs.
+        binds: decides what becomes of the paths of the caller's machine.
         prefixes_all: prefix all volume names with the project's name, not only the shared ones.
 
     Attributes:
@@ -43,26 +33,26 @@ class Mounts:
     """
 
     def __init__(
-        self, project: Project, secrets: Secrets, beside: Path | None, *, prefixes_all: bool
+        self, project: Project, files: ProjectFiles, binds: Binds, *, prefixes_all: bool
     ) -> None:
         self.has_data = False
         self._prefixes_all = prefixes_all
         self._project = project
-        self._secrets = secrets
-        self._beside = beside
+        self._files = files
+        self._binds = binds
         #: The names of shared volumes, by what Compose calls them.
         self._shared: dict[str, str] = {}
         self._users: dict[str, list[tuple[Draft, dict[str, Any]]]] = collections.defaultdict(list)
-        #: Bytes of each service's files.
-        self._sizes = collections.Counter[str]()
 
     def carry_over(self, drafts: Sequence[Draft]) -> None:
-        """Set `volumes` and `files` of all services."""
+        """Set `volumes`, `files` and `mounts` of all services."""
         for draft in drafts:
             for kind, place in (("secrets", "/run/secrets"), ("configs", "/")):
                 for item in draft.take(kind) or []:
                     at = posixpath.join(place, item.get("target") or item["source"])
-                    self._add_declared(draft, kind, item["source"], at)
+                    if not self._files.add_declared(draft, kind, item["source"], at):
+                        file = self._project.model[kind][item["source"]]["file"]
+                        self._add_host(draft, file, {"at": at, "read_only": True})
                     if item.keys() - {"source", "target"}:
                         draft.note(kind, "a file's `uid`, `gid` and `mode` can't be set")
             tmpfs = draft.take("tmpfs") or []
@@ -70,8 +60,11 @@ class Mounts:
                 _note_unmounted(draft, "tmpfs", entry.partition(":")[0])
             draft.take("volumes_from")
             draft.take("volumes")
-            for mount in self._mounts_of(draft, draft.name):
-                self._add_mount(draft, mount)
+            mounts = self._mounts_of(draft, draft.name)
+            mount_points = {*map(_target_of, mounts)}
+            mount_points |= {file["at"] for file in draft.block("files").values()}
+            for mount in mounts:
+                self._add_mount(draft, mount, mount_points)
         for source, users in self._users.items():
             self._add_volume(source, users)
 
@@ -91,8 +84,10 @@ class Mounts:
         mounts |= {mount["target"]: mount for mount in services[name].get("volumes", ())}
         return [*mounts.values()]
 
-    def _add_mount(self, draft: Draft, mount: dict[str, Any]) -> None:
-        at, source = posixpath.normpath(f"/{mount['target'].lstrip('/')}"), mount.get("source")
+    def _add_mount(
+        self, draft: Draft, mount: dict[str, Any], mount_points: Collection[str]
+    ) -> None:
+        at, source = _target_of(mount), mount.get("source")
         volume = {"at": at} | ({"read_only": True} if mount.get("read_only") else {})
         options = {**mount.get("bind", {}), **mount.get("volume", {})}
         for block in ("bind", "volume"):
@@ -101,7 +96,7 @@ class Mounts:
         if mount.get("consistency"):
             draft.note("volumes.consistency", "this option of a mount is left out")
         if mount["type"] == "bind":
-            self._add_bind(draft, mount["source"], volume)
+            self._add_bind(draft, mount["source"], volume, mount_points)
             return
         if mount["type"] != "volume":
             _note_unmounted(draft, f"volumes.{mount['type']}", at)
@@ -177,31 +172,19 @@ class Mounts:
                 del draft.document["kind"]
                 draft.note("deploy.mode", "it shares a volume, so it has one replica on that node")
 
-    def _add_bind(self, draft: Draft, source: str, volume: dict[str, Any]) -> None:
-        path = Path(source)
-        folder = self._project.folder
+    def _add_bind(
+        self, draft: Draft, source: str, volume: dict[str, Any], mount_points: Collection[str]
+    ) -> None:
         if _ENGINE.fullmatch(source):
             advice = "a proxy that reads labels is replaced by `zlayerd ingress print` and routes"
             draft.note("volumes", f"there is no Docker engine, so {source} is left out; {advice}")
             return
-        if not path.is_relative_to(os.path.normpath(folder)):
+        kind = self._binds.carry_over(draft, Path(source), volume, mount_points)
+        if kind == "host":
             self._add_host(draft, source, volume)
-            return
-        shown = f"./{path.relative_to(os.path.normpath(folder)).as_posix()}".removesuffix("/.")
-        files, at = _files_below(path), volume["at"]
-        is_missing_file = path.suffix not in ("", ".d") and not os.path.lexists(path)
-        is_settings = files == [path] or "read_only" in volume or at.startswith(_OF_SETTINGS)
-        if not files and not is_missing_file:
+        elif kind == "named":
             self.has_data = True
-            self._users[shown].append((draft, volume))
-            draft.notes.add("volumes", shown, "it has no files here, so it becomes a named volume")
-        elif not (files and is_settings and self._add_files(draft, path, files, at)):
-            self._add_host(draft, source, volume)
-        elif files != [path]:
-            effect = "the image's other files there stay, and what is written there is not kept"
-            draft.notes.add("volumes", shown, f"its files are mounted one by one, so {effect}")
-        elif "read_only" not in volume:
-            draft.notes.add("volumes", shown, "a mounted file is read-only here")
+            self._users[self._binds.name_of(Path(source))].append((draft, volume))
 
     def _add_host(self, draft: Draft, source: str, volume: dict[str, Any]) -> None:
         name = re.split(r"[/\\]", source.rstrip("/\\"))[-1] or "root"
@@ -212,68 +195,6 @@ class Mounts:
             advice = "copy it to a node and `select` that node, or put it into the image"
             draft.notes.add("volumes", host, f"it must exist on the node: {advice}")
 
-    def _add_files(self, draft: Draft, source: Path, files: list[Path], at: str) -> bool:
-        """Carry over a file or the files of a folder, if all of them fit."""
-        contents = [content for content in map(_content, files) if content is not None]
-        size = self._sizes[draft.name] + sum(map(len, contents))
-        room = min(_FOLDER_FILES_MAX, _FILES_MAX - len(draft.block("files")))
-        if len(contents) < len(files) or len(files) > room or size > CONTENT_BYTES_MAX:
-            return False
-        self._sizes[draft.name] = size
-        for file, content in zip(files, contents, strict=True):
-            target = posixpath.normpath(posixpath.join(at, file.relative_to(source).as_posix()))
-            draft.settings[target] = text = content.decode(errors="replace")
-            # A database's entrypoint sources the scripts that are not executable, so those still
-            # work.
-            if text.startswith("#!") and not target.startswith("/docker-entrypoint-initdb.d/"):
-                advice = "run it with its interpreter, or put it into the image"
-                draft.notes.add("volumes", target, f"a mounted file is not executable: {advice}")
-            if self._secrets.are_in(text):
-                secret = self._secrets.of_file(draft, file.name, f"the file {file}", content)
-                _add_file(draft, target, {"secret": secret})
-                effect = "so it becomes a secret, and `apply` does not read the file"
-                advice = f"after an edit, run `zlayerd secret put {secret} FILE`"
-                draft.notes.add(
-                    "volumes", self._path_text(file), f"it has a password, {effect}: {advice}"
-                )
-            else:
-                _add_file(draft, target, {"from": self._path_text(file)})
-        return True
-
-    def _add_declared(self, draft: Draft, kind: str, name: str, at: str) -> None:
-        """Carry over one of the project's `secrets` or `configs`."""
-        declared = self._project.model[kind][name]
-        for key in sorted(declared.keys() - {"name", "file", "environment", "content", "external"}):
-            draft.notes.add(f"{kind}.{key}", name, "it has no such setting here")
-        content = None
-        origin = f"the external {kind[:-1]} {declared.get('name', name)}"
-        if file := declared.get("file"):
-            if kind == "configs" and self._add_files(draft, Path(file), [Path(file)], at):
-                return
-            content = _content(Path(file))
-            origin = f"the file {file}"
-            if kind == "configs" and content is None:
-                self._add_host(draft, file, {"at": at, "read_only": True})
-                return
-        elif variable := declared.get("environment"):
-            value = self._project.variables.get(variable)
-            content = value.encode() if value else None
-            origin = f"the variable {variable}"
-        elif "content" in declared:
-            draft.settings[at] = text = declared["content"]
-            size = self._sizes[draft.name] + len(text.encode())
-            if size <= CONTENT_BYTES_MAX and not self._secrets.are_in(text):
-                self._sizes[draft.name] = size
-                _add_file(draft, at, {"text": text})
-                return
-            content, origin = self._secrets.real(text), f"the content of the config {name}"
-        _add_file(draft, at, {"secret": self._secrets.of_file(draft, name, origin, content)})
-
-    def _path_text(self, file: Path) -> str:
-        if self._beside is None or self._beside.anchor != file.anchor:
-            return str(file)
-        return Path(os.path.relpath(file.resolve(), self._beside.resolve())).as_posix()
-
 
 def _note_unmounted(draft: Draft, key: str, at: str) -> None:
     effect = "it exists only if the image has it, with the image's files and owner"
@@ -281,33 +202,5 @@ def _note_unmounted(draft: Draft, key: str, at: str) -> None:
     draft.note(key, f"nothing is mounted at {at}, so {effect}: {advice}")
 
 
-def _add_file(draft: Draft, at: str, source: dict[str, str]) -> None:
-    files = draft.block("files")
-    files[free_name(posixpath.basename(at), files, signs="_.-")] = {**source, "at": at}
-
-
-def _files_below(path: Path) -> list[Path]:
-    """Return `[path]` for a file, or the first few files below a folder.
-
-    A folder that can't be read is listed as if it were a file.
-    """
-    if not os.path.isdir(path):  # noqa: PTH112 - it raises nothing.
-        return [path] if os.path.lexists(path) else []
-    closed: list[Path] = []
-    walked = os.walk(path, onerror=lambda error: closed.append(Path(error.filename)))
-    files = (
-        Path(folder, name)
-        for folder, folders, names in walked
-        for name in (*names, *(item for item in folders if Path(folder, item).is_symlink()))
-        if name not in _PLACEHOLDERS
-    )
-    return sorted([*itertools.islice(files, _FOLDER_FILES_MAX + 1), *closed])
-
-
-def _content(file: Path) -> bytes | None:
-    """Return the bytes of a regular file that a secret could hold; otherwise None."""
-    try:
-        is_small = file.is_file() and file.stat().st_size <= VALUE_BYTES_MAX
-        return file.read_bytes() if is_small else None
-    except OSError:
-        return None
+def _target_of(mount: dict[str, Any]) -> str:
+    return posixpath.normpath(f"/{mount['target'].lstrip('/')}")

@@ -44,6 +44,8 @@ class Networks:
             _set_hostname(draft, hostnames[draft.name])
             self._note_settings(draft)
             _note_mode(draft)
+            if draft.networks and {*(draft.peek("cap_add") or ())} <= {"NET_RAW", "CAP_NET_RAW"}:
+                draft.take("cap_add")
             hosts = draft.peek("extra_hosts") or ()
             if draft.networks and all(map(_NODE_HOST.fullmatch, hosts)):
                 draft.take("extra_hosts")

@@ -149,6 +149,15 @@ def password_spans(text: str) -> Iterator[Span]:
             yield start, end
 
 
+def literal_spans(code: str) -> Iterator[Span]:
+    """Yield the `password_spans` of source code that are quoted words, parts of URLs, or keys."""
+    for start, end in password_spans(code):
+        value, around = code[start:end], code[start - 1 : start] + code[end : end + 1]
+        is_word = around in ("''", '""', ":@") and not re.search(r"[\s{}<>]|^%", value)
+        if is_word or value.startswith("-----BEGIN"):
+            yield start, end
+
+
 def _value_after(match: re.Match[str]) -> Span:
     """Return the value that follows: the rest of a command's word, or a word of a script."""
     text = match.string

@@ -16,7 +16,7 @@ _UNIT_MS = {"h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1, "us": 0.001, "µs":
 #: Our defaults of `health.start_within` and `update.healthy_within`.
 _START_MS, _UPDATE_MS = 120_000, 300_000
 ALWAYS_RESTARTS = (
-    "a service starts again after any exit; if it should run only once, give it `kind: job`"
+    "a service starts again after any exit; if it should run only once, import with --job NAME"
 )
 
 
@@ -32,10 +32,10 @@ def set_image(draft: Draft, project: str) -> None:
     policy = draft.take("pull_policy")
     image, build = draft.take("image"), draft.take("build")
     document["image"] = image or f"{_REGISTRY}/{project}-{draft.name}".lower()
-    if build and image:
-        draft.note("build", "left out; build and push the image before you apply")
-    elif build:
-        draft.note("build", "left out; build and push the image, and put its name into `image`")
+    if build and "image_build" not in document:
+        by_hand = "before you apply" if image else "and put its name into `image`"
+        advice = f"import with --registry PREFIX, or build and push the image yourself, {by_hand}"
+        draft.note("build", f"left out; {advice}")
     # An image that is built again keeps its tag, so each `apply` has to look it up.
     if not build and policy != "always":
         document["pull"] = "once"
@@ -139,5 +139,5 @@ def set_restart(draft: Draft) -> None:
         return
     if attempts:
         draft.block("restart")["give_up"] = attempts
-    if policy in ("no", "none", "on-failure"):
+    if policy in ("no", "none", "on-failure") and not draft.is_kind_chosen:
         draft.note(key, ALWAYS_RESTARTS)

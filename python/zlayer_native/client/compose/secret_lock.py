@@ -1,11 +1,12 @@
 """The lock file, which records the services that earlier imports gave each secret to.
 
 A Compose file alone does not show whether `API_KEY` is a new service's key or an old one's new key.
+The file also lists the project's folders that became named volumes, because those may have data.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -25,7 +26,7 @@ _REPAIR = (
     "restore the file, or delete it and import the Compose file as it was when you last applied it"
 )
 _HEADER = """\
-# Written by `zlayerd import`, so that a later import gives no service the secret of another.
+# Written by `zlayerd import`, so that a later import keeps each service's secrets and data.
 # It has no passwords. Keep it next to the Compose file, also in version control.
 """
 
@@ -78,11 +79,24 @@ def _places(services: Mapping[str, Sequence[str]]) -> set[tuple[str, str]]:
 
 
 def read_lock(path: Path) -> Holders:
-    """Return what a lock file records; nothing if it does not exist.
+    """Return the secrets that a lock file records; none if it does not exist.
 
     Raises:
         ConfigError: it can't be read, is damaged, or has a newer format.
     """
+    holders: Holders = _read(path).get("secrets", {})
+    return holders
+
+
+def read_data_folders(path: Path) -> list[str]:
+    """Return the folders that a lock file records as named volumes; raises as `read_lock`."""
+    folders = _read(path).get("data_folders", [])
+    if not (isinstance(folders, list) and all(isinstance(name, str) for name in folders)):
+        raise ConfigError(f"{path}: expected a list of paths as data_folders; {_REPAIR}")
+    return folders
+
+
+def _read(path: Path) -> dict[str, Any]:
     try:
         with path.open("rb") as file:
             content = file.read(_BYTES_MAX + 1)
@@ -103,7 +117,7 @@ def read_lock(path: Path) -> Holders:
                 " upgrade zlayer-native"
             )
         case {"version": int(), "secrets": dict(holders)} if all(map(_is_entry, holders.items())):
-            return holders
+            return dict(lock)
     raise ConfigError(f"{path}: expected the services of each secret; {_REPAIR}")
 
 
@@ -119,9 +133,10 @@ def _is_entry(entry: tuple[object, object]) -> bool:
     )
 
 
-def write_lock(path: Path, holders: Holders) -> None:
+def write_lock(path: Path, holders: Holders, data_folders: Collection[str] = ()) -> None:
     """Replace a lock file. Raises `OSError` if it can't be written."""
     lock = {"version": _VERSION, "secrets": holders}
+    lock |= {"data_folders": sorted(data_folders)} if data_folders else {}
     text = yaml.safe_dump(lock, default_flow_style=None, width=1000)
     with whole_file(path) as file:
         file.write((_HEADER + text).encode())

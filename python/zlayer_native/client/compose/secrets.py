@@ -47,6 +47,8 @@ class Secrets:
         self._public = "\n".join(_public_texts(project.model))
         #: Patterns that find the known passwords where nothing else marks them as passwords.
         self._repeats: list[re.Pattern[str]] = [STAND_IN]
+        #: The patterns of `_repeats` for passwords that are ordinary words, such as `secret`.
+        self._word_repeats: set[re.Pattern[str]] = set()
         self._learn_variables()
         services = project.model["services"]
         for name, service in services.items():
@@ -81,11 +83,13 @@ class Secrets:
                     database, f"{name}-initial", origin, self.used[name].value
                 )
 
-    def are_in(self, text: str) -> bool:
-        """Whether the text of a file has a password."""
-        return any(passwords.password_spans(text)) or any(
-            repeat.search(text) for repeat in self._repeats
+    def are_in(self, text: str, *, is_code: bool = False) -> bool:
+        """Whether the text of a file has a password. In source code, only a literal counts."""
+        spans = passwords.literal_spans(text) if is_code else passwords.password_spans(text)
+        repeats = (
+            repeat for repeat in self._repeats if not (is_code and repeat in self._word_repeats)
         )
+        return any(spans) or any(repeat.search(text) for repeat in repeats)
 
     def real(self, text: str) -> bytes | None:
         """Replace the placeholders in a text with their passwords; None if one is not set."""
@@ -171,6 +175,7 @@ class Secrets:
         pattern = re.escape(text)
         if len(text) < 8 or re.fullmatch(r"[a-z_-]+|\d+", text):
             pattern = rf"(?<![\w./-]){pattern}(?![\w./=-]|://)"
+            self._word_repeats.add(re.compile(pattern))
         self._repeats.append(re.compile(pattern))
 
     def _use(self, secret: Secret) -> str:

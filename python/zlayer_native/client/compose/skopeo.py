@@ -9,10 +9,12 @@ import subprocess
 from typing import Any
 
 from zlayer_native.errors import ConfigError
-from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS, for_podman
+from zlayer_native.model.scalars.image_reference import (
+    IMAGE_LOOKUP_SECS,
+    for_podman,
+    is_on_loopback,
+)
 
-#: As on the nodes, a registry on loopback may do without TLS.
-_ON_LOOPBACK = re.compile(r"(localhost|127(\.\d+){3})(:\d+)?/")
 #: The reason for each pattern in skopeo's error. The error is not shown: it may have a signed URL.
 _REASONS = {
     "unauthorized|denied": "its registry wants a `docker login`, or does not have it",
@@ -34,7 +36,7 @@ def read_config(reference: str, arch: str) -> dict[str, Any]:
     except ValueError as error:
         raise ConfigError(str(error)) from None
     command = [program, "--override-os=linux", f"--override-arch={arch}", "inspect"]
-    command += ["--tls-verify=false"] if _ON_LOOPBACK.match(image) else []
+    command += ["--tls-verify=false"] if is_on_loopback(image) else []
     try:
         done = subprocess.run(  # noqa: S603 - no shell is involved
             [*command, "--config", "--raw", f"docker://{image}"],

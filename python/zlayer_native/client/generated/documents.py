@@ -515,6 +515,16 @@ class Identity(TypedDict):
     expires_ms: int | None
 
 
+class ImageBuild(TypedDict):
+    """How `apply --build` builds `image`. A string is shorthand for `context`."""
+
+    context: NotRequired[str]
+    dockerfile: NotRequired[str | None]
+    target: NotRequired[str | None]
+    args: NotRequired[dict[str, str]]
+    args_from_env: NotRequired[list[str]]
+
+
 class JobSchedule(TypedDict):
     """A job's schedule. A string is shorthand for `cron`; the servers validate it and the zone."""
 
@@ -697,6 +707,13 @@ class Missing(TypedDict):
     replica: str
     node_name: str
     text: str
+
+
+class Mount(TypedDict):
+    """A file or folder that is mounted in the container. A string is shorthand for `path`."""
+
+    path: str
+    writable: NotRequired[bool]
 
 
 class Moves(TypedDict):
@@ -1542,6 +1559,7 @@ class TaskRow(TypedDict):
     first: int
     last: int
     state: Literal["pending", "running", "succeeded", "failed", "cancelled"]
+    detail: NotRequired[str]
     end: NotRequired[
         TaskEndExit
         | TaskEndSignal
@@ -1550,6 +1568,18 @@ class TaskRow(TypedDict):
         | Literal["succeeded", "timed_out", "out_of_memory", "interrupted", "returned", "cancelled"]
     ]
     ended_ms: NotRequired[int]
+    lane_state: NotRequired[
+        Literal[
+            "fetching",
+            "installing",
+            "starting",
+            "healthy",
+            "unhealthy",
+            "failed",
+            "stopping",
+            "unknown",
+        ]
+    ]
     node_name: NotRequired[str]
     restarts: NotRequired[int]
     started_ms: NotRequired[int]
@@ -2046,6 +2076,7 @@ class Job(TypedDict):
     exec: NotRequired[list[str] | None]
     python: NotRequired[str | None]
     image: NotRequired[str | None]
+    image_build: NotRequired[ImageBuild | str | None]
     args: NotRequired[list[str]]
     image_secret: NotRequired[str | None]
     image_digests: NotRequired[dict[str, str]]
@@ -2059,6 +2090,7 @@ class Job(TypedDict):
     env: NotRequired[dict[str, str]]
     env_from_secret: NotRequired[dict[str, str]]
     files: NotRequired[dict[str, dict[str, str]]]
+    mounts: NotRequired[dict[str, Mount | str]]
     volumes: NotRequired[dict[str, Volume]]
     allow: NotRequired[list[str]]
     select: NotRequired[str | None]
@@ -2316,6 +2348,7 @@ class Service(TypedDict):
     exec: NotRequired[list[str] | None]
     python: NotRequired[str | None]
     image: NotRequired[str | None]
+    image_build: NotRequired[ImageBuild | str | None]
     args: NotRequired[list[str]]
     image_secret: NotRequired[str | None]
     image_digests: NotRequired[dict[str, str]]
@@ -2329,6 +2362,7 @@ class Service(TypedDict):
     env: NotRequired[dict[str, str]]
     env_from_secret: NotRequired[dict[str, str]]
     files: NotRequired[dict[str, dict[str, str]]]
+    mounts: NotRequired[dict[str, Mount | str]]
     volumes: NotRequired[dict[str, Volume]]
     allow: NotRequired[list[str]]
     select: NotRequired[str | None]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 
 from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
+from zlayer_native.client.apply.building import build_images
 from zlayer_native.client.apply.left_over import left_over
 from zlayer_native.client.apply.parts import ApplyOptions, read_application_parts
 from zlayer_native.client.apply.pulling import pull_again
@@ -101,6 +102,7 @@ class Connection(ProcessBound):
         pull: bool = False,
         app: str | None = None,
         prune: bool = False,
+        build: bool = False,
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs.
 
@@ -118,9 +120,12 @@ class Connection(ProcessBound):
             app: make them a release of this application: if one service fails, all return. `wait`
                 then raises as `apps.wait` does.
             prune: with `app`, remove what has left the files once the release has succeeded.
+            build: first build and push each `image_build`, with Podman or Docker. Their output is
+                logged.
 
         Raises:
             ConfigError: with a line for each problem; nothing was changed.
+            ZLayerError: a build or a push has failed; nothing was changed.
         """
         if not paths or isinstance(var_files, str) or (dry_run and wait):
             raise TypeError("apply takes paths, a list as var_files, and either dry_run or wait")
@@ -133,6 +138,9 @@ class Connection(ProcessBound):
         parts = await in_thread(lambda: read_application_parts(sources, message))
         if pull:
             pull_again(parts)
+        if build:
+            show = get_logger("zlayer_native.cluster.services").info
+            await in_thread(lambda: build_images(parts, show, dry_run=dry_run))
         how = ApplyOptions(dry_run=dry_run, force=force, converges=True)
         begun = None
         with self._backend.advising():

@@ -66,6 +66,8 @@ _AS_WRITTEN = {
     "gpus-per-node": "SLURM_GPUS_PER_NODE",
     "gpus-per-task": "SLURM_GPUS_PER_TASK",
 }
+#: The options that make up `SLURM_TRES_PER_TASK`, such as `cpu=4,gres/gpu:a100=1`.
+_PER_TASK = {"cpus-per-task": "cpu=", "gpus-per-task": "gres/gpu="}
 #: The options, and Slurm's variables without `SLURM_`, whose values `squeue` and `sacct` show.
 _SHOWN_OPTIONS = (
     "partition", "account", "qos", "comment", "wckey", "constraint", "nodelist", "exclude",
@@ -148,6 +150,13 @@ class Request:
             **dict.fromkeys(("SLURM_GTIDS", "SLURM_LOCALID", "SLURM_NODEID", "SLURM_PROCID"), 0),
             **{to: given[name].value for name, to in _AS_WRITTEN.items() if self._text(name)},
         }
+        per_task = (
+            f"{resource}{given[name].value}"
+            for name, resource in _PER_TASK.items()
+            if self._text(name)
+        )
+        if resources := ",".join(per_task):
+            self._slurm["SLURM_TRES_PER_TASK"] = re.sub(r"gpu=(.+):", r"gpu:\1=", resources)
         self.demand = Demand(given)
         self.notes += self.demand.notes
         self.array = values.array(given["array"]) if "array" in given else None

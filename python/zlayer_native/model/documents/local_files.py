@@ -6,7 +6,7 @@ sent to a server.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Generic, NamedTuple
 
@@ -19,6 +19,7 @@ from zlayer_native.model.workload.files import (
     content_bytes,
     source_of,
 )
+from zlayer_native.model.workload.image_build import is_remote_context
 from zlayer_native.model.workload.inputs import pack_inputs, read_inputs
 from zlayer_native.model.workload.workload import W
 
@@ -36,7 +37,7 @@ class Resolved(NamedTuple, Generic[W]):
 def resolve_local_paths(
     service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
 ) -> W | ConfigProblem:
-    """Make the artifact's path absolute and read `files` and `each`, or return the first problem.
+    """Make the local paths absolute and read `files` and `each`, or return the first problem.
 
     Args:
         service: the service as it was read.
@@ -58,7 +59,37 @@ def resolve_local_paths(
             service = service.model_copy(update={"each": read_inputs(folder / each)})
         except ValueError as error:
             return ConfigProblem(("each",), str(error), origin=places.get(("each",)))
-    return _with_contents(service, folder, places)
+    if (build := service.image_build) and not is_remote_context(build.context):
+        build = build.model_copy(update={"context": str((folder / build.context).absolute())})
+        service = service.model_copy(update={"image_build": build})
+    mounted = _with_absolute_mounts(service, folder, places)
+    if isinstance(mounted, ConfigProblem):
+        return mounted
+    return _with_contents(mounted, folder, places)
+
+
+def _with_absolute_mounts(
+    service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
+) -> W | ConfigProblem:
+    if service.artifact is not None or not service.mounts:
+        return service
+    paths = {at: (folder / mount.path).absolute() for at, mount in service.mounts.items()}
+    for at, path in paths.items():
+        try:
+            path.stat()
+        except OSError as error:
+            key = ("mounts", at)
+            expected = f"a folder or file, relative to the {service.noun} file"
+            return ConfigProblem(key, f"{path}: {error.strerror}", expected, origin=places.get(key))
+    return _with_mount_paths(service, paths)
+
+
+def _with_mount_paths(service: W, paths: Mapping[str, Path | str]) -> W:
+    mounts = {
+        at: mount.model_copy(update={"path": str(paths[at])})
+        for at, mount in service.mounts.items()
+    }
+    return service.model_copy(update={"mounts": mounts})
 
 
 def _with_contents(
@@ -74,7 +105,7 @@ def _with_contents(
         try:
             with path.open("rb") as file:
                 files[name] = source_of(file.read(CONTENT_BYTES_MAX + 1))
-            files[name] |= {"at": source["at"]} if "at" in source else {}
+            files[name] |= {key: value for key, value in source.items() if key != "from"}
         except OSError as error:
             message = f"{path}: {error.strerror}"
             expected = f"a file, relative to the {service.noun} file"
@@ -102,6 +133,7 @@ def resolve(
     service: W,
     admit: Callable[[Contents], None] | None = None,
     packer: Callable[..., Packed] | None = None,
+    without: Collection[str] = (),
 ) -> Resolved[W]:
     """Read the local files of a service. A relative path starts at the working directory.
 
@@ -109,6 +141,7 @@ def resolve(
         service: a service or job.
         admit: checks the artifact's size, as for `pack`.
         packer: is called in place of `pack`.
+        without: real paths of files that are left out of mounted folders.
 
     Raises:
         ConfigError: a file can't be read or packed.
@@ -117,11 +150,22 @@ def resolve(
     if isinstance(read, ConfigProblem):
         raise report([read], origins.Layer(), what=service.name)
     service = read
-    upload = None
+    if service.image_build is not None:
+        service = service.model_copy(update={"image_build": None})
+    service.model_fields_set.discard("image_build")
     if service.artifact is not None and service.artifact.path is not None:
         from zlayer_native.model.packing.packing import pack  # Most commands pack nothing.
 
         upload = (packer or pack)(Path(service.artifact.path), admit)
-        artifact = Artifact(sha256=upload.sha256, size=upload.size, name=upload.name)
-        service = service.model_copy(update={"artifact": artifact})
-    return Resolved(service, upload)
+    elif service.artifact is None and service.mounts:
+        from zlayer_native.model.packing.mounted import pack_mounts
+
+        sources = {at: Path(mount.path) for at, mount in service.mounts.items()}
+        others = {volume.at: True for volume in service.volumes.values() if volume.at}
+        others |= {source["at"]: False for source in service.files.values() if "at" in source}
+        upload, names = pack_mounts(sources, others, admit, without)
+        service = _with_mount_paths(service, names)
+    else:
+        return Resolved(service)
+    artifact = Artifact(sha256=upload.sha256, size=upload.size, name=upload.name)
+    return Resolved(service.model_copy(update={"artifact": artifact}), upload)

@@ -537,6 +537,11 @@ class DisksView(TypedDict):
 
     identifies: bool
     """Whether the feature level is high enough for volumes to have identities."""
+    slot_named_bit: int
+    """
+    The bit in a copy's id which says that its data is not named after a node; 0 below feature
+    level 9.
+    """
     found: list[FoundCopy]
     """Copies on disks that have no record."""
     missing: list[str]

@@ -266,9 +266,13 @@ class TaskRow(TypedDict):
     first: int
     last: int
     state: TaskRowState
+    detail: NotRequired[str]
+    """For a running task: what its replica is doing, or why it has not started."""
     end: NotRequired[TaskEnd]
     """How they failed."""
     ended_ms: NotRequired[int]
+    lane_state: NotRequired[ReplicaState]
+    """For a running task: the state of its replica, as in `lanes`."""
     node_name: NotRequired[str]
     restarts: NotRequired[int]
     """How often the task was interrupted or requeued; absent if never."""

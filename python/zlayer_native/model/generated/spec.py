@@ -81,6 +81,15 @@ class Image(TypedDict):
     """
 
 
+class ArtifactMount(TypedDict):
+    """A file or folder of the artifact that a container mounts."""
+
+    path: str
+    """Its path in the artifact; empty for the whole artifact."""
+    writable: NotRequired[bool]
+    """Whether the replica may change its own copy."""
+
+
 class VersionNote(TypedDict):
     """
     The message and git commit of a version. Changing only the note does not create a new
@@ -661,6 +670,8 @@ class Spec(TypedDict):
     """Files that each replica gets, by name."""
     files_at: NotRequired[dict[str, str]]
     """Additional paths at which a container sees some of `files`, by file name."""
+    files_mode: NotRequired[dict[str, int]]
+    """The permission bits of some of `files`, by file name."""
     image: NotRequired[Image | None]
     """The image that a replica runs in."""
     init: NotRequired[bool]
@@ -673,6 +684,8 @@ class Spec(TypedDict):
     Tasks, retries and schedule of a job. Setting this field implies `kind: job`, and `kind:
     job` without this field implies the default job settings.
     """
+    mounts: NotRequired[dict[str, ArtifactMount]]
+    """The parts of the artifact that a container mounts, by their paths in the container."""
     needs: NotRequired[list[str]]
     """
     Services that must be healthy, and jobs that must have succeeded, before this service

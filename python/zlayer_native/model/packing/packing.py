@@ -16,7 +16,7 @@ import posixpath
 import stat
 import sys
 import tarfile
-from collections.abc import Callable, Container, Generator, Iterator, Sequence
+from collections.abc import Callable, Container, Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -59,6 +59,8 @@ class Entry(NamedTuple):
     target: str = ""
     #: Whether each CRLF of the file is packed as a line feed. `size` is the size after that change.
     has_crlf: bool = False
+    #: Whether it is packed empty, as the mount point of another file.
+    is_mount_point: bool = False
 
 
 class _Suspects(NamedTuple):
@@ -145,45 +147,72 @@ def pack(
     Raises:
         ConfigError: a file can't be read or packed, or changes meanwhile. `chunks` raises it, too.
     """
-    warnings: dict[str, None] = {}
-    with _translate_read_errors(source):
+    with translate_read_errors(source):
         if source.is_dir():
-            root = source.resolve()
-            name = FOLDER_NAME
-            entries = _entries(root, warnings.setdefault)
-            kept = (
-                entry
-                for entry in entries
-                if os.path.normpath(f"{root}/{entry.name}") not in without
-            )
-            entries = [*kept] or entries
-            size = sum(map(_archived_size, entries)) + len(_END)
-            chunks = functools.partial(_archive, root, entries)
-        elif source.is_file() and is_file_name(source.name):
-            name, size = source.name, source.stat().st_size
-            entries = [Entry(name, tarfile.REGTYPE, 0o755, size)]
-            chunks = functools.partial(_content, str(source), entries[0])
-        else:
+            return _pack_folder(source, admit, without)
+        if not (source.is_file() and is_file_name(source.name)):
             source.stat()  # Raises the system's error for a missing path.
             raise ConfigError(f"{source} is not a folder, or a regular file with a printable name")
+        entry = Entry(source.name, tarfile.REGTYPE, 0o755, source.stat().st_size)
+    chunks = functools.partial(_content, str(source), entry)
+    return _hashed(Contents(source, [entry], entry.size), source.name, chunks, admit, ())
+
+
+def _pack_folder(
+    source: Path, admit: Callable[[Contents], None] | None, without: Container[str]
+) -> Packed:
+    root = source.resolve()
+    warnings: list[str] = []
+    selected = (found.path for found in select(root, warnings.append))
+    entries = [*entries_of(root, selected, warnings.append).values()]
+    if all(entry.kind == tarfile.DIRTYPE for entry in entries):
+        raise ConfigError(
+            f"{root} has no files, or git and .zlayerignore exclude all of them;"
+            " a line !PATTERN in .zlayerignore includes files again"
+        )
+    kept = [entry for entry in entries if os.path.normpath(f"{root}/{entry.name}") not in without]
+    return pack_entries(source, kept or entries, admit, warnings)
+
+
+def pack_entries(
+    folder: Path,
+    entries: Iterable[Entry],
+    admit: Callable[[Contents], None] | None,
+    warnings: Iterable[str],
+) -> Packed:
+    """Hash some entries of a folder as an archive; raises as `pack`."""
+    ordered = sorted(entries, key=lambda entry: os.fsencode(entry.name))
+    contents = Contents(folder, ordered, sum(map(_archived_size, ordered)) + len(_END))
+    chunks = functools.partial(_archive, folder.resolve(), ordered)
+    return _hashed(contents, FOLDER_NAME, chunks, admit, warnings)
+
+
+def _hashed(
+    contents: Contents,
+    name: str,
+    chunks: Callable[..., Iterator[bytes]],
+    admit: Callable[[Contents], None] | None,
+    warnings: Iterable[str],
+) -> Packed:
     if admit is not None:
-        admit(Contents(source, entries, size))
+        admit(contents)
     digest = hashlib.sha256()
     suspects = _Suspects([], [])
     for chunk in chunks(suspects):
         digest.update(chunk)
-    warnings |= dict.fromkeys(suspects.warnings())
-    return Packed(source, entries, size, name, digest.hexdigest(), chunks, [*warnings])
+    distinct = [*dict.fromkeys([*warnings, *suspects.warnings()])]
+    source, entries, size = contents.source, contents.entries, contents.size
+    return Packed(source, entries, size, name, digest.hexdigest(), chunks, distinct)
 
 
-def _entries(root: Path, warn: Callable[[str], None]) -> list[Entry]:
-    """List what is packed, each folder before its contents. Sockets and devices are skipped."""
+def entries_of(root: Path, paths: Iterable[str], warn: Callable[[str], None]) -> dict[str, Entry]:
+    """Describe paths below `root` and their parents, by name. Sockets and devices are skipped."""
     entries: dict[str, Entry] = {}
     start = len(to_git_path(root).rstrip("/")) + 1
     checkout = None if _HAS_MODES else Checkout(to_git_path(root), warn)
-    for selected in select(root, warn):
-        name = to_git_path(selected.path)[start:]
-        status = selected.stat(follow_symlinks=False)
+    for path in paths:
+        name = to_git_path(path)[start:]
+        status = os.lstat(path)
         if stat.S_ISDIR(status.st_mode):
             entries[name] = Entry(name, tarfile.DIRTYPE, 0o755)
         elif stat.S_ISLNK(status.st_mode):
@@ -203,12 +232,7 @@ def _entries(root: Path, warn: Callable[[str], None]) -> list[Entry]:
             )
     if len(entries) > _ENTRIES_OF_WORKERS:
         warn(f"{root} has {len(entries)} files; raise services.max_unpacked_files on workers")
-    if all(entry.kind == tarfile.DIRTYPE for entry in entries.values()):
-        raise ConfigError(
-            f"{root} has no files, or git and .zlayerignore exclude all of them;"
-            " a line !PATTERN in .zlayerignore includes files again"
-        )
-    return [entries[name] for name in sorted(entries, key=os.fsencode)]
+    return entries
 
 
 def _top_level_name(name: str) -> str:
@@ -268,7 +292,7 @@ def _archive(
     buffer = bytearray()
     for entry in entries:
         buffer += _header(entry)
-        is_file = entry.kind == tarfile.REGTYPE
+        is_file = entry.kind == tarfile.REGTYPE and not entry.is_mount_point
         for chunk in _content(f"{root}/{entry.name}", entry, suspects) if is_file else ():
             buffer += chunk
             if len(buffer) >= _CHUNK_BYTES:
@@ -281,7 +305,7 @@ def _archive(
 def _content(path: str, entry: Entry, suspects: _Suspects | None = None) -> Iterator[bytes]:
     """Yield the bytes of a file's entry, and let `suspects` review the first of them."""
     remaining = entry.size
-    with _translate_read_errors(path), contextlib.closing(_chunks(path, remaining)) as chunks:
+    with translate_read_errors(path), contextlib.closing(_chunks(path, remaining)) as chunks:
         for chunk in with_line_feeds(chunks) if entry.has_crlf else chunks:
             if suspects is not None:
                 suspects.review(entry, chunk)
@@ -306,7 +330,8 @@ def _chunks(path: str, size: int = _CHUNK_BYTES) -> Generator[bytes]:
 
 
 @contextlib.contextmanager
-def _translate_read_errors(path: Path | str) -> Iterator[None]:
+def translate_read_errors(path: Path | str) -> Iterator[None]:
+    """Raise an `OSError` as a `ConfigError` that names its file, or else `path`."""
     try:
         yield
     except OSError as error:

@@ -6,7 +6,7 @@ Paths here are absolute, and a folder's ends with a slash.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -58,21 +58,36 @@ class _Rules:
         return replace(self, repository=self.repository._replace(untracked=None))
 
 
-def select(folder: Path, warn: Callable[[str], None]) -> Iterator[os.DirEntry[str]]:
+def select(
+    folder: Path,
+    warn: Callable[[str], None],
+    *,
+    obeys_git: bool = True,
+    skipped: Container[str] = (),
+) -> Iterator[os.DirEntry[str]]:
     """Yield the files, links and folders to send. Their parent folders may not be yielded.
+
+    Args:
+        folder: the folder.
+        warn: gets each warning.
+        obeys_git: leave out what git ignores. `.zlayerignore` always applies.
+        skipped: normalized paths that are left out, with everything below them.
 
     Raises:
         ConfigError: an ignore file is not valid, or the folder is a virtual environment.
         OSError: a folder can't be read.
     """
     root = _as_folder(folder)
-    waiting = [(root, _inherited_rules(folder, warn))]
+    rules = _inherited_rules(folder, warn)
+    waiting = [(root, rules if obeys_git else replace(rules, is_added=True))]
     while waiting:
         current, rules = waiting.pop()
         with os.scandir(current) as scan:
             entries = list(scan)
         rules = _with_folder_rules(rules, current, root, {entry.name for entry in entries}, warn)
         for entry in entries:
+            if skipped and os.path.normpath(entry.path) in skipped:
+                continue
             is_folder = entry.is_dir(follow_symlinks=False)
             path = to_git_path(entry.path) + ("/" if is_folder else "")
             is_excluded = _verdict(rules.zlayer_patterns, path)

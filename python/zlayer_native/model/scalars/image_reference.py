@@ -7,6 +7,9 @@ import re
 #: Timeout of a tag look-up, in seconds.
 IMAGE_LOOKUP_SECS = 30
 
+#: The architectures that nodes report, where images have other names for them.
+NODE_ARCHES = {"amd64": "x86_64", "arm64": "aarch64", "386": "i686", "arm": "armv7l"}
+
 _LABEL = r"[a-zA-Z0-9][a-zA-Z0-9-]*"
 _PART = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
 _REFERENCE = (
@@ -16,6 +19,11 @@ _REFERENCE = (
 )
 #: Maximum characters of an image reference; the same limit as in the core.
 _CHARACTERS_MAX = 456
+
+
+def is_on_loopback(reference: str) -> bool:
+    """Whether an image's registry is on loopback, where it may do without TLS."""
+    return bool(re.match(r"(localhost|127(\.\d+){3})(:\d+)?/", reference))
 
 
 def for_podman(reference: str, digest: str | None = None) -> str:

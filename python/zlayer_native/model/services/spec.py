@@ -17,6 +17,7 @@ from zlayer_native.model.workload.artifact import artifact_from_spec, artifact_t
 from zlayer_native.model.workload.fields import NEVER
 from zlayer_native.model.workload.files import files_from_spec, files_to_spec
 from zlayer_native.model.workload.image import image_to_spec, run_from_spec
+from zlayer_native.model.workload.mounts import mounts_from_spec, mounts_to_spec
 from zlayer_native.model.workload.network import (
     declared_ports,
     published_from_spec,
@@ -183,6 +184,8 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
         spec["allow"] = list(workload.allow)
     if workload.files:
         spec |= files_to_spec(workload.files)
+    if workload.mounts:
+        spec["mounts"] = mounts_to_spec(workload.mounts, has_artifact="artifact" in spec)
     for key, field, codec in _FIELDS:
         if _has(declared, key):
             _put(spec, field, codec.to_spec(look_up(declared, _path(key))))
@@ -291,6 +294,7 @@ def _private_material(spec: Spec) -> dict[str, Any]:
     keys = {
         "env_from_secret": dict(sorted(spec.get("env_from_secret", {}).items())),
         "files": files_from_spec(spec),
+        "mounts": mounts_from_spec(spec),
         "certificates": dict(sorted(spec.get("certificates", {}).items())),
         "volumes": dict(sorted(spec.get("volumes", {}).items())),
         "needs": list(spec.get("needs", ())),

@@ -6,6 +6,7 @@ Durations (`1m30s`) and sizes (`512MiB`) stay text, so that displayed values can
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
 from collections.abc import Callable
 from typing import Annotated, Literal, TypeVar
@@ -95,6 +96,10 @@ def _line(value: object) -> str:
     if not text or not text.isprintable() or len(text.encode()) > _TEXT_BYTES_MAX:
         raise field_error(f"got {shown(value)}", f"printable text of 1 to {_TEXT_BYTES_MAX} bytes")
     return text
+
+
+def _local_path(value: object) -> str:
+    return _line(os.fspath(value) if isinstance(value, os.PathLike) else value)
 
 
 def _os(value: object) -> str:
@@ -273,6 +278,7 @@ Arch = Annotated[str, BeforeValidator(_arch)]
 Text = Annotated[str, BeforeValidator(_text)]
 Line = Annotated[str, BeforeValidator(_line)]
 AbsolutePath = Annotated[str, BeforeValidator(_path)]
+LocalPath = Annotated[str, BeforeValidator(_local_path)]
 UrlPath = Annotated[str, BeforeValidator(_url_path)]
 HeaderName = Annotated[str, BeforeValidator(_header_name)]
 HeaderValue = Annotated[str, BeforeValidator(_header_value)]

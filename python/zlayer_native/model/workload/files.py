@@ -15,7 +15,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.model.reporting.field_errors import field_error
 from zlayer_native.model.reporting.origins import Path
 from zlayer_native.model.reporting.problems import shown
-from zlayer_native.model.scalars import labels
+from zlayer_native.model.scalars import labels, units
 
 #: Maximum total bytes of a service's files, not counting secrets.
 CONTENT_BYTES_MAX = 48 << 10
@@ -46,6 +46,18 @@ def _secret_name(value: object) -> str:
     if not isinstance(value, str) or not labels.is_name(value):
         raise field_error("this is not the name of a secret", labels.NAME_EXPECTED)
     return str(value)
+
+
+def _source_with_mode(value: object) -> dict[str, str]:
+    if not isinstance(value, Mapping) or "mode" not in value:
+        return _placed_source(value)
+    try:
+        mode = units.mode_text(units.mode(value["mode"]))
+    except ValueError:
+        expected = "octal digits as text, such as '555'"
+        raise field_error(f"mode is {shown(value['mode'])}", expected) from None
+    source = _placed_source({key: item for key, item in value.items() if key != "mode"})
+    return source | {"mode": mode}
 
 
 def _placed_source(value: object) -> dict[str, str]:
@@ -80,7 +92,7 @@ def _source(value: object) -> dict[str, str]:
 
 
 FileName = Annotated[str, BeforeValidator(_file_name)]
-FileSource = Annotated[dict[str, str], BeforeValidator(_placed_source)]
+FileSource = Annotated[dict[str, str], BeforeValidator(_source_with_mode)]
 SecretName = Annotated[str, BeforeValidator(_secret_name)]
 SecretVariable = Annotated[str, BeforeValidator(_variable)]
 
@@ -136,7 +148,7 @@ def check_resolved(files: Files) -> None:
 
 
 def files_to_spec(files: Files) -> dict[str, Any]:
-    """Return the core's fields `files` and `files_at`; raises as `check_resolved`."""
+    """Return the core's fields `files`, `files_at` and `files_mode`; raises as `check_resolved`."""
     check_resolved(files)
     sources = {
         name: {"secret": source["secret"]}
@@ -145,7 +157,9 @@ def files_to_spec(files: Files) -> dict[str, Any]:
         for name, source in sorted(files.items())
     }
     places = {name: source["at"] for name, source in sorted(files.items()) if "at" in source}
-    return {"files": sources} | ({"files_at": places} if places else {})
+    modes = {name: units.mode(file["mode"]) for name, file in files.items() if "mode" in file}
+    fields = {"files_at": places, "files_mode": modes}
+    return {"files": sources} | {key: value for key, value in fields.items() if value}
 
 
 def files_from_spec(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
@@ -156,4 +170,6 @@ def files_from_spec(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     }
     for name, at in spec.get("files_at", {}).items():
         files[name]["at"] = at
+    for name, mode in spec.get("files_mode", {}).items():
+        files[name]["mode"] = units.mode_text(mode)
     return files

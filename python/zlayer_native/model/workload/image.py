@@ -39,7 +39,7 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
         if not keys["init"]:
             reason = "only the program of an image can be process 1"
             yield ("init",), field_error(reason, "image beside it")
-        for key in filter(keys.get, ("args", "image_secret", "image_digests")):
+        for key in filter(keys.get, ("args", "image_build", "image_secret", "image_digests")):
             yield (key,), field_error("there is no image", "image beside it")
         if keys["pull"] != "always":
             yield ("pull",), field_error("there is no image", "image beside it")
@@ -49,6 +49,9 @@ def image_errors(keys: Mapping[str, Any]) -> Iterator[tuple[Path, PydanticCustom
     for key in filter(keys.get, ("python", "requirements", "python_version")):
         message = "the worker's Python can't run in an image"
         yield (key,), field_error(message, "an image with the packages, and exec; or sandbox: true")
+    if keys["image_build"] and "@" in keys["image"]:
+        message = "a build can't be pushed to a digest"
+        yield ("image",), field_error(message, "REGISTRY/NAME[:TAG], or no image_build")
     if keys["args"] and keys["exec"]:
         message = "exec replaces the image's entrypoint, and args are passed to it"
         yield ("args",), field_error(message, "only one of them", sibling="exec")

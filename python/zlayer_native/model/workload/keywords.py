@@ -22,6 +22,7 @@ class ServiceKeywords(TypedDict, total=False):
     exec: Sequence[str] | None
     python: str | None
     image: str | None
+    image_build: Mapping[str, Any] | BaseModel | None
     args: Sequence[str] | None
     image_secret: str | None
     image_digests: Mapping[str, Any] | None
@@ -35,6 +36,7 @@ class ServiceKeywords(TypedDict, total=False):
     env: Mapping[str, Any] | None
     env_from_secret: Mapping[str, Any] | None
     files: Mapping[str, Any] | None
+    mounts: Mapping[str, Any] | None
     volumes: Mapping[str, Any] | None
     allow: Sequence[str] | None
     select: str | None
@@ -73,6 +75,7 @@ class JobKeywords(TypedDict, total=False):
     exec: Sequence[str] | None
     python: str | None
     image: str | None
+    image_build: Mapping[str, Any] | BaseModel | None
     args: Sequence[str] | None
     image_secret: str | None
     image_digests: Mapping[str, Any] | None
@@ -86,6 +89,7 @@ class JobKeywords(TypedDict, total=False):
     env: Mapping[str, Any] | None
     env_from_secret: Mapping[str, Any] | None
     files: Mapping[str, Any] | None
+    mounts: Mapping[str, Any] | None
     volumes: Mapping[str, Any] | None
     allow: Sequence[str] | None
     select: str | None

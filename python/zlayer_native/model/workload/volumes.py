@@ -13,7 +13,8 @@ from zlayer_native.model.workload.blocks import Block
 from zlayer_native.model.workload.fields import AbsolutePath
 
 
-def _normalized_path(path: str) -> str:
+def normalized_path(path: str) -> str:
+    """Remove the empty parts and dots of an absolute path, and reject `..`."""
     parts = [part for part in path.split("/") if part not in ("", ".")]
     if ".." in parts:
         raise field_error(f"got {shown(path)}", "a path without '..'")
@@ -56,10 +57,10 @@ class Volume(Block):
             empty.
     """
 
-    host: Annotated[AbsolutePath, AfterValidator(_normalized_path)] | None = None
+    host: Annotated[AbsolutePath, AfterValidator(normalized_path)] | None = None
     shared: Switch = False
     read_only: Switch = False
-    at: Annotated[AbsolutePath, AfterValidator(_normalized_path)] | None = None
+    at: Annotated[AbsolutePath, AfterValidator(normalized_path)] | None = None
     seed: Switch = False
 
 

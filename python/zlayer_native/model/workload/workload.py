@@ -36,6 +36,8 @@ from zlayer_native.model.workload.files import (
     file_errors,
 )
 from zlayer_native.model.workload.image import PROCESS_1_STOP_TIMEOUT, Reference, image_errors
+from zlayer_native.model.workload.image_build import ImageBuild, from_context
+from zlayer_native.model.workload.mounts import Mounts, mount_errors
 from zlayer_native.model.workload.network_fields import Networks
 from zlayer_native.model.workload.requirements import PackageList, PythonVersion, Requirements
 from zlayer_native.model.workload.volumes import Volumes
@@ -73,6 +75,8 @@ class Workload(Block):
             worker's interpreter.
         image: the container image that replicas run in, such as `registry.example.com/redis:7`.
             `exec` is then optional, and replaces the image's entrypoint.
+        image_build: how `apply --build` builds the image, which it then pushes to `image`. A string
+            is short for `image_build.context`.
         args: arguments for the image's entrypoint, in place of its command.
         image_secret: name of the secret with the registry's login: `USER:PASSWORD`, or Docker's
             `config.json`.
@@ -99,7 +103,11 @@ class Workload(Block):
         files: files that each replica gets in the folder `$REPLICA_FILES`. Each entry maps a file
             name to its source: `{from: PATH}`, `{secret: NAME}`, `{text: …}` or `{base64: …}`. With
             `image` or `sandbox`, add `at` to also mount the file read-only at that path:
-            `{app.conf: {from: app.conf, at: /etc/app.conf}}`.
+            `{app.conf: {from: app.conf, at: /etc/app.conf}}`. Add `mode` for other permissions than
+            read-only, such as `mode: "555"` for a script.
+        mounts: local files and folders that each `apply` ships, by their paths in the container:
+            `{/entrypoint.sh: ./entrypoint.sh, /etc/app: ./conf}`; only with `image` or `sandbox`.
+            Executable files stay executable.
         volumes: folders that outlive replicas, by name: `{data: {}, models: {host: /data/models}}`.
             A replica finds each folder's path in `$VOLUME_<NAME>`. A job's volumes must set
             `shared` or `host`.
@@ -133,6 +141,10 @@ class Workload(Block):
     exec: Words | None = None
     python: Function | None = None
     image: Reference | None = None
+    image_build: Annotated[
+        ImageBuild | None,
+        BeforeValidator(from_context, json_schema_input_type=ImageBuild | str | None),
+    ] = None
     args: tuple[Text, ...] = ()
     image_secret: SecretName | None = None
     image_digests: dict[Arch, Reference] = Field(default_factory=dict)
@@ -146,6 +158,7 @@ class Workload(Block):
     env: dict[Variable, Text] = Field(default_factory=dict)
     env_from_secret: dict[SecretVariable, SecretName] = Field(default_factory=dict)
     files: dict[FileName, FileSource] = Field(default_factory=dict)
+    mounts: Mounts = Field(default_factory=dict)
     volumes: Volumes = Field(default_factory=dict)
     allow: Grants = ()
     select: SelectorText | None = None
@@ -227,6 +240,7 @@ class Workload(Block):
                 message = "only a container can have a volume at another path"
                 yield ("volumes", name, "at"), field_error(message, "image or sandbox with it")
         yield from image_errors(vars(self))
+        yield from mount_errors(vars(self))
         if self.network and not (self.image or self.sandbox):
             reason = "only a container can be in a private network"
             yield ("network",), field_error(reason, "image or sandbox: true with it")

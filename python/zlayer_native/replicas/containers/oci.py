@@ -132,6 +132,18 @@ def allow_low_ports(config: dict[str, Any]) -> None:
         sets[name] = sorted({*sets.get(name, ()), "CAP_NET_BIND_SERVICE"})
 
 
+def allow_raw_sockets(config: dict[str, Any]) -> None:
+    """Add NET_RAW to root's capabilities, as Docker does for `ping`.
+
+    Use it only in a private network, whose hub drops packets with a forged source. In the host's
+    network, the container could read and forge all of the node's traffic.
+    """
+    process = config["process"]
+    is_root = process["user"]["uid"] == 0
+    for name in ("bounding", "effective", "permitted") if is_root else ("bounding",):
+        process["capabilities"][name] = [*process["capabilities"][name], "CAP_NET_RAW"]
+
+
 def container(folder: Path, config: Mapping[str, Any], layers: Sequence[str]) -> dict[str, Any]:
     """Return the `container` of the guard's specification."""
     return {

@@ -58,7 +58,8 @@ def outputs_place(
 
 def _start_in_image(replica: NewReplica, root: Root) -> str | None:
     spec = replica["spec"]
-    if not root.layers or (spec.get("artifact") and not spec["workdir"]):
+    starts_in_artifact = spec.get("artifact") and not (spec["workdir"] or "mounts" in spec)
+    if not root.layers or starts_in_artifact:
         return None
     return os.path.normpath(Path("/", spec["workdir"] or root.image.get("WorkingDir") or ""))
 
@@ -107,6 +108,8 @@ def contain(
             config["hostname"] = additions.hostname
     if root.layers and spec["user"] and low_ports(replica) and not has_project_account(declared):
         oci.allow_low_ports(config)
+    if "network" in network_keys:
+        oci.allow_raw_sockets(config)
     if spec["umask"] is not None:
         config["process"]["user"]["umask"] = spec["umask"]
     if wanted and root.layers:
@@ -164,7 +167,17 @@ def _mounts(replica: NewReplica, additions: Additions, folder: Path) -> list[oci
     has_slot = declared.get("image") or not declared["workdir"]
     mounts = [oci.pinned_mount(os.path.realpath(slot), slot)] if has_slot else []
     copies = filter(None, (additions.folder, additions.packages))
-    mounts += [oci.pinned_mount(without_own_links(path), path) for path in copies]
+    is_only_mounted = "mounts" in declared and bool(declared.get("image"))
+    mounts += [
+        oci.pinned_mount(without_own_links(path), path, read_only=is_only_mounted)
+        for path in copies
+    ]
+    if additions.folder is not None:
+        copy = Path(without_own_links(additions.folder))
+        mounts += [
+            oci.pinned_mount(copy / mount["path"], at, read_only=not mount.get("writable"))
+            for at, mount in declared.get("mounts", {}).items()
+        ]
     provided = (name for name, key in _PROVIDED.items() if declared.get(key))
     trusted = {*provided} & additions.variables.keys() - declared.get("env_from_secret", {}).keys()
     given = (additions.variables[name] for name in sorted(trusted))

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.model.scalars.image_reference import NODE_ARCHES
 from zlayer_native.model.scalars.sizes import size_text
 from zlayer_native.replicas.containers.oci import json_memfd
 from zlayer_native.replicas.preparing import trees
@@ -31,8 +32,6 @@ _PASSED = re.compile(
 )
 _LOOPBACK = re.compile(r"(localhost|127(\.\d+){3})(:\d+)?")
 _ENGINE = '[engine]\nlock_type="file"\nevents_logger="none"\ncgroup_manager="cgroupfs"\n'
-#: Maps registries' architecture names to the kernel's, where they differ.
-_ARCHES = {"amd64": "x86_64", "arm64": "aarch64", "386": "i686", "arm": "armv7l"}
 _MISSING = re.compile(r"manifest unknown|name unknown|StatusCode: 404|: not found|was deleted")
 _REFUSED = re.compile(r"unauthorized|(?<!permission )denied|invalid username|403 \(?Forbidden")
 _UNUSABLE = re.compile(r"no image found in|unsupported|invalid (reference|tar)|too many layers")
@@ -173,7 +172,7 @@ def resolve(folder: str, image: str, login: str | None) -> dict[str, str]:
     ):
         if manifest.get("platform", {}).get("os") == "linux":
             arch = manifest["platform"]["architecture"]
-            digests.setdefault(_ARCHES.get(arch, arch), manifest["digest"])
+            digests.setdefault(NODE_ARCHES.get(arch, arch), manifest["digest"])
     if not digests:
         raise Failure(f"{image} is not an image for Linux", "version")
     return digests
@@ -212,7 +211,7 @@ def pull(
         pulled = podman.run("pull", "--quiet", f"docker://{image}", watch=watch).split()[-1]
         (details,) = json.loads(podman.run("image", "inspect", pulled))
         trees.sweep(str(scratch), must_sync=True)
-    arch = _ARCHES.get(details["Architecture"], details["Architecture"])
+    arch = NODE_ARCHES.get(details["Architecture"], details["Architecture"])
     node_arch = os.uname().machine
     if arch != node_arch:
         raise Failure(f"{name} is built for {arch}, and this node is {node_arch}", "unsupported")

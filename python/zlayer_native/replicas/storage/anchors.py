@@ -35,7 +35,8 @@ def places_in_volumes(spec: Mapping[str, Any]) -> Iterator[str]:
     """Yield the host paths of a service's mount points and `workdir` that lie in a host volume."""
     volumes = spec.get("volumes", {}).values()
     hosts = {volume.get("at") or volume.get("host"): volume.get("host") for volume in volumes}
-    for place in filter(None, (spec["workdir"], *hosts, *spec.get("files_at", {}).values())):
+    mount_points = (*hosts, *spec.get("files_at", {}).values(), *spec.get("mounts", ()))
+    for place in filter(None, (spec["workdir"], *mount_points)):
         path = Path(os.path.normpath(place))
         enclosing = max(
             (

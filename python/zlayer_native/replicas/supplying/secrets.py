@@ -72,12 +72,15 @@ class SecretsProvider:
         await _check(replica, contents)
         bulkhead = Bulkhead.of(replica)
         activity = "writing its files"
+        modes = spec.get("files_mode", {})
         folders = self._folders = self._folders or self._open_folders()
         try:
             if spec.get("image") and ids is None:  # Its entrypoint may change to another user.
-                path = await bulkhead.call(activity, folders.write_for_image, fence, contents)
+                path = await bulkhead.call(
+                    activity, folders.write_for_image, fence, contents, modes
+                )
             else:
-                path = await bulkhead.call(activity, folders.write, fence, contents, ids)
+                path = await bulkhead.call(activity, folders.write, fence, contents, ids, modes)
         except OSError as error:
             message = f"{NODE_FAULT}its files can't be written: {error}"
             raise CannotStart(message, is_early=True, cause="node") from None

@@ -37,9 +37,9 @@ use crate::resources::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
-    Artifact, Disconnect, HOSTNAME_LEVEL, Health, Kind, Limit, Logs, MIDDLEWARES_LEVEL, Network,
-    Probe, ReplicaFile, Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec,
-    VERSION_HISTORY_LEVEL, Volume,
+    Artifact, ArtifactMount, Disconnect, HOSTNAME_LEVEL, Health, Kind, Limit, Logs,
+    MIDDLEWARES_LEVEL, Network, Probe, ReplicaFile, Requirements, Restart, RestartOn, Route, Run,
+    Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL, Volume,
 };
 use crate::workload::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
 use crate::workload::stop_cause::STOP_CAUSES_LEVEL;
@@ -123,6 +123,8 @@ impl Spec {
             env_from_secret,
             files,
             files_at,
+            files_mode,
+            mounts,
             build,
             volumes,
             route,
@@ -157,6 +159,8 @@ impl Spec {
                 },
             ),
             if *init && files_at.is_empty() && !reachable_route { FIRST } else { 6 },
+            if files_mode.is_empty() { FIRST } else { 9 },
+            highest(mounts.values().map(|ArtifactMount { path: _, writable: _ }| 9)),
             if volumes.values().any(|volume| volume.seed) { 6 } else { FIRST },
             health.as_ref().map_or(FIRST, health_level),
             artifact.as_ref().map_or(FIRST, |Artifact { sha256: _, size: _, name: _, url: _ }| 4),

@@ -27,6 +27,18 @@ pub struct Artifact {
     pub url: Option<String>,
 }
 
+/// A file or folder of the artifact that a container mounts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ArtifactMount {
+    /// Its path in the artifact; empty for the whole artifact.
+    pub path: String,
+    /// Whether the replica may change its own copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub writable: bool,
+}
+
 impl Artifact {
     /// Whether the servers store the file.
     pub fn is_stored(&self) -> bool {

@@ -1,5 +1,5 @@
-//! The keys that only an image or a sandbox can honour: `init`, the `at` of a file, and the `seed`
-//! of a volume.
+//! The keys that only an image or a sandbox can honour: `init`, `mounts`, the `at` of a file, and
+//! the `seed` of a volume.
 
 use std::path::Path;
 
@@ -8,6 +8,9 @@ use zlayer_collections::SortedSet;
 use super::error::{ServiceError, invalid};
 use super::spec::Spec;
 use super::volumes::{PATH_MAX, is_plain_path};
+
+/// Maximum number of a declaration's `mounts`.
+const MOUNTS_MAX: usize = 32;
 
 impl Spec {
     pub(super) fn check_container(&self) -> Result<(), ServiceError> {
@@ -23,6 +26,7 @@ impl Spec {
         }
         let volumes = self.volumes.values().filter_map(|volume| volume.at.as_deref());
         let mut mount_points: SortedSet<&Path> = volumes.map(Path::new).collect();
+        self.check_mounts(&mut mount_points)?;
         for (name, path) in &self.files_at {
             if !self.files.contains_key(name) {
                 return invalid("files_at", format!("{name:.80?} is not among its files"));
@@ -51,6 +55,33 @@ impl Spec {
         }
         Ok(())
     }
+
+    /// Check `mounts`, and add their paths to `mount_points`.
+    fn check_mounts<'a>(
+        &'a self,
+        mount_points: &mut SortedSet<&'a Path>,
+    ) -> Result<(), ServiceError> {
+        if self.mounts.len() > MOUNTS_MAX {
+            return invalid("mounts", format!("at most {MOUNTS_MAX}, got {}", self.mounts.len()));
+        }
+        for (at, mount) in &self.mounts {
+            if !self.is_contained() || self.artifact.is_none() {
+                return invalid("mounts", "they need an artifact, and an image or a sandbox");
+            }
+            let is_relative = !mount.path.starts_with('/');
+            let are_plain = is_plain_path(at) && is_plain_path(&format!("/{}", mount.path));
+            if !is_relative || !are_plain || at.ends_with('/') {
+                let reason = format!(
+                    "an absolute path in the container for a relative one in the artifact, each of at most {PATH_MAX} bytes, without '.' and '..'"
+                );
+                return invalid("mounts", reason);
+            }
+            if !mount_points.insert(Path::new(at)) {
+                return invalid("mounts", format!("{at} collides with another mount or a volume"));
+            }
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -76,6 +107,11 @@ mod tests {
         }
     }
 
+    fn mounting(at: &str, path: &str) -> Value {
+        let artifact = json!({"sha256": "ab".repeat(32), "size": 1, "name": "folder.tar"});
+        json!({"artifact": artifact, "mounts": {at: {"path": path}}})
+    }
+
     #[test]
     fn container_keys_that_cannot_take_effect_are_rejected() {
         for (keys, field) in [
@@ -95,6 +131,17 @@ mod tests {
             (json!({"files_at": {"a": "/var"}}), Some("files.a.at")),
             (json!({"files_at": {"a": "/x", "b": "//x"}}), Some("files.b.at")),
             (json!({"files_at": {"a": "/x", "b": "/x/y"}}), Some("files.b.at")),
+            (json!({"files_mode": {"a": 0o755}}), None),
+            (json!({"files_mode": {"a": 0o4755}}), Some("files.a.mode")),
+            (json!({"files_mode": {"c": 0o755}}), Some("files_mode")),
+            (json!({"mounts": {"/app": {"path": "app"}}}), Some("mounts")),
+            (mounting("/var", ""), None),
+            (mounting("/var/data/conf", "a/b"), None),
+            (mounting("/var/data", "a"), Some("mounts")),
+            (mounting("/", "a"), Some("mounts")),
+            (mounting("app", "a"), Some("mounts")),
+            (mounting("/app", "/etc"), Some("mounts")),
+            (mounting("/app", "a/../.."), Some("mounts")),
         ] {
             assert_eq!(refused(&keys).as_deref(), field, "{keys}");
         }

@@ -102,6 +102,21 @@ pub(super) fn check(
     }
 }
 
+pub(super) fn check_modes(
+    modes: &SortedMap<String, u16>,
+    files: &SortedMap<String, ReplicaFile>,
+) -> Result<(), ServiceError> {
+    for (name, mode) in modes {
+        if !files.contains_key(name) {
+            return invalid("files_mode", format!("{name:.80?} is not among its files"));
+        }
+        if *mode > 0o777 {
+            return invalid(&format!("files.{name}.mode"), "permission bits, from 000 to 777");
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn check_certificates(
     certificates: &SortedMap<String, String>,
     files: &SortedMap<String, ReplicaFile>,

@@ -36,7 +36,7 @@ mod volumes;
 mod waiting;
 
 pub use crate::workload::stop_cause::{STOP_CAUSES_LEVEL, StopCause};
-pub use artifact::{Artifact, is_sha256};
+pub use artifact::{Artifact, ArtifactMount, is_sha256};
 pub use disk_records::DiskRecords;
 pub use disk_records::{DISK_RECORDS_LEVEL, DiskNote};
 pub use error::ServiceError;

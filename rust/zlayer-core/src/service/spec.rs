@@ -11,7 +11,7 @@ use crate::job::{JobSpec, MASTER_PORT, Only, RetryPolicy};
 use crate::resources::{Affinity, Demand, PortDemand};
 use crate::rollout::{Order, UpdatePolicy};
 
-use super::artifact::Artifact;
+use super::artifact::{Artifact, ArtifactMount};
 use super::files::{self, ReplicaFile, SecretUse};
 use super::image::Image;
 use super::network::Network;
@@ -131,6 +131,12 @@ pub struct Spec {
     /// Additional paths at which a container sees some of `files`, by file name.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     pub files_at: SortedMap<String, String>,
+    /// The permission bits of some of `files`, by file name.
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub files_mode: SortedMap<String, u16>,
+    /// The parts of the artifact that a container mounts, by their paths in the container.
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub mounts: SortedMap<String, ArtifactMount>,
     /// A command that each worker runs once in a copy of the artifact; replicas get the result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build: Vec<String>,
@@ -250,6 +256,8 @@ impl Spec {
             env_from_secret: SortedMap::new(),
             files: SortedMap::new(),
             files_at: SortedMap::new(),
+            files_mode: SortedMap::new(),
+            mounts: SortedMap::new(),
             build: Vec::new(),
             volumes: SortedMap::new(),
             route: None,

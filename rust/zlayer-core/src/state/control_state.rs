@@ -71,6 +71,9 @@ pub struct State {
     pub(super) feature_level: FeatureLevel,
     /// Whether an operator holds the feature level.
     pub(super) feature_level_held: bool,
+    /// Whether the cluster reached feature level 9 before its first service, so that no replica
+    /// has written to a path of the host under a borrowed host name.
+    pub(super) has_only_new_host_paths: bool,
     pub(super) servers: SortedMap<NodeId, Arc<ServerRecord>>,
     /// Ids of removed nodes that were servers. These ids are below the range allotted to workers.
     pub(super) peers_removed: SortedSet<NodeId>,
@@ -129,6 +132,7 @@ impl State {
             ca_certificate: String::new(),
             feature_level: feature_level::MIN,
             feature_level_held: false,
+            has_only_new_host_paths: false,
             servers: SortedMap::new(),
             peers_removed: SortedSet::new(),
             keys: KeyIndex::default(),

@@ -18,6 +18,7 @@ mod contents;
 mod control_state;
 mod digest;
 mod events;
+mod hostnames;
 mod invariants;
 mod key_index;
 mod limits;

@@ -66,6 +66,8 @@ struct StateSnapshot {
     #[serde(default)]
     feature_level_held: bool,
     #[serde(default)]
+    has_only_new_host_paths: bool,
+    #[serde(default)]
     services: Vec<ServiceRecord>,
     #[serde(default = "first_service_id")]
     next_service_id: ServiceId,
@@ -142,6 +144,8 @@ struct StateSnapshotRef<'a> {
     locks: Vec<&'a LockRecord>,
     feature_level: FeatureLevel,
     feature_level_held: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_only_new_host_paths: bool,
     // Omitted while there are no services, so that the hash of a backup from before services
     // existed stays the same.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -270,6 +274,7 @@ impl Serialize for State {
             locks: self.locks().collect(),
             feature_level: self.feature_level,
             feature_level_held: self.feature_level_held,
+            has_only_new_host_paths: self.has_only_new_host_paths,
             services: self.services.values().map(AsRef::as_ref).collect(),
             next_service_id: self.next_service_id,
             last_fence: self.last_fence,
@@ -381,6 +386,7 @@ impl TryFrom<StateSnapshot> for State {
             locks_revision: snapshot.applied_index,
             feature_level: snapshot.feature_level,
             feature_level_held: snapshot.feature_level_held,
+            has_only_new_host_paths: snapshot.has_only_new_host_paths,
             ledger: Ledger::restored(snapshot.usage, services.values(), snapshot.now_ms),
             secret_references: super::secret_references::SecretReferences::from_services(
                 services.values(),

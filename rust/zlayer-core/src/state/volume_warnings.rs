@@ -210,7 +210,7 @@ impl State {
 
     /// Warn of a new host name, which leaves the data under the old name unused.
     fn hostname_warning(&self, after: &ServiceRecord) -> Option<VolumeWarning> {
-        let text = self.declared_service(&after.name)?.hostname_warning(after)?;
+        let text = self.hostname_change(self.declared_service(&after.name)?, after)?;
         Some(VolumeWarning { service: local_name(&after.name).to_owned(), text })
     }
 

@@ -11,6 +11,9 @@ use zlayer_core::state::VolumeUse;
 pub(crate) struct DisksView<'a> {
     /// Whether the feature level is high enough for volumes to have identities.
     pub(crate) identifies: bool,
+    /// The bit in a copy's id which says that its data is not named after a node; 0 below feature
+    /// level 9.
+    pub(crate) slot_named_bit: u64,
     /// Copies on disks that have no record.
     pub(crate) found: Vec<FoundCopy<'a>>,
     /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared

@@ -5,6 +5,8 @@ use zlayer_collections::SortedMap;
 use zlayer_core::job::TaskEnd;
 use zlayer_core::time::UnixMs;
 
+use super::services::ShownState;
+
 /// Some keys of the version that a job's newest run has.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -53,6 +55,12 @@ pub(crate) struct TaskRow {
     /// The task is running, and was told to stop.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) stopping: bool,
+    /// For a running task: the state of its replica, as in `lanes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lane_state: Option<ShownState>,
+    /// For a running task: what its replica is doing, or why it has not started.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) detail: String,
 }
 
 impl TaskRow {
@@ -67,6 +75,8 @@ impl TaskRow {
             ended_ms: None,
             restarts: None,
             stopping: false,
+            lane_state: None,
+            detail: String::new(),
         }
     }
 }

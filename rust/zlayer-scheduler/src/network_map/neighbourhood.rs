@@ -44,11 +44,12 @@ impl Placed<'_> {
         names.map(str::to_owned)
     }
 
-    fn as_local(&self, address: Ipv4Addr) -> LocalReplica {
+    fn as_local(&self, address: Ipv4Addr, state: &State) -> LocalReplica {
+        let borrows_name = state.keeps_node_hostname(self.service, self.spec, self.slot);
         LocalReplica {
             fence: self.replica.fence,
             address,
-            hostname: (!self.spec.keeps_node_hostname()).then(|| self.name()),
+            hostname: (!borrows_name).then(|| self.name()),
             own_names: self.service_names().collect(),
         }
     }
@@ -150,7 +151,7 @@ impl<'a> Neighbourhood<'a> {
             let route = address.zip(private_route(other.spec));
             map.routed.extend(route.map(|(address, port)| ReplicaPort { address, port }));
             if node == self.node {
-                map.replicas.extend(address.map(|address| other.as_local(address)));
+                map.replicas.extend(address.map(|address| other.as_local(address, self.state)));
                 if address.is_none() && other.spec.network.is_some() {
                     faults.insert(fence, RANGE_FULL.to_owned());
                 }

@@ -261,19 +261,15 @@ def test_a_folder_that_may_have_data_is_never_replaced_by_its_files(tmp_path: Pa
         "localtime": {"host": "/etc/localtime", "at": "/etc/localtime"},
         "empty": {"at": "/empty"},
     }
-    subjects = (f"{tmp_path}/data, {tmp_path}/large", "./conf", "./empty", "web")
+    subjects = (
+        f"{tmp_path}/data, {tmp_path}/large",
+        "./conf",
+        "./data",
+        "./empty",
+        "./large",
+        "web",
+    )
     assert named(result) == {f"volumes ({one})" for one in subjects}
-
-
-def test_a_script_is_named_because_it_cannot_be_run(tmp_path: Path):
-    (tmp_path / "run").write_text("#!/bin/sh\n")
-    mount = {
-        "type": "bind",
-        "source": str(tmp_path / "run"),
-        "target": "/run.sh",
-        "read_only": True,
-    }
-    assert named(imported({"web": {"volumes": [mount]}}, tmp_path)) == {"volumes (/run.sh)"}
 
 
 def test_a_route_keeps_its_middlewares():

@@ -349,3 +349,21 @@ def test_a_preempted_task_that_is_not_requeued_is_preempted(site: Site) -> None:
     job["lanes"] = [{"node_name": node, "stop_cause": cause} for node, cause in stops]
     assert site("sacct -nPb -s pr") == ["20_0|PREEMPTED|0:0", "20_0.batch|CANCELLED|0:0"]
     assert site("squeue -h -t all -j 20 -S i -o %t") == ["PR", "F", "F"]
+
+
+def test_a_task_that_is_held_up_on_its_node_is_shown_with_the_reason(site: Site) -> None:
+    site.add(20, span("running", lane_state="starting", detail="node fault: /tmp is read-only"))
+    site.add(21, span("running", lane_state="fetching"))
+    site.add(22, span("running", lane_state="unknown"))
+    site.add(23, span("failed", end={"not_started": "no such file"}))
+    verdict = {"health": "down", "reason": "it can never fit"}
+    site.add(24, span("pending"))["run"] |= {"verdict": verdict, "failed": 0, "message": "no GPU"}
+    assert site("squeue -h -t all -j 20,21,22,23,24 -S i -o '%t %M %r'") == [
+        "CF 0:00 node fault: /tmp is read-only",
+        "CF 0:00 fetching",
+        "R 1:05 no contact with its node",
+        "F 1:00 JobLaunchFailure",
+        "PD 0:00 it can never fit: no GPU",
+    ]
+    assert site("squeue -h -t R -j 20 -o %R") == ["(node fault: /tmp is read-only)"]
+    assert site("sacct -nXP -j 21 -o State,Reason") == ["CONFIGURING|fetching"]

@@ -387,3 +387,16 @@ def test_no_name_or_letter_has_two_options() -> None:
     for table in OF_COMMAND.values():
         letters = [option.letter for option in table.values() if option.letter]
         assert len(letters) == len({*letters})
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("-n 2", None),
+        ("-c 4", "cpu=4"),
+        ("-n 2 -c 4 --gpus-per-task=1", "cpu=4,gres/gpu=1"),
+        ("-n 2 --gpus-per-task=a100:2", "gres/gpu:a100=2"),
+    ],
+)
+def test_a_script_gets_the_resources_of_one_task(options: str, expected: str | None) -> None:
+    assert request(options).plan["slurm"].get("SLURM_TRES_PER_TASK") == expected

@@ -136,6 +136,8 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later |= {"extra_requirements": ["gunicorn"], "python_version": "3.12"}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
     placed = {"sandbox": True, "network": "shop", "files": {"a": {"text": "", "at": "/etc/a"}}}
+    placed["files"]["a"]["mode"] = "555"
+    placed |= {"artifact": {"sha256": "a" * 64, "size": 1, "name": "a"}, "mounts": {"/app": "."}}
     for contained in ({"image": "docker.io/library/nginx:1", "init": False}, placed):
         spec = to_spec(parse_service({"name": "web", "exec": ["web"], **contained})) | spec
     of_job = job_to_spec(Job(name="batch", exec=["batch"]))

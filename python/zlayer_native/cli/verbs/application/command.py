@@ -78,6 +78,12 @@ def command(
         bool, typer.Option("--force", help="Let a changed job cancel queued runs of other owners.")
     ] = False,
     pull: options.Pull = False,
+    build: Annotated[
+        bool,
+        typer.Option(
+            "--build", help="Build and push each `image_build` first, with Podman or Docker."
+        ),
+    ] = False,
     output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create or update the services and jobs of an application, in the order of their needs.
@@ -101,6 +107,7 @@ def command(
     from zlayer_native.cli.following import backend_of, complete
     from zlayer_native.cli.verbs.application.waiting import wait_for_each, wait_for_release
     from zlayer_native.cli.verbs.service.applying import apply_as_release, outcomes
+    from zlayer_native.client.apply.building import build_images, note_unbuilt
     from zlayer_native.client.apply.left_over import left_over
     from zlayer_native.client.apply.parts import ApplyOptions, read_application_parts
     from zlayer_native.client.apply.pulling import pull_again
@@ -121,6 +128,10 @@ def command(
     done: list[Applied] = []
     if pull:
         pull_again(parts)
+    if build:
+        build_images(parts, output.note, dry_run=dry_run)
+    else:
+        note_unbuilt(parts, output.note)
     apply_options = ApplyOptions(dry_run=dry_run, force=force, converges=True)
     began = time.monotonic()
     with remote.connect() as api:

@@ -67,6 +67,8 @@ def resolve_node_and_like(
                 for key, value in service.items()
                 if key in _OF_CONTAINER and key not in job
             }
+        if "mounts" in service and job["artifact"] == service["artifact"]:
+            job["mounts"] = service["mounts"]
         if "network" in service:
             job.setdefault("network", service["network"])
         # Copy the service's ports too, because its variables may refer to them.

@@ -13,7 +13,7 @@ from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.commands import notation
-from zlayer_native.client.slurm.commands.states import UNFINISHED, state_of
+from zlayer_native.client.slurm.commands.states import UNFINISHED, reason_of, state_of
 from zlayer_native.client.slurm.facts import read_facts
 from zlayer_native.client.slurm.launcher.files import file_name
 from zlayer_native.client.slurm.launcher.options import BY_NAME
@@ -202,7 +202,7 @@ class Row:
     @property
     def started_ms(self) -> int | None:
         """The start time. Ended tasks of a large array have only the run's times."""
-        if self.state == "PENDING" or not self.span:
+        if self.state in ("PENDING", "CONFIGURING") or not self.span:
             return None
         return self.span.get("started_ms") or self.job.run["started_ms"]
 
@@ -283,14 +283,17 @@ class Row:
 
     @property
     def reason(self) -> str:
-        """Slurm's word for why it waits or has failed."""
+        """Why it waits or has failed: Slurm's word, or the cluster's text if there is a fault."""
         run = self.job.run
         if self.state != "PENDING":
-            return {"FAILED": "NonZeroExitCode", "TIMEOUT": "TimeLimit"}.get(self.state, "None")
+            return reason_of(self.span, self.state) if self.span else "None"
         if run.get("awaited") or "in the serial group" in (run["message"] or ""):
             return "Dependency"
         if 0 < self.job.parallel <= run["running"]:
             return "JobArrayTaskLimit"
+        verdict = run.get("verdict")
+        if verdict and verdict["health"] in ("down", "degraded") and not run["failed"]:
+            return ": ".join(filter(None, (verdict["reason"], run["message"])))
         return "AssociationResourceLimit" if "quota" in (run["message"] or "") else "Resources"
 
     def file(self, stream: str) -> str:

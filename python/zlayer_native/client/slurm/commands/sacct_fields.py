@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from zlayer_native.client.slurm.commands.columns import read_width, unsupported_field
 from zlayer_native.client.slurm.commands.notation import duration, moment, size
 from zlayer_native.client.slurm.commands.rows import Row
+from zlayer_native.client.slurm.commands.states import UNFINISHED
 from zlayer_native.client.slurm.commands.syntax import CLUSTER
 
 if TYPE_CHECKING:
@@ -142,7 +143,7 @@ _BY_PRECEDENCE = (
     _of_job("Partition", 10, lambda row: row.job.partition),
     _of_job("Priority", 10, lambda row: row.job.view["priority"]),
     _of_job("QOS", 10, _fact("qos")),
-    _of_job("Reason", 22, lambda row: row.reason if row.state == "PENDING" else "None"),
+    _of_job("Reason", 22, lambda row: row.reason if row.state in UNFINISHED else "None"),
     Column("ReqCPUS", 8, lambda row: row.job.cpus),
     _of_job("ReqMem", 10, lambda row: _Size(row.job.node_memory * row.job.node_count, "")),
     Column("ReqNodes", 8, lambda row: row.job.node_count),

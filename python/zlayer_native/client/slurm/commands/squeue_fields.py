@@ -13,7 +13,7 @@ from zlayer_native.client.slurm.commands.syntax import CLUSTER
 
 
 def _place(row: Row) -> str:
-    has_reason = row.state in ("PENDING", "FAILED", "TIMEOUT")
+    has_reason = row.state in ("PENDING", "CONFIGURING", "FAILED", "TIMEOUT")
     return f"({row.reason})" if has_reason else row.hostlist
 
 

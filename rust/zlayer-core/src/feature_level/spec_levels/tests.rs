@@ -24,7 +24,7 @@ const RELEASED: [(FeatureLevel, usize); 7] =
     [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 16), (8, 10)];
 
 /// Maps whose keys the user chooses.
-const FREE_MAPS: [&str; 10] = [
+const FREE_MAPS: [&str; 12] = [
     "/certificates",
     "/job/needs_end",
     "/job/needs_tasks",
@@ -33,6 +33,8 @@ const FREE_MAPS: [&str; 10] = [
     "/env_from_secret",
     "/files",
     "/files_at",
+    "/files_mode",
+    "/mounts",
     "/volumes",
     "/health/headers",
 ];

@@ -215,6 +215,7 @@ impl Spec {
         self.check_build()?;
         volumes::check(&self.volumes, self.is_job())?;
         self.route.as_ref().map_or(Ok(()), |route| route.check(&ports))?;
+        files::check_modes(&self.files_mode, &self.files)?;
         files::check_certificates(&self.certificates, &self.files)?;
         if self.allow.len() > GRANTS_MAX {
             return invalid("allow", format!("at most {GRANTS_MAX} grants"));

@@ -81,17 +81,20 @@ impl State {
             step.volumes.iter().filter(|note| note.shared)
         {
             let key = shared_key(&service.name, name);
-            let mut specs = step.start.iter().filter_map(|new| service.spec(new.version).ok());
-            let started = specs.rfind(|spec| spec.shares(name));
+            let started = (step.start.iter())
+                .filter_map(|new| Some((new.slot, service.spec(new.version).ok()?)))
+                .rfind(|(_, spec)| spec.shares(name));
             let existing = self.volumes.of_slot(&key, 0);
             let Some(mut volumes) = existing.cloned().or(started.map(|_| SlotVolumes::on(*node)))
             else {
                 continue;
             };
             volumes.names.entry(name.clone()).or_insert(self.now);
-            let recorded = volumes.identities.entry(name.clone()).or_insert(*identity);
+            let recorded = volumes.identities.entry(name.clone()).or_insert_with(|| {
+                started.map_or(*identity, |start| self.first_identity(*identity, service, start))
+            });
             recorded.made |= identity.made && identity.id == recorded.id;
-            if let Some(spec) = started {
+            if let Some((_, spec)) = started {
                 volumes.end_hold();
                 volumes.set_owner(name, spec.volume_owner());
             }

@@ -284,7 +284,12 @@ impl State {
                     .get(name)
                     .is_none_or(|recorded| identity.made && (!recorded.made || recorded.id == 0))
             {
-                slot_volumes.identities.insert(name.clone(), *identity);
+                let start = step.start.iter().find(|new| new.slot == *slot);
+                let spec = start.and_then(|new| service.spec(new.version).ok());
+                let identity = spec.map_or(*identity, |spec| {
+                    self.first_identity(*identity, service, (*slot, spec))
+                });
+                slot_volumes.identities.insert(name.clone(), identity);
             }
         }
         if let Some(by_slot) = changed {

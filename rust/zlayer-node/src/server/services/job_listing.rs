@@ -3,11 +3,11 @@
 use zlayer_collections::SortedMap;
 use zlayer_core::job::{RunRecord, TaskEnd};
 use zlayer_core::names::qualified::local_name;
-use zlayer_core::record::NodeId;
 use zlayer_core::service::{ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
-use zlayer_scheduler::scheduling::Planner;
+use zlayer_scheduler::scheduling::{FleetState, Planner};
 
+use super::document::reported_state;
 use super::job_document::JobDocument;
 use crate::answers::job_listing::{DeclaredKeys, TaskRow, TaskRowState};
 use crate::answers::jobs::JobSummary;
@@ -49,10 +49,9 @@ pub(super) fn items<'a>(
         if query.tasks {
             let run = job.runs.get(&job.last_run);
             let version = run.map_or(service.rollout.target(), |run| run.version);
-            let name_of = |node| planner.fleet().names.display_name(node);
-            let rows = run.map(|run| rows(service, job.last_run, run, &name_of));
+            let rows = run.map(|run| rows(service, job.last_run, run, planner.fleet()));
             let rows = item.tasks.insert(rows.unwrap_or_default());
-            bytes += rows.len() * ROW_BYTES;
+            bytes += rows.iter().map(|row| ROW_BYTES + row.detail.len()).sum::<usize>();
             item.declared = service.spec(version).ok().map(|spec| declared(spec, query));
             bytes += item.declared.as_ref().map_or(0, estimated_bytes);
         }
@@ -80,14 +79,9 @@ fn estimated_bytes(keys: &DeclaredKeys) -> usize {
 }
 
 /// Return all tasks of a run, by index. A task with its own timestamps gets its own row.
-fn rows(
-    service: &ServiceRecord,
-    number: u64,
-    run: &RunRecord,
-    name_of: &dyn Fn(NodeId) -> String,
-) -> Vec<TaskRow> {
+fn rows(service: &ServiceRecord, number: u64, run: &RunRecord, fleet: &FleetState) -> Vec<TaskRow> {
     let mut rows = Vec::new();
-    for range in ranges(service, number, run, name_of) {
+    for range in ranges(service, number, run, fleet) {
         let mut next = range.first;
         for task in
             run.timeline.iter().flat_map(|timeline| timeline.within(range.first, range.last))
@@ -98,7 +92,7 @@ fn rows(
             let mut row = TaskRow { first: task.index, last: task.index, ..range.clone() };
             row.restarts = Some(task.restarts).filter(|count| *count > 0);
             if row.state != TaskRowState::Pending {
-                row.node_name.get_or_insert_with(|| name_of(task.node));
+                row.node_name.get_or_insert_with(|| fleet.names.display_name(task.node));
                 row.started_ms = Some(task.started_ms);
                 row.ended_ms = task.ended_ms.filter(|_| range.state != TaskRowState::Running);
             }
@@ -117,7 +111,7 @@ fn ranges(
     service: &ServiceRecord,
     number: u64,
     run: &RunRecord,
-    name_of: &dyn Fn(NodeId) -> String,
+    fleet: &FleetState,
 ) -> Vec<TaskRow> {
     use TaskRowState::{Cancelled, Failed, Pending, Running, Succeeded};
     let mut by_first = SortedMap::new();
@@ -134,10 +128,13 @@ fn ranges(
         for (position, range) in lane.tasks.iter().enumerate() {
             let is_running = position == 0;
             if is_running {
+                let status = fleet.statuses.get(&replica.fence);
                 add(TaskRow {
-                    node_name: Some(name_of(replica.grant.node)),
+                    node_name: Some(fleet.names.display_name(replica.grant.node)),
                     started_ms: run.started_ms,
                     stopping: replica.stopping,
+                    lane_state: Some(reported_state(fleet, replica)),
+                    detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
                     ..TaskRow::new(range.first, range.first, Running)
                 });
             }

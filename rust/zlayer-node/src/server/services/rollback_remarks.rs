@@ -101,7 +101,7 @@ fn file_key(key: &str, inner: &str) -> String {
         ("run", _) | ("place", "ports") => inner,
         ("place", "cpu_millicores" | "memory_bytes" | "devices") => "resources",
         ("place", "selector") => "select",
-        ("files_at", _) => return format!("files.{inner}"),
+        ("files_at" | "files_mode", _) => return format!("files.{inner}"),
         ("stop_signal", _) => "stop",
         ("exact_requirements", _) => "requirements",
         _ => key,

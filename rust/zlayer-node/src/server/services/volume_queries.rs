@@ -82,6 +82,7 @@ fn view<'a>(
     });
     DisksView {
         identifies: fleet.identifies,
+        slot_named_bit: state.slot_named_bit(),
         found: found.take(FOUND_MAX).collect(),
         missing,
         records,
