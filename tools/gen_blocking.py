@@ -41,11 +41,11 @@ HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 from zlayer_native.system.process_bound import ProcessBound
 from zlayer_native._public import public_blocking, undocumented
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 """
 
@@ -65,7 +65,8 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     elif "AsyncIterator" in returns:
         body = f"now, later = self._loop.run({call})\n        return now, self._loop.each(later)"
     summary = (ast.get_docstring(node) or "").partition("\n")[0]
-    signature = f"{node.name}({ast.unparse(own)}) -> {returns.replace('AsyncIterator', 'Iterator')}"
+    returns = returns.replace("AsyncIterator", "ClosableIterator")
+    signature = f"{node.name}({ast.unparse(own)}) -> {returns}"
     marks = "".join(f"\n    @{ast.unparse(one)}" for one in node.decorator_list)
     return f'{marks}\n    def {signature}:\n        """{summary}"""\n        {body}\n'
 

@@ -231,6 +231,7 @@ EXPORTS = {
     },
     "zlayer_native.blocking": {
         "Client": "zlayer_native.blocking.access:Client",
+        "ClosableIterator": "zlayer_native.blocking.iterators:ClosableIterator",
         "Cluster": "zlayer_native.blocking.cluster:Cluster",
         "ClusterAccess": "zlayer_native.blocking.access:ClusterAccess",
         "ClusterApiTokens": "zlayer_native.blocking.generated.api_tokens:ClusterApiTokens",

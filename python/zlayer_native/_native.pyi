@@ -452,8 +452,13 @@ class ServerNode:
         `wanted_json` is a `coordination.LockRequest`.
         """
     def cancel_acquire(self, ticket: int) -> None:
-        """Stop waiting for the lock that was requested under this ticket."""
+        """Leave the queue, or release the lock, that was requested under this ticket."""
     def release(self, ticket: int, name: str, fence: int) -> None: ...
+    def holds_lock(self, name: str, fence: int) -> bool:
+        """Whether the lock is still held, by the clock."""
+    def close_locks(self) -> bool:
+        """Release all locks and leave all queues; block, and return whether that was confirmed."""
+    def is_closing(self) -> bool: ...
     def await_lock(self, ticket: int, name: str, fence: int, wait_ms: int) -> None:
         """Wait for the turn of a waiter; `drain` returns `held`, `waiting` or `gone`."""
     def write(self, writes: Sequence[tuple[int, tuple[object, ...]]]) -> list[tuple[int, str]]:
@@ -551,6 +556,11 @@ class ClusterClient:
         """Acquire a lock; `drain` returns the fence, and later under `ended` why it ended."""
     def cancel_acquire(self, ticket: int) -> None: ...
     def release(self, ticket: int, name: str, fence: int) -> None: ...
+    def holds_lock(self, name: str, fence: int) -> bool:
+        """Whether the lock is still held, by the clock."""
+    def close_locks(self) -> bool:
+        """Release all locks and leave all queues; block, and return whether that was confirmed."""
+    def is_closing(self) -> bool: ...
     def wake_fd(self) -> int: ...
     def drain(self, max: int = 1024) -> Sequence[tuple[int, object, str | None]]:
         """Return the tickets that are done, with the outcome or the error as JSON."""

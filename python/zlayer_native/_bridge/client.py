@@ -188,9 +188,14 @@ class Client(Requests):
         """Wait for events after the revision `seen`; `watch` comes from `watch_numbers`."""
         return cast("EventsNews", await self._next(watch, {"events": {"after": seen}}))
 
-    async def next_services(self, watch: int, names: Sequence[str]) -> ServicesNews:
-        """Wait for changes of the named services, or of all; `watch` is as in `next_events`."""
-        watched: Watched = {"services": {"names": list(names)}}
+    async def next_services(
+        self, watch: int, names: Sequence[str], *, is_brief: bool = False
+    ) -> ServicesNews:
+        """Wait for changes of the named services, or of all; `watch` is as in `next_events`.
+
+        A watch with `is_brief` only reads the current state, and is exempt from the watches' limit.
+        """
+        watched: Watched = {"services": {"names": list(names), "is_brief": is_brief}}
         return cast("ServicesNews", await self._next(watch, watched))
 
     async def _next(self, watch: int, watched: Watched) -> object:
@@ -249,9 +254,14 @@ class Client(Requests):
         return self._wakeup.is_inherited
 
     def close(self) -> None:
-        """Fail all pending calls; held locks expire by TTL. Does nothing in a forked child."""
+        """Release the locks, and fail all pending calls. Does nothing in a forked child.
+
+        This blocks while locks are being released; to avoid that, await `close_locks` first.
+        """
         if self._completions.is_closed or self.is_inherited:
             return
+        if self._has_used_locks:
+            self._client.close_locks()
         self._completions.close()
         self._detach()
         self._client.stop()

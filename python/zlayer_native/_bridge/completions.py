@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from zlayer_native._bridge.errors import error_of
@@ -25,10 +25,12 @@ class Completions:
 
     Args:
         subject: the core's name in the error after it has stopped, such as `server 2`.
+        is_closing: whether the program is closing the core, possibly from another thread.
     """
 
-    def __init__(self, subject: str) -> None:
+    def __init__(self, subject: str, is_closing: Callable[[], bool] = lambda: False) -> None:
         self._subject = subject
+        self._is_closing = is_closing
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._tickets = itertools.count(1)
@@ -76,10 +78,6 @@ class Completions:
         self._pending[ticket] = future
         return ticket, future
 
-    def new_ticket(self) -> int:
-        """Make a ticket without a future, for a caller that drains the core itself."""
-        return next(self._tickets)
-
     def check_open(self) -> None:
         """Raise `Closed` after `close`, and `ForkedProcess` in a forked child."""
         check_process(self._process)
@@ -118,7 +116,7 @@ class Completions:
 
     def _stopped(self, error: CoreStopped) -> CoreStopped:
         # The core's error says neither which core stopped, nor whether the program closed it.
-        if self._closed:
+        if self._closed or self._is_closing():
             return Closed(is_meanwhile=True)
         return CoreStopped(f"{self._subject}: {error}")
 

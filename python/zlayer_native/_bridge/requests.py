@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import atexit
-import contextlib
+import functools
 import json
-import time
+import threading
 import weakref
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
@@ -14,16 +14,18 @@ from typing import Any, Protocol
 from zlayer_native._bridge.completions import Completion, Completions
 from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._bridge.write_queue import WriteQueue
-from zlayer_native.errors import CoreStopped, ZLayerError
+from zlayer_native.errors import CoreStopped
 from zlayer_native.model.coordination import LockLease
 from zlayer_native.model.generated.coordination import LockRequest
 from zlayer_native.model.values import ValueWrite
 from zlayer_native.system.supervision import start
+from zlayer_native.system.threads import in_thread
 
 #: Maximum number of completions drained at one wake-up, before other tasks get a turn.
 DRAIN_MAX = 1024
-#: Seconds allowed for releasing locks when the interpreter exits.
-_EXIT_SECS = 2.0
+#: Seconds that a cancelled acquisition waits for the servers to confirm that it has left the queue.
+#: After that, the core continues in the background.
+_WITHDRAW_SECS = 0.5
 
 
 class CoreCalls(Protocol):
@@ -35,6 +37,9 @@ class CoreCalls(Protocol):
     def acquire_lock(self, ticket: int, ended: int, wanted_json: bytes) -> None: ...
     def cancel_acquire(self, ticket: int) -> None: ...
     def release(self, ticket: int, name: str, fence: int) -> None: ...
+    def holds_lock(self, name: str, fence: int) -> bool: ...
+    def close_locks(self) -> bool: ...
+    def is_closing(self) -> bool: ...
 
 
 class Requests:
@@ -42,10 +47,13 @@ class Requests:
 
     def __init__(self, core: CoreCalls, subject: str) -> None:
         self._core = core
-        self._completions = Completions(subject)
+        self._completions = Completions(subject, core.is_closing)
         self._writes = WriteQueue(core.write, self._completions)
-        #: Name and fence of each held lock, by the ticket that reports the lock's end.
-        self._held: dict[int, tuple[str, int]] = {}
+        #: For each lock that is held or waited for, the ticket that reports its end.
+        self._claims: set[int] = set()
+        self._has_used_locks = False
+        #: Whether `close_locks` got no response, so that the rest of closing should expect none.
+        self.is_unanswered = False
         self._wakeup = Wakeup(core.wake_fd(), self._drain)
         self._loop = asyncio.get_running_loop()
         # A weak reference, so that an object that the program has dropped stops renewing its locks.
@@ -100,23 +108,28 @@ class Requests:
         payload = json.dumps(wanted).encode()
         ended_ticket, ended = self._completions.open()
         ticket, acquired = self._completions.open()
-        acquired.add_done_callback(lambda _: self._completions.discard(ticket))
         self._writes.flush()
+        self._has_used_locks = True
+        self._claims.add(ended_ticket)
         try:
             self._core.acquire_lock(ticket, ended_ticket, payload)
-            # Shielded, so that a lock that is granted to a cancelled caller can be released.
-            outcome = await asyncio.shield(acquired)
-        except BaseException as error:
-            self._completions.discard(ended_ticket)
-            if isinstance(error, asyncio.CancelledError):
-                acquired.add_done_callback(lambda _: self._release_unwanted(wanted, acquired))
-                self._core.cancel_acquire(ticket)
-            else:
-                acquired.cancel()
+            fence = int((await acquired)["fence"])
+        except asyncio.CancelledError:
+            self._core.cancel_acquire(ticket)
+            ended.add_done_callback(lambda _: self._forget_claim(ended_ticket))
+            await asyncio.wait([ended], timeout=_WITHDRAW_SECS)
             raise
-        fence = int(outcome["fence"])
-        self._held[ended_ticket] = (wanted["name"], fence)
-        return LockLease(fence, start(self._wait_end(ended_ticket, ended)))
+        except BaseException:
+            self._forget_claim(ended_ticket)
+            raise
+        finally:
+            self._completions.discard(ticket)
+        is_held = functools.partial(self._core.holds_lock, wanted["name"], fence)
+        return LockLease(fence, start(self._wait_end(ended_ticket, ended)), is_held)
+
+    def _forget_claim(self, ticket: int) -> None:
+        self._claims.discard(ticket)
+        self._completions.discard(ticket)
 
     async def _wait_end(self, ticket: int, ended: asyncio.Future[Any]) -> str | None:
         try:
@@ -125,51 +138,36 @@ class Requests:
         except CoreStopped as error:
             return str(error)
         finally:
-            self._completions.discard(ticket)
             # When `asyncio.run` exits, it cancels this task without releasing the lock. In that
-            # case the lock stays in `_held`, so that the exit handler can release it.
+            # case the claim stays, so that the exit handler releases it.
             if not ended.cancelled():
-                del self._held[ticket]
-
-    def _release_unwanted(self, wanted: LockRequest, acquired: asyncio.Future[Any]) -> None:
-        """Release the lock if it was granted to a caller that was cancelled."""
-        if acquired.cancelled() or acquired.exception() is not None:
-            return
-        fence = acquired.result().get("fence")
-        if fence is None or self._completions.is_closed:  # A core that stops renews nothing more.
-            return
-        ticket, released = self._completions.open()
-        # Nothing waits for the response: without a leader, the lock expires by its TTL.
-        released.add_done_callback(lambda done: done.cancelled() or done.exception())
-        released.add_done_callback(lambda _: self._completions.discard(ticket))
-        self._core.release(ticket, wanted["name"], int(fence))
+                self._forget_claim(ticket)
 
     async def release(self, name: str, fence: int) -> None:
         """Release a lock; see `Coordination.release`."""
         await self._call(lambda ticket: self._core.release(ticket, name, fence))
+
+    async def close_locks(self) -> None:
+        """Release every lock and leave every queue, as the first step of closing.
+
+        Holders lose their locks, and waiters get `Closed`. This returns when the servers have
+        confirmed everything, or when none has responded for 1.5 s.
+        """
+        if not self._has_used_locks or self.is_stopped:
+            return
+        try:
+            if threading.main_thread().is_alive():  # Otherwise no thread can start.
+                await in_thread(self._core.close_locks)
+        finally:
+            # Returns at once, unless this task was cancelled, as it is if it held a lock itself.
+            self.is_unanswered = not self._core.close_locks()
 
     def _release_at_exit(self) -> None:
         """Release the locks of a loop that has stopped without ending its tasks, as Jupyter's does.
 
         A loop that still runs, in another thread, may be in the body of a lock: it keeps them.
         """
-        if (
-            not self._held
-            or self.is_stopped
-            or self._wakeup.is_inherited
-            or self._loop.is_running()
+        if self._claims and not (
+            self.is_stopped or self._wakeup.is_inherited or self._loop.is_running()
         ):
-            return
-        waiting = {self._completions.new_ticket(): held for held in self._held.values()}
-        deadline = time.monotonic() + _EXIT_SECS
-        with contextlib.suppress(ZLayerError):  # The locks then expire by their TTL.
-            for ticket, (name, fence) in waiting.items():
-                self._core.release(ticket, name, fence)
-            while waiting and (left := deadline - time.monotonic()) > 0:
-                self._wakeup.wait(left)
-                for ticket, _, _ in self._core.drain(DRAIN_MAX):
-                    waiting.pop(ticket, None)
-        if not self._loop.is_closed():
-            # If a later exit handler runs the loop again, its locks are lost.
-            self._completions.close()
-            self._completions.fail_pending()
+            self._core.close_locks()

@@ -69,8 +69,10 @@ _HAND_OVER_SECS = 2.0
 class _Progress:
     """The mutable state of a running core, which all scoped copies of a server share."""
 
-    #: Set, and replaced, whenever the core wakes the loop.
+    #: Set, and replaced, once the newest event's revision is no longer `awaited_revision`.
     changed: asyncio.Event = field(default_factory=asyncio.Event)
+    #: The oldest revision at which a task began to wait for `changed`; None if none waits.
+    awaited_revision: int | None = None
     is_stopped: bool = False
 
 
@@ -312,8 +314,13 @@ class Server(Requests, Administers):
 
     def _drain(self) -> None:
         super()._drain()
-        self._progress.changed.set()
-        self._progress.changed = asyncio.Event()
+        progress = self._progress
+        # Most wake-ups are responses, which should not cost a turn of every watch of events.
+        awaited = progress.awaited_revision
+        if awaited is not None and awaited != self._node.revision():
+            progress.changed.set()
+            progress.changed = asyncio.Event()
+            progress.awaited_revision = None
         self._check_health()
 
     def _check_health(self) -> None:
@@ -335,6 +342,8 @@ class Server(Requests, Administers):
         deadline = asyncio.get_running_loop().time() + timeout
         while (revision := self._node.revision()) <= after and not self._progress.is_stopped:
             changed = self._progress.changed
+            if self._progress.awaited_revision is None:
+                self._progress.awaited_revision = revision
             try:
                 async with time_limit_at(deadline):
                     await changed.wait()

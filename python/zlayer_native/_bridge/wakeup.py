@@ -7,9 +7,7 @@ the loop then drains the queue in one go.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
-import select
 from collections.abc import Callable
 
 from zlayer_native.system.process_bound import check_process
@@ -32,14 +30,6 @@ class Wakeup:
         except BlockingIOError:
             return
         self._drain()
-
-    def wait(self, secs: float) -> None:
-        """Block for at most `secs` seconds until a wake-up. For use after the loop has stopped."""
-        poll = select.poll()
-        poll.register(self._fd, select.POLLIN)
-        poll.poll(secs * 1000)
-        with contextlib.suppress(BlockingIOError):
-            os.read(self._fd, 8)
 
     @property
     def is_inherited(self) -> bool:

@@ -28,6 +28,7 @@ if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.blocking.generated.tokens import ClusterTokens as ClusterTokens
     from zlayer_native.blocking.generated.values import KV as KV
     from zlayer_native.blocking.generated.volumes import ClusterVolumes as ClusterVolumes
+    from zlayer_native.blocking.iterators import ClosableIterator as ClosableIterator
     from zlayer_native.blocking.locks import Lock as Lock
     from zlayer_native.blocking.mirror import Mirror as Mirror
     from zlayer_native.blocking.remote import RemoteConnection as RemoteConnection

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import os
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.values import KV
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.locks import Locks
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.blocking.opener import ObjectOpener
@@ -43,12 +45,12 @@ class ClusterAccess(Locks, ObjectOpener):
 
     def watch_nodes(
         self, selector: str = ""
-    ) -> tuple[list[Node], Iterator[NodeEvent | EventsCompacted]]:
+    ) -> tuple[list[Node], ClosableIterator[NodeEvent | EventsCompacted]]:
         """Return the current nodes and a stream of their subsequent events."""
         nodes, events = self._loop.run(self._access.watch_nodes(selector))
         return nodes, self._loop.each(events)
 
-    def watch_services(self, *names: str) -> Iterator[ServiceState]:
+    def watch_services(self, *names: str) -> ClosableIterator[ServiceState]:
         """Yield the current state of each service and its replicas, then every change."""
         return self._loop.each(self._access.watch_services(*names))
 
@@ -56,7 +58,9 @@ class ClusterAccess(Locks, ObjectOpener):
         """Return the current endpoints of a service; `str()` of each is `host:port`."""
         return self._loop.run(self._access.endpoints(name, port))
 
-    def watch_endpoints(self, name: str, port: str | None = None) -> Iterator[tuple[Endpoint, ...]]:
+    def watch_endpoints(
+        self, name: str, port: str | None = None
+    ) -> ClosableIterator[tuple[Endpoint, ...]]:
         """Yield the current endpoints of a service, and again whenever they change."""
         return self._loop.each(self._access.watch_endpoints(name, port))
 
@@ -107,11 +111,12 @@ class Client(ProcessBound):
             loop.start()
             loop.run(self._client.start())
             exits.callback(lambda: loop.is_inherited or loop.run(self._client.close()))
+            exits.callback(atexit.unregister, atexit.register(self.close))
             self._exits = exits.pop_all()
         return ClusterAccess(self._client, loop)
 
     def close(self) -> None:
-        """Close the client; its locks expire after their TTL. Does nothing in a forked child."""
+        """Release everything that the client holds, as `zlayer_native.Client.close` does."""
         self._exits.close()
 
     def __enter__(self) -> ClusterAccess:

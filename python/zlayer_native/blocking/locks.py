@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine
 from types import TracebackType
 from typing import Any, Protocol, Self, TypeAlias
 
 from zlayer_native._public import public_blocking
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.coordination.election import Leadership, election_lock, win
 from zlayer_native.client.coordination.lock import Duration
@@ -32,6 +33,22 @@ class Grantor(Protocol):
     async def lock_holder(self, name: str) -> LockHolder | None: ...  # noqa: D102
 
 
+class _LossEvent(threading.Event):
+    """Set when a lock is lost. Each check asks the clock, as a paused process learns late."""
+
+    def __init__(self, lock: AsyncLock) -> None:
+        super().__init__()
+        self._lock = lock
+
+    def is_set(self) -> bool:
+        if not super().is_set() and self._lock.is_lost:
+            self.set()
+        return super().is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self.is_set() or super().wait(timeout) or self.is_set()
+
+
 @public_blocking
 class Lock(ProcessBound):
     """A lock of the cluster: `with cluster.lock("migrate", ttl=30) as lock`.
@@ -44,7 +61,7 @@ class Lock(ProcessBound):
     def __init__(self, lock: AsyncLock, loop: EventLoopThread) -> None:
         self._lock = lock
         self._loop = loop
-        self._lost = threading.Event()
+        self._lost = _LossEvent(lock)
         self._watch: asyncio.Task[None] | None = None
 
     def _describe(self) -> str:
@@ -80,17 +97,17 @@ class Lock(ProcessBound):
 
     @property
     def lost(self) -> threading.Event:
-        """Event that is set when the lock is lost; stop the work that it protects."""
+        """Event that is set when the lock is lost; stop the work that it protects.
+
+        Each check compares the clock with the lease's deadline, so it is right even after a pause.
+        """
         self._loop.check_process()
         return self._lost
 
     def acquire(self) -> None:
         """Acquire the lock, as `with` does, until `release`. Raises as `__enter__`."""
-        self._acquire_by(AsyncLock.acquire)
-
-    def _acquire_by(self, acquire: Acquire) -> None:
         try:
-            self._loop.run(self._acquire(acquire))
+            self._loop.run(self._acquire(AsyncLock.acquire))
         except ZLayerError:
             raise
         except BaseException:  # An interrupt may arrive after the lock was granted.
@@ -102,7 +119,7 @@ class Lock(ProcessBound):
         await acquire(self._lock)
         # Use a new event, as code from the lost acquisition may still check the old one.
         if self._lost.is_set():
-            self._lost = threading.Event()
+            self._lost = _LossEvent(self._lock)
         self._watch = spawn(self._watch_end(), f"lock {self.name}")
 
     async def _watch_end(self) -> None:
@@ -113,7 +130,7 @@ class Lock(ProcessBound):
             # The program is exiting inside the block. Release, so that others need not wait for the
             # TTL.
             with contextlib.suppress(LockLost):
-                await self._lock.release()
+                await self._release_and_notify()
             raise
 
     def release(self) -> None:
@@ -137,10 +154,17 @@ class Lock(ProcessBound):
 
     async def _release(self) -> None:
         try:
-            await self._lock.release()
+            await self._release_and_notify()
         finally:
             if self._watch is not None:
                 self._watch.cancel()
+
+    async def _release_and_notify(self) -> None:
+        try:
+            await self._lock.release()
+        except LockLost:
+            self._lost.set()
+            raise
 
     def __enter__(self) -> Self:
         """Acquire the lock.
@@ -171,6 +195,54 @@ class Lock(ProcessBound):
                 raise
 
 
+class _Terms(AsyncIterator[Lock]):
+    """The terms of one candidate.
+
+    Args:
+        new_term: returns the election's lock, not yet acquired.
+    """
+
+    def __init__(self, new_term: Callable[[], Lock]) -> None:
+        self._new_term = new_term
+        self.current: Lock | None = None
+
+    async def __anext__(self) -> Lock:
+        await self._resign()
+        term = self._new_term()
+        await term._acquire(win)
+        self.current = term
+        return term
+
+    async def aclose(self) -> None:
+        """Resign, after telling the loop's body, which may still run in another thread."""
+        if self.current is not None:
+            self.current.lost.set()
+        await self._resign()
+
+    async def _resign(self) -> None:
+        if self.current is not None:
+            with contextlib.suppress(ZLayerError):  # It was lost, or its lease will expire.
+                await self.current._release()
+            self.current = None
+
+
+class _Campaign(ClosableIterator[Lock]):
+    """An election's iterator. Leaving its `for` loop drops it, which resigns."""
+
+    def __init__(self, new_term: Callable[[], Lock], loop: EventLoopThread) -> None:
+        self._terms = _Terms(new_term)
+        super().__init__(self._terms, loop)
+
+    def __del__(self) -> None:
+        if (term := self._terms.current) is None:
+            return
+        if term._loop.is_current:  # The garbage collector may run there, and must not block.
+            spawn(self._terms.aclose(), f"lock {term.name}")
+        else:
+            with contextlib.suppress(ZLayerError):  # It was lost, or its lease will expire.
+                term.release()
+
+
 class Locks(ProcessBound):
     """Locks and elections, usable from any thread."""
 
@@ -193,20 +265,18 @@ class Locks(ProcessBound):
         """Return who leads an election, or None if nobody does. Does not campaign."""
         return self.lock_holder(election_lock(name))
 
-    def elect(self, name: str, ttl: Duration = 15) -> Iterator[Lock]:
+    def elect(self, name: str, ttl: Duration = 15) -> ClosableIterator[Lock]:
         """Campaign, and yield a term of leadership each time that this process is elected.
 
         `for term in cluster.elect("reports"): while not term.lost.is_set(): …  # term.fence`
 
         Only one process is the leader at a time. It resigns when the loop advances or exits.
+        To stop the campaign from another thread, call `close` on the iterator.
         """
-        # Called only for its error in a mode without consensus.
-        self._grantor.elect(name, ttl)
-        while True:
-            term = self.lock(election_lock(name), ttl)
-            term._acquire_by(win)
-            try:
-                yield term
-            finally:
-                with contextlib.suppress(ZLayerError):  # It was lost, or its lease will expire.
-                    term.release()
+
+        def new_term() -> Lock:
+            # Called only for its error in a mode without consensus.
+            self._grantor.elect(name, ttl)
+            return self.lock(election_lock(name), ttl)
+
+        return _Campaign(new_term, self._loop)

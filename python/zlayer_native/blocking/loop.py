@@ -9,11 +9,12 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from typing import Any, Generic, TypeVar
 
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.errors import Closed, ZLayerError
-from zlayer_native.system.process_bound import check_process, short_traceback
+from zlayer_native.system.process_bound import check_process
 from zlayer_native.system.supervision import start
 
 #: Seconds to wait for running tasks when the interpreter exits.
@@ -196,16 +197,9 @@ class EventLoopThread:
         except RuntimeError:  # The loop is closed.
             call.refuse(self._refusal)
 
-    @short_traceback
-    def each(self, items: AsyncIterator[_T]) -> Iterator[_T]:
+    def each(self, items: AsyncIterator[_T]) -> ClosableIterator[_T]:
         """Iterate over an asynchronous iterator, blocking for each item."""
-
-        async def step() -> _T:
-            return await anext(items)
-
-        with contextlib.suppress(StopAsyncIteration):
-            while True:
-                yield self.run(step())
+        return ClosableIterator(items, self)
 
     def end(self, timeout: float | None = None) -> None:
         """Cancel the running tasks, wait for them, and stop the thread. A no-op in a forked child.

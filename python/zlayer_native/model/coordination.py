@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -24,10 +24,18 @@ watch_numbers = itertools.count(1)
 
 @dataclass(frozen=True)
 class LockLease:
-    """A held lock. `ended` completes with the reason if the lock is lost, or None on release."""
+    """A held lock.
+
+    Attributes:
+        fence: its fencing token.
+        ended: completes with the reason if the lock is lost, or with None on release.
+        is_held: compares the clock with the lease's deadline, in any thread. Once it has returned
+            false, `ended` completes soon.
+    """
 
     fence: int
     ended: asyncio.Future[str | None]
+    is_held: Callable[[], bool]
 
 
 class Values(Protocol):
@@ -104,6 +112,7 @@ class Coordination(Values, Protocol):
 
         Raises:
             LockHeld: another holder had the lock for the whole wait.
+            LimitReached: too many acquisitions are waiting.
         """
 
     async def release(self, name: str, fence: int) -> None:

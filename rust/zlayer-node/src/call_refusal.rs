@@ -98,7 +98,12 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
             Ok(Ok(Outcome::Refused { refusal: Refusal::NodeNotFound { node_id: 0 } }.into()))
         }
         "overloaded" => failed(ProposeError::Overloaded),
-        "outcome_unknown" => failed(ProposeError::Unknown { why: text }),
+        "outcome_unknown" => {
+            // The server's text is this error's, whose first sentence would appear twice.
+            let sentence = ProposeError::Unknown { why: String::new() }.to_string();
+            let why = text.strip_prefix(&sentence).unwrap_or(&text).to_owned();
+            failed(ProposeError::Unknown { why })
+        }
         _ => {
             let metadata = info.map(|info| info.metadata).unwrap_or_default();
             let mut fields: Map<String, Value> = metadata
@@ -184,7 +189,7 @@ mod tests {
     #[test]
     fn only_calls_that_were_certainly_not_executed_are_retried() {
         let unknown = AdminError::Log(ProposeError::Unknown { why: "x".into() });
-        assert!(matches!(read(&status_from_error(&unknown)), Ok(Err(_))));
+        assert_eq!(read(&status_from_error(&unknown)), Ok(Err(unknown)));
         let stopped = ProposeError::stopped(&"x").into();
         assert!(matches!(read(&status_from_error(&stopped)), Ok(Err(_))));
         assert!(read(&status_from_error(&ProposeError::NoLeader.into())).is_err());

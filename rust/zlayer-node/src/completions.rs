@@ -122,11 +122,6 @@ impl Completions {
 }
 
 impl PendingCompletion {
-    /// The caller's number of the request.
-    pub(crate) fn ticket(&self) -> u64 {
-        self.ticket
-    }
-
     /// Queue the answer.
     pub(crate) fn complete(mut self, result: Result<AdminResponse, AdminError>) {
         self.result = Some(result);

@@ -83,6 +83,20 @@ impl ClusterClient {
         Ok(())
     }
 
+    fn holds_lock(&self, name: String, fence: u64) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.client.holds_lock(&HeldLock { name, fence }))
+    }
+
+    fn close_locks(&self, py: Python<'_>) -> PyResult<bool> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.client.close_locks()))
+    }
+
+    fn is_closing(&self) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.client.is_closing())
+    }
+
     fn release(&self, ticket: u64, name: String, fence: u64) -> PyResult<()> {
         self.owner.check()?;
         self.client.release_lock(ticket, HeldLock { name, fence });

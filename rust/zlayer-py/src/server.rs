@@ -95,6 +95,20 @@ impl ServerNode {
         Ok(())
     }
 
+    fn holds_lock(&self, name: String, fence: u64) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.node.holds_lock(&HeldLock { name, fence }))
+    }
+
+    fn close_locks(&self, py: Python<'_>) -> PyResult<bool> {
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.close_locks()))
+    }
+
+    fn is_closing(&self) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.node.is_closing())
+    }
+
     fn release(&self, ticket: u64, name: String, fence: u64) -> PyResult<()> {
         self.owner.check()?;
         self.node.release_lock(ticket, HeldLock { name, fence });

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import zlayer_native.client.library.applications as original
 from zlayer_native._public import public_blocking
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.library.service_output import OutputLine
@@ -40,7 +41,7 @@ class ClusterApps(ProcessBound):
         follow: bool = False,
         since: Duration | None = None,
         tail: int | None = None,
-    ) -> Iterator[OutputLine]:
+    ) -> ClosableIterator[OutputLine]:
         """Yield the output of its services, and of the newest run of each of its jobs."""
         return self._loop.each(self._inner.logs(name, follow=follow, since=since, tail=tail))
 

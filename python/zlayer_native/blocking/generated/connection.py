@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal
 
 import zlayer_native.client.library.connection as original
@@ -14,6 +14,7 @@ from zlayer_native.blocking.generated.secrets import ClusterSecrets
 from zlayer_native.blocking.generated.services import ClusterServices
 from zlayer_native.blocking.generated.values import KV
 from zlayer_native.blocking.generated.volumes import ClusterVolumes
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.inside.ports import PortForward
 from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
@@ -84,14 +85,14 @@ class Connection(ProcessBound):
 
     def watch_nodes(
         self, selector: str = ""
-    ) -> tuple[list[Node], Iterator[NodeEvent | EventsCompacted]]:
+    ) -> tuple[list[Node], ClosableIterator[NodeEvent | EventsCompacted]]:
         """Return the current nodes and a stream of their subsequent events, without a gap."""
         now, later = self._loop.run(self._inner.watch_nodes(selector))
         return now, self._loop.each(later)
 
     def events(
         self, after: int = 0, *, follow: bool = False, all_projects: bool = False
-    ) -> Iterator[Event]:
+    ) -> ClosableIterator[Event]:
         """Yield the events above the revision `after`; with `follow`, also new ones."""
         return self._loop.each(self._inner.events(after, follow=follow, all_projects=all_projects))
 

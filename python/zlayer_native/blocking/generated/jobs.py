@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import zlayer_native.client.library.jobs as original
 from zlayer_native._public import public_blocking
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.library.service_output import OutputLine
 from zlayer_native.model.jobs.declaration import Job
@@ -117,7 +118,7 @@ class ClusterJobs(ProcessBound):
         run: int | None = None,
         follow: bool = False,
         tail: int | None = None,
-    ) -> Iterator[OutputLine]:
+    ) -> ClosableIterator[OutputLine]:
         """Yield the output of a run's tasks. A line's `replica` is job and task: `shards.7`."""
         return self._loop.each(self._inner.logs(name, task, run=run, follow=follow, tail=tail))
 

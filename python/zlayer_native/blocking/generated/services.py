@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import zlayer_native.client.library.services as original
 from zlayer_native._public import public_blocking
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.library.endpoints import Endpoint
@@ -108,7 +109,7 @@ class ClusterServices(ProcessBound):
         """Wait until every wanted replica is ready in the new version; return the service."""
         return self._loop.run(self._inner.wait(service, timeout))
 
-    def watch(self, *names: str) -> Iterator[ServiceState]:
+    def watch(self, *names: str) -> ClosableIterator[ServiceState]:
         """Yield the current state of each service and its replicas, then every change."""
         return self._loop.each(self._inner.watch(*names))
 
@@ -116,7 +117,9 @@ class ClusterServices(ProcessBound):
         """Return the current endpoints of a service; `str()` of each is `host:port`."""
         return self._loop.run(self._inner.endpoints(name, port))
 
-    def watch_endpoints(self, name: str, port: str | None = None) -> Iterator[tuple[Endpoint, ...]]:
+    def watch_endpoints(
+        self, name: str, port: str | None = None
+    ) -> ClosableIterator[tuple[Endpoint, ...]]:
         """Yield the current endpoints of a service, and again whenever they change."""
         return self._loop.each(self._inner.watch_endpoints(name, port))
 
@@ -129,7 +132,7 @@ class ClusterServices(ProcessBound):
         slot: int | None = None,
         previous: bool = False,
         tail: int | None = None,
-    ) -> Iterator[OutputLine]:
+    ) -> ClosableIterator[OutputLine]:
         """Yield the output of a service's replicas, merged by time."""
         return self._loop.each(
             self._inner.logs(

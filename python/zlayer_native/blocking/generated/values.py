@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import zlayer_native.client.coordination.kv as original
 from zlayer_native._public import public_blocking
+from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.blocking.mirror import Mirror
 from zlayer_native.client.coordination.kv import Bound
@@ -78,15 +79,15 @@ class KV(ProcessBound):
         """Return the keys that start with `prefix`, all read at one revision."""
         return self._loop.run(self._inner.snapshot(prefix, stale=stale))
 
-    def items(self, prefix: str = "", *, stale: bool = False) -> Iterator[KeyValue]:
+    def items(self, prefix: str = "", *, stale: bool = False) -> ClosableIterator[KeyValue]:
         """Yield the keys that start with `prefix`, sorted and at one revision. Raises as `get`."""
         return self._loop.each(self._inner.items(prefix, stale=stale))
 
-    def watch(self, prefix: str = "", *, after: int = 0) -> Iterator[ValueChange]:
+    def watch(self, prefix: str = "", *, after: int = 0) -> ClosableIterator[ValueChange]:
         """Yield the current values, then every change."""
         return self._loop.each(self._inner.watch(prefix, after=after))
 
-    def watch_batches(self, prefix: str = "", *, after: int = 0) -> Iterator[ChangeBatch]:
+    def watch_batches(self, prefix: str = "", *, after: int = 0) -> ClosableIterator[ChangeBatch]:
         """Yield the current values in one batch, then batches of whole transactions."""
         return self._loop.each(self._inner.watch_batches(prefix, after=after))
 

@@ -28,6 +28,9 @@ from zlayer_native.system.supervision import spawn
 
 Duration = float | int | str | timedelta
 
+#: Why a lock was lost, until the core has given the exact reason.
+_LEASE_ENDED = "its lease has ended"
+
 
 def seconds(value: Duration, parameter: str) -> float:
     """Return a duration such as `30`, `0.5`, `"30s"` or a `timedelta` in seconds.
@@ -73,6 +76,8 @@ class Lock(ProcessBound):
         self._wait_ms = None if is_endless else round(seconds(wait or 0, "wait") * 1000)
         self._process = os.getpid()
         self._held: LockLease | None = None
+        #: The same as `_held`, but only until the release begins.
+        self._renewed: LockLease | None = None
         self._fence: int | None = None
         self._is_in_use = False
         self._body: asyncio.Task[Any] | None = None
@@ -83,7 +88,7 @@ class Lock(ProcessBound):
     def _describe(self) -> str:
         if os.getpid() != self._process:
             state = f"of process {self._process}"
-        elif self._lost is not None:
+        elif self.is_lost:
             state = "lost"
         else:
             state = "not held" if self._held is None else f"held, fence {self._held.fence}"
@@ -125,10 +130,16 @@ class Lock(ProcessBound):
     def is_lost(self) -> bool:
         """Whether the lock was acquired and then lost.
 
+        This compares the clock with the lease's deadline, so it is right even after a pause.
+
         Raises:
             ForkedProcess: this is a forked child.
         """
         self._check_process()
+        lease = self._renewed
+        # The last condition: in another thread, a release may have begun meanwhile.
+        if lease is not None and not lease.is_held() and self._renewed is lease:
+            return True
         return self._lost is not None
 
     def _check_process(self) -> None:
@@ -161,10 +172,11 @@ class Lock(ProcessBound):
             self._is_in_use = self._held is not None
         self._lost, self._has_cancelled = None, False
         self._fence = self._held.fence
+        self._renewed = self._held
         self._watch = spawn(self._watch_end(self._held), f"lock {self.name}")
 
     async def _watch_end(self, held: LockLease) -> None:
-        self._lost = await held.ended
+        self._lost = await held.ended or self._lost
         self._cancel_body()
 
     async def ended(self) -> str | None:
@@ -174,6 +186,8 @@ class Lock(ProcessBound):
     def guard(self) -> None:
         """Let the loss of the lock cancel the current task, until `release`."""
         self._body = asyncio.current_task()
+        if self._lost is None and self.is_lost:
+            self._lost = _LEASE_ENDED
         self._cancel_body()
 
     def _cancel_body(self) -> None:
@@ -191,6 +205,10 @@ class Lock(ProcessBound):
         if held is None:
             return
         try:
+            if self._lost is None and self.is_lost:
+                self._lost = _LEASE_ENDED
+                self._lost = await asyncio.shield(held.ended) or _LEASE_ENDED
+            self._renewed = None
             if self._lost is None:
                 # If the request fails, Rust still stops renewing, and the lock expires.
                 with contextlib.suppress(ZLayerError):
@@ -199,7 +217,7 @@ class Lock(ProcessBound):
             if self._held is held:  # Otherwise a concurrent release has cleaned up.
                 if self._watch is not None:
                     self._watch.cancel()
-                self._held, self._is_in_use = None, False
+                self._held, self._renewed, self._is_in_use = None, None, False
         if self._lost is not None:
             raise LockLost(f"lock {self.name}: {self._lost}")
 
@@ -209,6 +227,7 @@ class Lock(ProcessBound):
         Raises:
             LockTimeout: another process still held the lock when `wait` ran out.
             InvalidRequest: the name or the ttl is out of range.
+            LimitReached: this client or cluster already waits for too many locks.
             NoLeader: there is no leader.
         """
         await self.acquire()

@@ -135,6 +135,8 @@ class WatchedEventsFields(TypedDict):
 class WatchedServicesFields(TypedDict):
     names: list[str]
     """Names of the services; none for all."""
+    is_brief: NotRequired[bool]
+    """The caller only reads the current state, and then closes the watch."""
 
 
 class WantedMaterialSecret(TypedDict):

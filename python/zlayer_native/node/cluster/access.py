@@ -156,7 +156,7 @@ class ClusterAccess(ObjectOpener, ProcessBound):
             InvalidRequest: it has no such port, or has several and none was named.
             NoLeader: there has been no leader for 15 s.
         """
-        return await read_endpoints(self._services([name]), name, port)
+        return await read_endpoints(self._services([name], is_brief=True), name, port)
 
     def watch_endpoints(
         self, name: str, port: str | None = None
@@ -171,16 +171,18 @@ class ClusterAccess(ObjectOpener, ProcessBound):
         """
         return follow_endpoints(self._services([name]), port)
 
-    async def _services(self, names: Sequence[str]) -> AsyncGenerator[ServicesNews]:
+    async def _services(
+        self, names: Sequence[str], *, is_brief: bool = False
+    ) -> AsyncGenerator[ServicesNews]:
         watch = next(watch_numbers)
         try:
             while True:
-                yield await self._core.next_services(watch, names)
+                yield await self._core.next_services(watch, names, is_brief=is_brief)
         finally:
             self._core.close_watch(watch)
 
     def end(self) -> None:
-        """Fail pending calls and detach from the loop. Held locks expire after their TTL."""
+        """Release the locks, fail pending calls and detach from the loop. This may block."""
         self._core.close()
 
     async def _events(self, after: int) -> AsyncIterator[EventsPart]:

@@ -191,4 +191,4 @@ class Cluster(Administration, ObjectOpener, ABC):
 
     @abstractmethod
     async def close(self) -> None:
-        """Shut down gracefully. Safe to call more than once."""
+        """Release this process's locks, and shut down gracefully. Safe to call more than once."""

@@ -109,4 +109,7 @@ class CoreCluster(Cluster):
 
     async def close(self) -> None:
         """Shut down gracefully; see `Cluster.close`."""
-        await self._operated.stop()
+        try:
+            await self.core.close_locks()
+        finally:
+            await self._operated.stop()

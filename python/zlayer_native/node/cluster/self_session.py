@@ -203,7 +203,7 @@ async def _keep_session(
                 await runner.stop(0.0 if services is None or is_evicted else services.stop_secs)
                 # Leaving tells the cluster that all replicas have stopped.
                 if not runner.has_replicas:
-                    await session.leave(_LEAVE_SECS)
+                    await session.leave(0.0 if core.is_unanswered else _LEAVE_SECS)
 
 
 async def _retest_containers(session: Session, folder: Path) -> None:

@@ -200,7 +200,12 @@ class Client(ClusterAccess):
         ]
 
     async def close(self) -> None:
-        """Close the client; its locks expire after their TTL. Does nothing in a forked child."""
+        """Release everything that the client holds or waits for, and close it.
+
+        Locks and terms that are still held are lost, and bound values are deleted. If no server
+        answers, this returns within 2 s, and they expire after their TTL. Does nothing in a forked
+        child.
+        """
         core, self._owned_core = self._owned_core, None
         tasks, self._tasks = self._tasks, []
         if core is not None and core.is_inherited:
@@ -209,9 +214,11 @@ class Client(ClusterAccess):
         running = [task for task in tasks if not task.done()]
         for task in running:
             task.cancel()
-        await asyncio.gather(*running, return_exceptions=True)
         if core is not None:
-            core.close()
+            with contextlib.closing(core):
+                await core.close_locks()
+        if running:
+            await asyncio.gather(*running, return_exceptions=True)
 
     async def __aenter__(self) -> Self:
         await self.start()

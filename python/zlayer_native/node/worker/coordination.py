@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zlayer_native import blocking
@@ -152,7 +151,7 @@ class WorkerCoordination(ProcessBound, ABC):
         """
         return WorkerLock(self, name, ttl, wait)
 
-    def elect(self, name: str, ttl: Duration = 15) -> Iterator[blocking.Lock]:
+    def elect(self, name: str, ttl: Duration = 15) -> blocking.ClosableIterator[blocking.Lock]:
         """Campaign, and yield a term of leadership each time that this process is elected.
 
         `for term in worker.elect("reports"): while not term.lost.is_set(): …  # term.fence`
@@ -185,11 +184,11 @@ class WorkerCoordination(ProcessBound, ABC):
 
     def watch_nodes(
         self, selector: str = ""
-    ) -> tuple[list[Node], Iterator[NodeEvent | EventsCompacted]]:
+    ) -> tuple[list[Node], blocking.ClosableIterator[NodeEvent | EventsCompacted]]:
         """Return the nodes and a stream of their events; see `ClusterAccess.watch_nodes`."""
         return self.in_threads().watch_nodes(selector)
 
-    def watch_services(self, *names: str) -> Iterator[ServiceState]:
+    def watch_services(self, *names: str) -> blocking.ClosableIterator[ServiceState]:
         """Yield the current state of each service, then every change; see `ClusterAccess`."""
         return self.in_threads().watch_services(*names)
 
@@ -197,7 +196,9 @@ class WorkerCoordination(ProcessBound, ABC):
         """Return the current endpoints of a service; `str()` of each is `host:port`."""
         return self.in_threads().endpoints(name, port)
 
-    def watch_endpoints(self, name: str, port: str | None = None) -> Iterator[tuple[Endpoint, ...]]:
+    def watch_endpoints(
+        self, name: str, port: str | None = None
+    ) -> blocking.ClosableIterator[tuple[Endpoint, ...]]:
         """Yield the current endpoints of a service, and again whenever they change."""
         return self.in_threads().watch_endpoints(name, port)
 

@@ -70,6 +70,7 @@ class Worker(WorkerCoordination):
         enrol_timeout: seconds to keep trying to enrol, or to renew an expired certificate, while
             servers can't be reached; None retries indefinitely.
         leave_timeout: seconds that `stop` waits for the cluster to acknowledge the departure.
+            If no server answers at all, `stop` gives up within 2 s.
         ports: first and last port that replicas of attached services are given. Workers on one
             machine need different ones.
         drain_timeout: seconds that `stop` gives the cluster to move such replicas to other nodes.
@@ -210,7 +211,7 @@ class Worker(WorkerCoordination):
             raise ZLayerError("the worker was stopped while it was starting")
 
     def stop(self) -> None:
-        """Leave the cluster and stop. Does nothing if the worker is not running.
+        """Release all locks, leave the cluster and stop. Does nothing if the worker is not running.
 
         Replicas of attached services are first moved to other nodes or stopped; that takes
         `drain_timeout` and the service's `stop.timeout` at most.

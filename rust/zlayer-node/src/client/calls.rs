@@ -2,6 +2,7 @@
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -31,6 +32,10 @@ const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// Timeout of that probe, which needs no leader.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Replaces both of those times while the program closes, so that its locks are still released in
+/// time, through another server.
+const HURRIED_PROBE: Duration = Duration::from_millis(350);
+
 /// Why a call has no response: a refusal of the cluster, or a failure.
 pub(super) type Failed = Result<AdminResponse, AdminError>;
 
@@ -56,6 +61,7 @@ pub(super) struct Calls {
     pub(super) channel: Channel,
     /// Groups of transactions that wait to be sent in one batch.
     pub(super) transactions: Arc<Batcher<Vec<TransactRequest>, Vec<Option<Failed>>>>,
+    is_hurried: Arc<AtomicBool>,
 }
 
 /// Return the deadline of a call that starts now.
@@ -65,7 +71,12 @@ pub(super) fn deadline() -> Instant {
 
 impl Calls {
     pub(super) fn new(channel: Channel) -> Self {
-        Self { channel, transactions: Arc::default() }
+        Self { channel, transactions: Arc::default(), is_hurried: Arc::default() }
+    }
+
+    /// Make later calls leave a silent server sooner.
+    pub(super) fn hurry(&self) {
+        self.is_hurried.store(true, Ordering::Relaxed);
     }
 
     /// Make a call, and retry it when it was certainly not executed.
@@ -176,13 +187,15 @@ impl Calls {
         if repeat == Repeat::LongPoll {
             return Some(call.await);
         }
-        let mut wait = PROBE_AFTER;
+        let is_hurried = self.is_hurried.load(Ordering::Relaxed);
+        let mut wait = if is_hurried { HURRIED_PROBE } else { PROBE_AFTER };
+        let probe_timeout = if is_hurried { HURRIED_PROBE } else { PROBE_TIMEOUT };
         loop {
             if let Ok(answer) = timeout(wait, call.as_mut()).await {
                 return Some(answer);
             }
             let mut client = client.clone();
-            let probe = timeout(PROBE_TIMEOUT, client.list_servers(ListServersRequest {}));
+            let probe = timeout(probe_timeout, client.list_servers(ListServersRequest {}));
             let is_silent = tokio::select! {
                 answer = call.as_mut() => return Some(answer),
                 answer = probe => answer.is_err(),

@@ -22,7 +22,7 @@ use super::watches::{Watched, Watches};
 use crate::clock::Clock;
 use crate::completions::{Completion, Completions};
 use crate::error::NodeError;
-use crate::locks::{HoldClock, LockClient, LockRequest};
+use crate::locks::{CLOSE_PATIENCE, HoldClock, LockClient, LockRequest};
 use crate::requests::{AdminResponse, ValueWrite};
 use crate::session::channel::{Channel, channel_slot};
 use crate::session::{Identity, Jitter, Servers, Trust, WorkerSession, check_caller, parse_server};
@@ -160,13 +160,16 @@ impl ClusterClient {
         Ok(client)
     }
 
-    /// Make a client that uses a worker's connection, and ends with its session.
+    /// Make a client that uses a worker's connection, and ends with its session. Its locks are
+    /// released when the worker leaves.
     ///
     /// # Errors
     /// [`NodeError::Io`] when the process has no descriptor left.
     pub fn of_worker(session: &WorkerSession) -> Result<Self, NodeError> {
         let (channel, runtime) = session.channel();
-        Self::over(channel, runtime, HoldClock::new())
+        let client = Self::over(channel, runtime, HoldClock::new())?;
+        session.close_before_leaving(&client.lock_client);
+        Ok(client)
     }
 
     /// Make a client that uses the connection in this channel. Its tasks run on `runtime`.
@@ -277,23 +280,37 @@ impl ClusterClient {
 
     /// Acquire a lock, and hold it, as [`crate::ServerNode::acquire_lock`] does.
     pub fn acquire_lock(&self, ticket: u64, ended: u64, request: LockRequest) {
-        let Some(acquired) = self.completions.begin(ticket) else { return };
-        let ended = self.completions.begin_uncounted(ended);
-        let cancelled = self.lock_client.register(ticket);
-        self.spawn(Arc::clone(&self.lock_client).hold(request, cancelled, acquired, ended));
+        if let Some(holding) = self.lock_client.hold(&self.completions, ticket, ended, request) {
+            self.spawn(holding);
+        }
     }
 
-    /// Cancel the acquisition with this ticket. A lock that is held already stays held.
+    /// Withdraw an acquisition, as [`crate::ServerNode::cancel_acquire`] does.
     pub fn cancel_acquire(&self, ticket: u64) {
         self.lock_client.cancel(ticket);
     }
 
+    /// Whether a lock is still held, by the clock.
+    pub fn holds_lock(&self, lock: &HeldLock) -> bool {
+        self.lock_client.is_held(lock)
+    }
+
     /// Release a lock.
     pub fn release_lock(&self, ticket: u64, lock: HeldLock) {
-        if let Some(pending) = self.completions.begin(ticket) {
-            let lock_client = Arc::clone(&self.lock_client);
-            self.spawn(async move { pending.complete(lock_client.release(lock).await) });
-        }
+        // Not counted: a refused release would leave the lock held, and renewed.
+        let pending = self.completions.begin_uncounted(ticket);
+        let releasing = self.lock_client.release(lock);
+        self.spawn(async move { pending.complete(releasing.await) });
+    }
+
+    /// Release all locks, as [`crate::ServerNode::close_locks`] does.
+    pub fn close_locks(&self) -> bool {
+        self.lock_client.close(CLOSE_PATIENCE)
+    }
+
+    /// Whether [`ClusterClient::close_locks`] was called, or this client's worker is leaving.
+    pub fn is_closing(&self) -> bool {
+        self.lock_client.is_closing()
     }
 
     /// File descriptor that is readable while answers wait. Lives as long as `self`.

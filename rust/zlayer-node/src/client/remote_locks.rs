@@ -178,4 +178,8 @@ impl LockService for RemoteLocks {
         // An error means that the client has stopped.
         turn.await.unwrap_or(false)
     }
+
+    fn hurry(&self) {
+        self.calls.hurry();
+    }
 }

@@ -5,17 +5,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Deserialize;
-use tokio::sync::Mutex as AsyncMutex;
+use tokio::sync::{Mutex as AsyncMutex, OwnedSemaphorePermit};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
+use zlayer_core::command::{Outcome, Refusal};
 use zlayer_raft::ProposeError;
 use zlayer_wire::v1;
 
 use super::calls::{Calls, Failed, is_from_server};
 use super::documents;
 use crate::call_refusal;
+use crate::frames::WATCHES_MAX;
 use crate::requests::{AdminError, AdminResponse};
+use crate::session::LongWatch;
 
 /// Time before a watch that broke is opened again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,7 +44,25 @@ pub enum Watched {
     Services {
         /// Names of the services; none for all.
         names: Vec<String>,
+        /// The caller only reads the current state, and then closes the watch.
+        #[serde(default)]
+        is_brief: bool,
     },
+}
+
+impl Watched {
+    /// Whether the watch stays open. Otherwise it counts as a short call, not as a watch.
+    fn is_long(&self) -> bool {
+        !matches!(self, Self::Services { is_brief: true, .. })
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if self.is_long() {
+            request.extensions_mut().insert(LongWatch);
+        }
+        request
+    }
 }
 
 /// The open stream of a watch.
@@ -58,6 +79,8 @@ struct Progress {
     /// The latest revision that came with a mark, and that mark: the server's checksum at that
     /// revision.
     marked: (u64, u64),
+    /// Counts the watch against the client's limit.
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Progress {
@@ -115,6 +138,14 @@ impl Watch {
         watched: Watched,
     ) -> Result<AdminResponse, AdminError> {
         let progress = &mut *self.progress.lock().await;
+        if watched.is_long() && progress.permit.is_none() {
+            let Some(permit) = calls.channel.admit_watch() else {
+                let what = "watches of one client".into();
+                let refusal = Refusal::LimitReached { what, limit: WATCHES_MAX as u64 };
+                return Ok(Outcome::Refused { refusal }.into());
+            };
+            progress.permit = Some(permit);
+        }
         let after = match watched {
             Watched::Values { after, .. } | Watched::Events { after } => after,
             Watched::Services { .. } => 0,
@@ -196,7 +227,10 @@ async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<OpenStream
         Watched::Values { prefix, after } => {
             let request =
                 v1::WatchValuesRequest { prefix, after_revision: after, after_mark: Some(mark) };
-            client.watch_values(request).await.map(|stream| OpenStream::Values(stream.into_inner()))
+            client
+                .watch_values(watched.request(request))
+                .await
+                .map(|stream| OpenStream::Values(stream.into_inner()))
         }
         Watched::Events { after } => {
             let request = v1::WatchEventsRequest {
@@ -204,12 +238,15 @@ async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<OpenStream
                 classes: Vec::new(),
                 after_mark: Some(mark),
             };
-            client.watch_events(request).await.map(|stream| OpenStream::Events(stream.into_inner()))
+            client
+                .watch_events(watched.request(request))
+                .await
+                .map(|stream| OpenStream::Events(stream.into_inner()))
         }
-        Watched::Services { names } => {
+        Watched::Services { names, .. } => {
             let request = v1::WatchServicesRequest { names };
             client
-                .watch_services(request)
+                .watch_services(watched.request(request))
                 .await
                 .map(|stream| OpenStream::Services(stream.into_inner()))
         }

@@ -14,6 +14,10 @@ pub(crate) const CREDIT_BYTES: usize = 32 * 1024;
 /// the time that a heartbeat queues behind them on a slow network.
 pub(crate) const WINDOW_BYTES: usize = 2 * CREDIT_BYTES;
 
+/// Maximum number of open watches of values, events and services on a connection. They do not count
+/// as calls.
+pub(crate) const WATCHES_MAX: usize = 2_048;
+
 /// What a frame carries. The numbers are part of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -57,6 +61,8 @@ pub(crate) enum FrameKind {
     Cancel = 17,
     /// From the server: how many calls may be open.
     CallLimit = 18,
+    /// From the server: how many watches may be open in addition to those calls.
+    WatchLimit = 19,
 }
 
 impl FrameKind {
@@ -81,6 +87,7 @@ impl FrameKind {
             16 => Self::ResponseCredit,
             17 => Self::Cancel,
             18 => Self::CallLimit,
+            19 => Self::WatchLimit,
             _ => return None,
         })
     }

@@ -12,7 +12,7 @@ mod status;
 mod writer;
 
 pub(crate) use call::{decode_trailers, encode_trailers};
-pub(crate) use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WINDOW_BYTES};
+pub(crate) use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WATCHES_MAX, WINDOW_BYTES};
 pub(crate) use pipe::Pipe;
 pub(crate) use reader::{Frame, FrameReader};
 pub(crate) use status::{decode_status, encode_status};

@@ -1,70 +1,64 @@
-//! Acquires locks, renews their leases, and reports when one is lost.
+//! Acquires locks, renews their leases, reports when one is lost, and releases all of them when the
+//! program closes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::join;
+use futures_util::future::join_all;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use zlayer_core::command::{HeldLock, Outcome, Refusal};
 use zlayer_raft::ProposeError;
 
+use super::held_locks::{HeldLocks, Removal};
 use super::hold_clock::HoldClock;
+use super::lease::Lease;
 use super::lock_renewals::LockRenewals;
 use super::lock_request::LockRequest;
 use super::lock_service::{Answer, LockService};
+use super::lock_tasks::LockTasks;
+use super::request_gate::RequestGate;
 use crate::answers::coordination::LockEnd;
-use crate::completions::PendingCompletion;
+use crate::completions::{Completions, PendingCompletion};
 use crate::requests::AdminResponse;
+
+/// Time without a response after which a closing program stops releasing its locks. It leaves time
+/// for the rest of a `close` that must return within 2 s.
+pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_millis(1_500);
+
+/// Maximum number of acquisitions that wait for a lock.
+const WAITING_MAX: usize = 4_096;
 
 /// Time between two tries to renew. Several fit into the rest of a lease.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A lease is renewed after the TTL divided by this.
-const RENEW_DIVISOR: u32 = 3;
-
-/// The holder gives up its lock early by the TTL divided by this, to allow for clock drift.
-const MARGIN_DIVISOR: u32 = 10;
-
 /// Number of consecutive grants that arrive too late before an acquisition fails.
 const LATE_MAX: u32 = 3;
+
+/// Why a lock is lost when its deadline passes.
+const EXPIRED: &str = "it could not be renewed in time";
+
+/// Why a lock is lost, or a wait ends, when the program closes.
+const CLOSED: &str = "this program has closed the cluster or client meanwhile";
 
 /// The locks that this process holds, and the requests that wait for one.
 pub(crate) struct LockClient {
     service: Arc<dyn LockService>,
-    /// Cancelled when a lock is released.
-    held: Mutex<HashMap<HeldLock, CancellationToken>>,
-    /// Cancelled when the caller gives up waiting, by ticket.
-    waiting: Mutex<HashMap<u64, CancellationToken>>,
+    held: HeldLocks,
+    /// Cancelled when the caller no longer wants its lock, by ticket. Children of `closing`.
+    wanted: Mutex<HashMap<u64, CancellationToken>>,
+    /// Permits for acquisitions that may wait.
+    waiting: Arc<Semaphore>,
+    /// Paces the requests of those acquisitions.
+    acquiring: RequestGate,
+    releasing: RequestGate,
     renewals: LockRenewals,
     /// The clock that lease times refer to.
     clock: Arc<HoldClock>,
-}
-
-/// The lease of a lock that is held or waited for, as its holder counts it.
-struct Lease {
-    lock: HeldLock,
-    ttl: Duration,
-    /// When the lease expires unless it is renewed.
-    ends: Duration,
-    /// When the next renewal is due.
-    next: Duration,
-}
-
-impl Lease {
-    /// The lease that was granted to a request sent at `sent`.
-    fn new(lock: HeldLock, ttl: Duration, sent: Duration) -> Self {
-        let mut lease = Self { lock, ttl, ends: sent, next: sent };
-        lease.renewed(sent);
-        lease
-    }
-
-    fn renewed(&mut self, sent: Duration) {
-        self.ends = lease_end(sent, self.ttl);
-        self.next = sent + self.ttl / RENEW_DIVISOR;
-    }
+    closing: CancellationToken,
+    tasks: Arc<LockTasks>,
 }
 
 /// The answer to one request for a lock.
@@ -75,9 +69,8 @@ enum Acquisition {
     Busy,
 }
 
-/// When a lease that was requested at `sent` ends for its holder.
-fn lease_end(sent: Duration, ttl: Duration) -> Duration {
-    (sent + ttl).saturating_sub(ttl / MARGIN_DIVISOR)
+fn report_end(ended: PendingCompletion, lost: Option<String>) {
+    ended.complete(Ok(AdminResponse::document(&LockEnd { lost })));
 }
 
 impl LockClient {
@@ -88,67 +81,133 @@ impl LockClient {
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
         let (renewals, sending) = LockRenewals::new(Arc::clone(&service));
         let suspends = Arc::clone(&clock).watch();
-        let held = Mutex::default();
-        let waiting = Mutex::default();
-        let client = Arc::new(Self { service, held, waiting, renewals, clock });
-        (client, join(sending, suspends).map(|((), ())| ()))
+        let client = Arc::new(Self {
+            service,
+            held: HeldLocks::default(),
+            wanted: Mutex::default(),
+            waiting: Arc::new(Semaphore::new(WAITING_MAX)),
+            acquiring: RequestGate::default(),
+            releasing: RequestGate::default(),
+            renewals,
+            clock,
+            closing: CancellationToken::new(),
+            tasks: Arc::default(),
+        });
+        let cleaning_up = Arc::clone(&client).release_abandoned_at_close();
+        (client, async {
+            tokio::join!(sending, suspends, cleaning_up);
+        })
     }
 
-    fn held(&self) -> MutexGuard<'_, HashMap<HeldLock, CancellationToken>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn wanted(&self) -> MutexGuard<'_, HashMap<u64, CancellationToken>> {
+        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, CancellationToken>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Return the task that acquires a lock, and holds it until it is released or lost; `None` if
+    /// the request was refused at a limit.
+    ///
+    /// `ticket` is completed with [`Outcome::Locked`] or with the failure. `ended` is completed
+    /// once the lock is no longer held, with a document: `lost` is the reason, or null if the lock
+    /// was released or never held.
+    pub(crate) fn hold(
+        self: &Arc<Self>,
+        completions: &Arc<Completions>,
+        ticket: u64,
+        ended: u64,
+        request: LockRequest,
+    ) -> Option<impl Future<Output = ()> + Send + use<>> {
+        // A waiter has a limit of its own, so that it takes no capacity from short calls.
+        let (acquired, place) = if request.wait_ms == Some(0) {
+            (completions.begin(ticket)?, None)
+        } else {
+            let acquired = completions.begin_uncounted(ticket);
+            let Ok(place) = Arc::clone(&self.waiting).try_acquire_owned() else {
+                let what = "locks and elections that one client waits for".into();
+                let refusal = Refusal::LimitReached { what, limit: WAITING_MAX as u64 };
+                acquired.complete(Ok(Outcome::Refused { refusal }.into()));
+                return None;
+            };
+            (acquired, Some(place))
+        };
+        let ended = completions.begin_uncounted(ended);
+        let task = self.tasks.begin();
+        let cancelled = self.closing.child_token();
+        self.wanted().insert(ticket, cancelled.clone());
+        let client = Arc::clone(self);
+        Some(async move {
+            let granted = client.acquire(&request, &cancelled).await;
+            drop(place);
+            match granted {
+                Ok(lease) if !cancelled.is_cancelled() => {
+                    client.keep(lease, &cancelled, acquired, ended).await;
+                }
+                Ok(lease) => {
+                    drop(client.send_release(lease.lock).await);
+                    acquired.complete(client.answer_to_cancelled());
+                    report_end(ended, None);
+                }
+                Err(answer) => {
+                    acquired.complete(answer);
+                    report_end(ended, None);
+                }
+            }
+            client.wanted().remove(&ticket);
+            drop(task);
+        })
     }
 
-    /// Register a request, so that it can be cancelled from now on.
-    pub(crate) fn register(&self, ticket: u64) -> CancellationToken {
-        let cancelled = CancellationToken::new();
-        self.waiting().insert(ticket, cancelled.clone());
-        cancelled
-    }
-
-    /// Cancel the request with this ticket. A lock that is held already stays held.
+    /// Withdraw the request with this ticket: leave the queue, or release the lock if it has been
+    /// granted. The request's `ended` is completed once that is done.
     pub(crate) fn cancel(&self, ticket: u64) {
-        if let Some(cancelled) = self.waiting().get(&ticket) {
+        if let Some(cancelled) = self.wanted().get(&ticket) {
             cancelled.cancel();
         }
     }
 
-    /// Acquire a lock and hold it until it is released or lost. `acquired` is completed with
-    /// [`Outcome::Locked`] or with the failure; then `ended`, once the lock is no longer held, with
-    /// a document: `lost` is the reason, or null if the lock was released.
-    pub(crate) async fn hold(
-        self: Arc<Self>,
-        request: LockRequest,
-        cancelled: CancellationToken,
+    fn answer_to_cancelled(&self) -> Answer {
+        if self.is_closing() {
+            return Err(ProposeError::stopped(&CLOSED).into());
+        }
+        Ok(Outcome::Done.into())
+    }
+
+    /// Whether a lock is still held, by the clock. Once this is false, it stays false.
+    pub(crate) fn is_held(&self, lock: &HeldLock) -> bool {
+        !self.is_closing() && self.held.is_held(lock, self.clock.now())
+    }
+
+    /// Report a grant, and renew the lock until it is released, lost or no longer wanted.
+    async fn keep(
+        &self,
+        mut lease: Lease,
+        cancelled: &CancellationToken,
         acquired: PendingCompletion,
         ended: PendingCompletion,
     ) {
-        let granted = self.acquire(&request, &cancelled).await;
-        self.waiting().remove(&acquired.ticket());
-        let mut lease = match granted {
-            Ok(granted) => granted,
-            Err(result) => {
-                acquired.complete(result);
-                return ended.complete(Ok(AdminResponse::document(&LockEnd { lost: None })));
-            }
-        };
         let lock = lease.lock.clone();
-        if cancelled.is_cancelled() {
-            acquired.complete(self.release(lock).await);
-            return ended.complete(Ok(AdminResponse::document(&LockEnd { lost: None })));
-        }
-        let released = CancellationToken::new();
-        self.held().insert(lock.clone(), released.clone());
+        let removed = self.held.insert(&lease);
         acquired.complete(Ok(Outcome::Locked { fence: lock.fence }.into()));
         let lost = tokio::select! {
-            () = released.cancelled() => None,
+            biased;
+            removal = removed => match removal {
+                Ok(Removal::Expired) => Some(EXPIRED.to_owned()),
+                _ => return report_end(ended, None),
+            },
+            () = cancelled.cancelled() => None,
             reason = self.keep_renewing(&mut lease) => Some(reason),
         };
-        self.held().remove(&lock);
-        ended.complete(Ok(AdminResponse::document(&LockEnd { lost })));
+        self.held.remove(&lock);
+        if self.is_closing() {
+            // The holder is told first, since another process may get the lock right after.
+            report_end(ended, lost.or_else(|| Some(CLOSED.into())));
+            drop(self.send_release(lock).await);
+        } else if lost.is_some() {
+            self.held.abandon(lock);
+            report_end(ended, lost);
+        } else {
+            drop(self.send_release(lock).await);
+            report_end(ended, None);
+        }
     }
 
     /// Acquire a lock, and wait for it as long as the request says. Fails with the answer to the
@@ -173,7 +232,7 @@ impl LockClient {
         tokio::pin!(give_up);
         let mut queue = request.wait_ms != Some(0);
         loop {
-            match self.request_lock(request, queue).await? {
+            match self.request_lock(request, queue, cancelled).await? {
                 Acquisition::Granted(lease) => return Ok(lease),
                 Acquisition::Queued(mut lease) => {
                     let lock = lease.lock.clone();
@@ -190,9 +249,9 @@ impl LockClient {
                         Some(true) if self.clock.now() < lease.ends => return Ok(lease),
                         // Release first: the request may still have its place in the queue, and a
                         // new request would get the same place.
-                        Some(_) => drop(self.release(lock).await.map_err(Err)?),
+                        Some(_) => drop(self.send_release(lock).await.map_err(Err)?),
                         None => {
-                            self.release(lock).await.map_err(Err)?;
+                            self.send_release(lock).await.map_err(Err)?;
                             // Ask once more without queueing, so that the final response says who
                             // holds the lock.
                             queue = false;
@@ -215,11 +274,23 @@ impl LockClient {
         &self,
         request: &LockRequest,
         queue: bool,
+        cancelled: &CancellationToken,
     ) -> Result<Acquisition, Answer> {
         let ttl = Duration::from_millis(request.ttl_ms);
         for _ in 0..LATE_MAX {
+            let permit = tokio::select! {
+                biased;
+                () = cancelled.cancelled() => return Err(self.answer_to_cancelled()),
+                // An acquisition that does not wait is a short call, and passes the waiters.
+                () = std::future::ready(()), if request.wait_ms == Some(0) => None,
+                permit = self.acquiring.enter() => Some(permit?),
+            };
             let sent = self.clock.now();
+            // This is not cancelled, because only the response says what has to be released.
             let answer = self.service.acquire(request, queue).await;
+            if let Some(permit) = permit {
+                permit.finish(&answer);
+            }
             let lease = |fence: &u64| {
                 Lease::new(HeldLock { name: request.name.clone(), fence: *fence }, ttl, sent)
             };
@@ -233,7 +304,7 @@ impl LockClient {
                 // A server is too old for lock queues, so poll for the lock instead.
                 Ok(AdminResponse::Outcome(Outcome::Refused {
                     refusal: Refusal::FeatureLevelTooLow { .. },
-                })) if queue => return self.request_without_queue(request).await,
+                })) if queue => return self.request_without_queue(request, cancelled).await,
                 _ => return Err(answer),
             };
             if self.clock.now() < lease.ends {
@@ -241,13 +312,17 @@ impl LockClient {
             }
             let HeldLock { name, fence } = &lease.lock;
             tracing::warn!(lock = name, fence, "releasing a lock that was granted too late");
-            self.release(lease.lock).await.map_err(Err)?;
+            self.send_release(lease.lock).await.map_err(Err)?;
         }
         Err(Err(ProposeError::NoLeader.into()))
     }
 
-    async fn request_without_queue(&self, request: &LockRequest) -> Result<Acquisition, Answer> {
-        match Box::pin(self.request_lock(request, false)).await {
+    async fn request_without_queue(
+        &self,
+        request: &LockRequest,
+        cancelled: &CancellationToken,
+    ) -> Result<Acquisition, Answer> {
+        match Box::pin(self.request_lock(request, false, cancelled)).await {
             Err(Ok(AdminResponse::Outcome(Outcome::Refused {
                 refusal: Refusal::LockHeld { .. },
             }))) => Ok(Acquisition::Busy),
@@ -263,7 +338,7 @@ impl LockClient {
             self.clock.wait_until(lease.next.min(lease.ends)).await;
             let sent = self.clock.now();
             if sent >= lease.ends {
-                return format!("it could not be renewed in time: {last_error}");
+                return format!("{EXPIRED}: {last_error}");
             }
             let answer = tokio::select! {
                 biased;
@@ -271,7 +346,10 @@ impl LockClient {
                 answer = self.renewals.renew(lease.lock.clone()) => Some(answer),
             };
             match answer {
-                Some(Ok(true)) => lease.renewed(sent),
+                Some(Ok(true)) => {
+                    lease.renewed(sent);
+                    self.held.extend(lease);
+                }
                 Some(Ok(false)) => return "the cluster released it".into(),
                 Some(Err(error)) => {
                     last_error = error;
@@ -282,27 +360,65 @@ impl LockClient {
         }
     }
 
-    /// Release a lock, or leave its queue. It is not renewed any more from here on.
-    pub(crate) async fn release(&self, lock: HeldLock) -> Answer {
-        if let Some(released) = self.held().remove(&lock) {
-            released.cancel();
+    /// Stop renewing a lock, and return the task that releases it.
+    pub(crate) fn release(
+        self: &Arc<Self>,
+        lock: HeldLock,
+    ) -> impl Future<Output = Answer> + Send + use<> {
+        let task = self.tasks.begin();
+        self.held.remove(&lock);
+        let client = Arc::clone(self);
+        async move {
+            let answer = client.send_release(lock).await;
+            drop(task);
+            answer
         }
-        self.service.release(lock).await
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lease_ends_for_its_holder_before_it_ends_for_the_leader() {
-        // The leader counts the TTL from the arrival of the request.
-        for ttl_ms in [1_000, 15_000, 3_600_000] {
-            let sent = Duration::from_secs(7);
-            let ttl = Duration::from_millis(ttl_ms);
-            assert!(lease_end(sent, ttl) + ttl / 100 < sent + ttl, "{ttl:?}");
-            assert!(lease_end(sent, ttl) > sent + ttl / 2, "{ttl:?}");
+    /// Ask the servers to release a lock, or to remove a waiter from its queue.
+    async fn send_release(&self, lock: HeldLock) -> Answer {
+        let answer = match self.releasing.enter().await {
+            Ok(permit) => {
+                let answer = self.service.release(lock.clone()).await;
+                permit.finish(&answer);
+                answer
+            }
+            Err(answer) => answer,
+        };
+        match answer {
+            Ok(_) => self.tasks.record_response(),
+            Err(_) => self.held.abandon(lock),
         }
+        answer
+    }
+
+    fn release_abandoned_at_close(self: Arc<Self>) -> impl Future<Output = ()> {
+        let task = self.tasks.begin();
+        async move {
+            self.closing.cancelled().await;
+            let abandoned = self.held.take_abandoned().into_iter();
+            join_all(abandoned.map(|lock| self.send_release(lock))).await;
+            drop(task);
+        }
+    }
+
+    /// Whether the program has begun to close.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.is_cancelled()
+    }
+
+    /// Start to release every lock and to leave every queue. Holders lose their locks, and
+    /// acquisitions fail from now on.
+    pub(crate) fn begin_closing(&self) {
+        self.service.hurry();
+        self.tasks.begin_closing();
+        self.closing.cancel();
+    }
+
+    /// As [`LockClient::begin_closing`], and block until the servers have confirmed everything.
+    /// Returns false once no server has responded for `patience`; the rest expires with its TTL.
+    pub(crate) fn close(&self, patience: Duration) -> bool {
+        self.begin_closing();
+        self.tasks.wait(patience)
     }
 }

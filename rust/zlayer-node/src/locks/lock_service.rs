@@ -29,4 +29,7 @@ pub(crate) trait LockService: Send + Sync + 'static {
     /// Wait, without a timeout, until a queued lock request is granted; false if the request has
     /// left the queue.
     async fn is_granted(&self, lock: &HeldLock) -> bool;
+
+    /// Leave a silent server sooner from now on, because the program is closing.
+    fn hurry(&self) {}
 }

@@ -69,7 +69,7 @@ use crate::client_verifier;
 use crate::clock::Clock;
 use crate::completions::Completion;
 use crate::error::NodeError;
-use crate::locks::{HoldClock, LockRequest};
+use crate::locks::{CLOSE_PATIENCE, HoldClock, LockRequest};
 use crate::options::ServerOptions;
 use crate::requests::{AdminRequest, AdminResponse, NodesQuery, TokensQuery};
 use crate::requests::{StoredValue, ValueWrite};
@@ -187,30 +187,42 @@ impl ServerNode {
     /// Acquire a lock, and renew its lease until it is released or lost. There are two responses.
     /// The first, under `ticket`, comes when the lock is acquired or the attempt fails. The second,
     /// under `ended`, comes when the lock is no longer held: `{"lost": reason}`, where the reason
-    /// is null after a release. A held lock does not count as a command in flight.
+    /// is null after a release. Neither a held nor an awaited lock counts as a command in flight.
     pub fn acquire_lock(&self, ticket: u64, ended: u64, request: LockRequest) {
-        let Some(acquired) = self.parts.completions.begin(ticket) else { return };
-        let ended = self.parts.completions.begin_uncounted(ended);
-        let cancelled = self.parts.lock_client.register(ticket);
-        self.parts.control.spawn(boxed(
-            Arc::clone(&self.parts.lock_client).hold(request, cancelled, acquired, ended),
-        ));
+        let ServerParts { lock_client, completions, control, .. } = &self.parts;
+        if let Some(holding) = lock_client.hold(completions, ticket, ended, request) {
+            control.spawn(boxed(holding));
+        }
     }
 
-    /// Cancel the acquisition with this ticket. If the lock has already been acquired, it stays
-    /// held.
+    /// Withdraw the acquisition with this ticket: leave the queue, or release the lock if it has
+    /// been granted. The response under `ended` comes once that is done.
     pub fn cancel_acquire(&self, ticket: u64) {
         self.parts.lock_client.cancel(ticket);
     }
 
+    /// Whether a lock is still held, by the clock.
+    pub fn holds_lock(&self, lock: &HeldLock) -> bool {
+        self.parts.lock_client.is_held(lock)
+    }
+
     /// Release a lock.
     pub fn release_lock(&self, ticket: u64, lock: HeldLock) {
-        if let Some(pending) = self.parts.completions.begin(ticket) {
-            let lock_client = Arc::clone(&self.parts.lock_client);
-            self.parts
-                .control
-                .spawn(boxed(async move { pending.complete(lock_client.release(lock).await) }));
-        }
+        // Not counted: a refused release would leave the lock held, and renewed.
+        let pending = self.parts.completions.begin_uncounted(ticket);
+        let releasing = self.parts.lock_client.release(lock);
+        self.parts.control.spawn(boxed(async move { pending.complete(releasing.await) }));
+    }
+
+    /// Release every lock, leave every queue, and refuse further acquisitions. Blocks until the
+    /// cluster has confirmed all of that; returns false once it has not responded for 1.5 s.
+    pub fn close_locks(&self) -> bool {
+        self.parts.lock_client.close(CLOSE_PATIENCE)
+    }
+
+    /// Whether [`ServerNode::close_locks`] was called.
+    pub fn is_closing(&self) -> bool {
+        self.parts.lock_client.is_closing()
     }
 
     /// Wait until a queued lock request is granted, or has left the queue. [`ServerNode::drain`]

@@ -15,7 +15,7 @@ use super::relay::forward::Forwarder;
 use super::start::ServerParts;
 use crate::artifacts::error::{ArtifactError, Reason};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
-use crate::requests::{AdminError, AdminRequest, AdminResponse, NodesQuery};
+use crate::requests::{AdminError, AdminRequest, AdminResponse, JobQuery, NodesQuery};
 use crate::task::boxed;
 
 /// A server as seen from one scope. Within a project, names are local, and nothing of other
@@ -30,7 +30,14 @@ impl Within<'_> {
     /// ticket. Never blocks.
     pub fn admin_request(self, ticket: u64, request: AdminRequest) {
         let Self { parts, scope } = self;
-        if let Some(pending) = parts.completions.begin(ticket) {
+        // Long polls must not take the capacity of short requests.
+        let pending = match &request {
+            AdminRequest::ServiceWatch(_) | AdminRequest::Job(JobQuery { wait_ms: 1.., .. }) => {
+                Some(parts.completions.begin_uncounted(ticket))
+            }
+            _ => parts.completions.begin(ticket),
+        };
+        if let Some(pending) = pending {
             let forwarder = Arc::clone(&parts.forwarder);
             parts.control.spawn(boxed(async move {
                 pending.complete(handle_in_scope(&forwarder, &scope, request).await);

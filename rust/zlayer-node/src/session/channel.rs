@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 
 use super::h2_client::H2Client;
+use crate::frames::WATCHES_MAX;
 
 /// Largest message that is accepted from a server, in bytes.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -24,6 +25,8 @@ pub(crate) struct Channel {
     wanted: Arc<Notify>,
     /// The last connection whose server was reported as currently unusable.
     unusable: Arc<watch::Sender<ConnectionNumber>>,
+    /// Permits for watches, which keep theirs from one connection to the next.
+    watches: Arc<Semaphore>,
 }
 
 /// The owner's end, which publishes the current connection.
@@ -39,7 +42,12 @@ pub(crate) fn channel_slot() -> (ChannelSlot, Channel) {
     let (sender, current) = watch::channel(None);
     let wanted = Arc::new(Notify::new());
     let unusable = Arc::new(watch::Sender::new(0));
-    let channel = Channel { current, wanted: Arc::clone(&wanted), unusable: Arc::clone(&unusable) };
+    let channel = Channel {
+        current,
+        wanted: Arc::clone(&wanted),
+        unusable: Arc::clone(&unusable),
+        watches: Arc::new(Semaphore::new(WATCHES_MAX)),
+    };
     (ChannelSlot { number: 0, current: sender, wanted, unusable }, channel)
 }
 
@@ -86,6 +94,11 @@ impl Channel {
         };
         // An error means that the client has shut down.
         let _ = self.current.clone().wait_for(is_other).await;
+    }
+
+    /// Count a watch until the permit is dropped; `None` if there are [`WATCHES_MAX`] already.
+    pub(crate) fn admit_watch(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.watches).try_acquire_owned().ok()
     }
 
     /// Number of the present connection; 0 without one.

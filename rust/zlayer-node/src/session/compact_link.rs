@@ -186,7 +186,8 @@ impl CompactLink {
                 FrameKind::RequestCredit
                 | FrameKind::Response
                 | FrameKind::ResponseEnd
-                | FrameKind::CallLimit => self.calls.receive(&frame)?,
+                | FrameKind::CallLimit
+                | FrameKind::WatchLimit => self.calls.receive(&frame)?,
                 FrameKind::Calls
                 | FrameKind::CallsEnd
                 | FrameKind::RequestPart

@@ -1,7 +1,7 @@
 //! The client side of calls over the compact transport. It lets locks, values, secrets and logs
 //! share a session's socket, server and certificate.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,12 +15,26 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::StdError;
 use zlayer_collections::SortedMap;
+use zlayer_core::command::Refusal;
 
+use crate::call_refusal;
 use crate::frames::{
     CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WINDOW_BYTES, decode_trailers,
+    encode_trailers,
 };
 
 type BodyFrame = hyper::body::Frame<Bytes>;
+
+/// Calls that watches must leave free at a server before 0.6.0, which counts watches as calls.
+const RESERVED_CALLS: usize = 8;
+
+/// The methods that go ahead of queued calls: a late renewal loses a lock, and a late probe gives
+/// up a working server.
+const URGENT_METHODS: [&str; 2] = ["/RenewLocks", "/ListServers"];
+
+/// The extension of a request that marks it as a watch which stays open.
+#[derive(Clone, Copy)]
+pub(crate) struct LongWatch;
 
 /// A message from a call to the owner of the socket.
 enum Order {
@@ -39,6 +53,8 @@ enum Received {
 struct Unsent {
     number: u32,
     request: Bytes,
+    is_watch: bool,
+    is_urgent: bool,
     responses: UnboundedSender<Received>,
 }
 
@@ -64,8 +80,11 @@ impl FramedCaller {
         let request = [head.uri.path().as_bytes(), &[0], &message].concat().into();
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let (responses, received) = unbounded_channel();
+        let is_watch = head.extensions.get::<LongWatch>().is_some();
+        let is_urgent = URGENT_METHODS.iter().any(|method| head.uri.path().ends_with(method));
+        let call = Unsent { number, request, is_watch, is_urgent, responses };
         // A connection that has ended drops the call, and with it `responses`.
-        drop(self.orders.send(Order::Begin(Box::new(Unsent { number, request, responses }))));
+        drop(self.orders.send(Order::Begin(Box::new(call))));
         let mut body =
             FramedBody { number, orders: self.orders, received, uncredited: 0, has_ended: false };
         let first = std::future::poll_fn(|cx| body.poll_frame(cx)).await.transpose()?;
@@ -128,7 +147,12 @@ pub(super) struct FramedCalls {
     /// does not delay a renewal.
     sending: VecDeque<(u32, Bytes)>,
     open: SortedMap<u32, UnboundedSender<Received>>,
-    open_max: usize,
+    /// Those of the open calls that are watches.
+    watches: HashSet<u32>,
+    /// The server's limit of calls; `None` until it has answered the first one.
+    calls_max: Option<usize>,
+    /// The server's limit of watches, if it counts them apart from calls.
+    watches_max: Option<usize>,
     /// Bytes of requests that the server has not confirmed.
     unconfirmed: usize,
 }
@@ -136,8 +160,17 @@ pub(super) struct FramedCalls {
 impl FramedCalls {
     pub(super) fn new() -> (FramedCaller, Self) {
         let (sender, orders) = unbounded_channel();
-        let (unsent, sending, open) = Default::default();
-        let calls = Self { orders, unsent, sending, open, open_max: 1, unconfirmed: 0 };
+        let (unsent, sending, open, watches) = Default::default();
+        let calls = Self {
+            orders,
+            unsent,
+            sending,
+            open,
+            watches,
+            calls_max: None,
+            watches_max: None,
+            unconfirmed: 0,
+        };
         (FramedCaller { orders: sender, next_number: Arc::default() }, calls)
     }
 
@@ -160,34 +193,79 @@ impl FramedCalls {
         let (number, rest) = frame.numbered()?;
         let rest = Bytes::copy_from_slice(rest);
         match frame.kind {
-            FrameKind::CallLimit => self.open_max = number as usize,
+            FrameKind::CallLimit => self.calls_max = Some(number as usize),
+            FrameKind::WatchLimit => self.watches_max = Some(number as usize),
             FrameKind::Response => {
                 drop(self.open.get(&number).map(|sender| sender.send(Received::Part(rest))));
             }
-            _ => drop(self.open.remove(&number).map(|sender| sender.send(Received::End(rest)))),
+            _ => drop(self.remove(number).map(|sender| sender.send(Received::End(rest)))),
         }
         Ok(())
+    }
+
+    fn remove(&mut self, number: u32) -> Option<UnboundedSender<Received>> {
+        self.watches.remove(&number);
+        self.open.remove(&number)
+    }
+
+    /// Whether the server's limits allow another call.
+    fn has_room(&self, is_watch: bool) -> bool {
+        let calls_max = self.calls_max.unwrap_or(1);
+        match self.watches_max {
+            Some(watches_max) if is_watch => self.watches.len() < watches_max,
+            Some(_) => self.open.len() - self.watches.len() < calls_max,
+            None => self.open.len() < calls_max,
+        }
+    }
+
+    /// Return the refusal of a watch that would starve other calls, at a server that counts watches
+    /// as calls.
+    fn refuse_watch(&self) -> Option<Refusal> {
+        let limit = self.calls_max?.saturating_sub(RESERVED_CALLS);
+        (self.watches_max.is_none() && self.watches.len() >= limit).then(|| Refusal::LimitReached {
+            what: "watches of one client, until the servers are upgraded to 0.6.0".into(),
+            limit: limit as u64,
+        })
+    }
+
+    /// Begin the queued calls that the server's limits allow, in order.
+    fn begin_unsent(&mut self) {
+        while let Some(call) = self.unsent.pop_front() {
+            if call.is_watch
+                && let Some(refusal) = self.refuse_watch()
+            {
+                let response = call_refusal::status_from_refusal(&refusal).into_http::<()>();
+                drop(
+                    call.responses.send(Received::End(encode_trailers(response.headers()).into())),
+                );
+                continue;
+            }
+            if !self.has_room(call.is_watch) {
+                return self.unsent.push_front(call);
+            }
+            if call.is_watch {
+                self.watches.insert(call.number);
+            }
+            self.open.insert(call.number, call.responses);
+            self.sending.push_back((call.number, call.request));
+        }
     }
 
     /// Queue the calls' outgoing frames, as far as flow control allows.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter) {
         while let Poll::Ready(Some(order)) = self.orders.poll_recv(cx) {
             match order {
+                Order::Begin(call) if call.is_urgent => self.unsent.push_front(*call),
                 Order::Begin(call) => self.unsent.push_back(*call),
                 Order::Credit(number) => out.numbered(FrameKind::ResponseCredit, number, &[]),
-                Order::Cancel(number) if self.open.remove(&number).is_some() => {
+                Order::Cancel(number) if self.remove(number).is_some() => {
                     self.sending.retain(|(sending_number, _)| *sending_number != number);
                     out.numbered(FrameKind::Cancel, number, &[]);
                 }
                 Order::Cancel(number) => self.unsent.retain(|call| call.number != number),
             }
         }
-        while self.open.len() < self.open_max
-            && let Some(Unsent { number, request, responses }) = self.unsent.pop_front()
-        {
-            self.open.insert(number, responses);
-            self.sending.push_back((number, request));
-        }
+        self.begin_unsent();
         while self.unconfirmed < WINDOW_BYTES
             && let Some((number, mut rest)) = self.sending.pop_front()
         {

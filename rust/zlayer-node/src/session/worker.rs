@@ -24,6 +24,7 @@ use super::driver::{Observer, Prepared, run};
 use super::event::{SessionEvent, SessionState, SessionStatus};
 use super::h2_client::H2Client;
 use super::identity::{Trust, check_worker};
+use super::leaving::{LockClients, stop_if_no_server_answers};
 use super::logs_answer::LogsAnswer;
 use super::loop_watchdog::LoopWatchdog;
 use super::options::SessionOptions;
@@ -32,7 +33,9 @@ use crate::artifacts::fetch::{Wanted, fetch, keep};
 use crate::artifacts::link::Source;
 use crate::clock::Clock;
 use crate::error::NodeError;
+use crate::locks::{CLOSE_PATIENCE, LockClient};
 use crate::streams::{self, Carrier, Ticket};
+use crate::task::boxed;
 use crate::wake_fd::WakeFd;
 use crate::wire_records::report_to_wire;
 use zlayer_scheduler::scheduling::NodeReport;
@@ -43,6 +46,9 @@ const EVENTS_MAX: usize = 1_024;
 
 /// Time that a pending name look-up may delay the end of the thread.
 const LOOKUP_GRACE: Duration = Duration::from_millis(100);
+
+/// Time for the report that the worker leaves, if the servers did not confirm its releases.
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A worker's session: its timer, its connections and its heartbeats. Dropping it stops it.
 pub struct WorkerSession {
@@ -57,6 +63,7 @@ pub struct WorkerSession {
     /// For other requests that share the session's connection and thread.
     channel: Channel,
     runtime: Handle,
+    lock_clients: LockClients,
     carrier: ManuallyDrop<Carrier>,
 }
 
@@ -180,6 +187,7 @@ impl WorkerSession {
             thread,
             channel,
             runtime,
+            lock_clients: LockClients::default(),
             carrier,
         })
     }
@@ -187,6 +195,11 @@ impl WorkerSession {
     /// The session's connection, and the runtime that calls on it run on.
     pub(crate) fn channel(&self) -> (Channel, Handle) {
         (self.channel.clone(), self.runtime.clone())
+    }
+
+    /// Have [`WorkerSession::leave`] release the locks of this client.
+    pub(crate) fn close_before_leaving(&self, client: &Arc<LockClient>) {
+        self.lock_clients.add(client);
     }
 
     /// Replace the resource figures that the next report carries.
@@ -336,9 +349,15 @@ impl WorkerSession {
         taken
     }
 
-    /// Report that the worker leaves, wait for the answer, and end; true if it came within
-    /// `timeout`.
+    /// Release the worker's locks, report that it leaves, wait for the answer, and end; true if the
+    /// answer came within `timeout`. If no server answers at all, this gives up within 2 s.
     pub fn leave(&self, timeout: Duration) -> bool {
+        let servers = self.shared.servers().into_iter().map(|source| source.label).collect();
+        let credential = self.shared.sources().credential.clone();
+        let control = self.control.clone();
+        self.runtime.spawn(boxed(stop_if_no_server_answers(control, servers, credential)));
+        let has_released = self.lock_clients.close(timeout.max(CLOSE_PATIENCE));
+        let timeout = if has_released { timeout } else { timeout.min(LAST_REPORT_TIMEOUT) };
         self.control.leave();
         let inner = self.shared.lock();
         let (inner, _) = self

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::framed::{
     self, ACK, ASSIGNMENTS, ASSIGNMENTS_PART, CALL_LIMIT, CALLS, CALLS_END, CANCEL, CREDIT,
     CREDIT_BYTES, LIST_SERVERS, REPORT, REQUEST, REQUEST_PART, RESPONSE, RESPONSE_END, SESSION_END,
-    WATCH, WATCH_END, frame, read_frame, status_in,
+    WATCH, WATCH_END, WATCH_LIMIT, frame, read_frame, status_in,
 };
 use crate::limits::Neighbour;
 use crate::pki::Leaf;
@@ -103,8 +103,16 @@ async fn s18_frames_and_fields_of_a_later_release_are_ignored() {
 async fn s20_frames_that_break_the_protocol_end_the_connection() {
     let cluster = waiting_cluster(0);
     let (_, leaf) = cluster.enrol();
-    let of_servers =
-        [ACK, SESSION_END, ASSIGNMENTS_PART, ASSIGNMENTS, WATCH_END, RESPONSE, CALL_LIMIT];
+    let of_servers = [
+        ACK,
+        SESSION_END,
+        ASSIGNMENTS_PART,
+        ASSIGNMENTS,
+        WATCH_END,
+        RESPONSE,
+        CALL_LIMIT,
+        WATCH_LIMIT,
+    ];
     let calls = [
         frame(CALLS, &b"GET / HTTP/1.1\r\n\r\n".repeat(4)),
         vec![CALLS, 0xff, 0, 0, 0],
@@ -206,6 +214,21 @@ async fn heartbeats_are_answered_while_assignments_wait_for_credit() {
     assert!(matches!(peer.next().await, Some((ASSIGNMENTS_PART | ASSIGNMENTS, _))));
 }
 
+#[tokio::test]
+async fn watches_have_a_limit_apart_from_calls() {
+    let cluster = Cluster::with_clients();
+    let leaf = cluster.ca.worker(cluster.client(&["kv:r:"]).id);
+    let mut peer = Peer::open(&cluster, &leaf).await;
+    let path = b"/zlayer.cluster.v1.CoordinationService/WatchValues";
+    let watch = |number: u32| frame(REQUEST, &[&number.to_be_bytes()[..], path, &[0; 6]].concat());
+    assert!(peer.send(&(0..2_048).flat_map(watch).collect::<Vec<_>>()).await);
+    assert!(peer.send(&list_servers()).await);
+    let answered = (RESPONSE_END, b"1234grpc-status:0\n".to_vec());
+    while peer.next().await.unwrap() != answered {}
+    assert!(peer.send(&(2_048..=2_048 + 128).flat_map(watch).collect::<Vec<_>>()).await);
+    peer.until_closed().await;
+}
+
 fn list_servers() -> Vec<u8> {
     frame(REQUEST, &[b"1234", LIST_SERVERS.as_bytes(), &[0; 6]].concat())
 }
@@ -215,6 +238,7 @@ async fn a_call_uses_the_documented_frames() {
     let cluster = waiting_cluster(0);
     let mut peer = Peer::open(&cluster, &cluster.enrol().1).await;
     peer.send(&list_servers()).await;
+    assert_eq!(peer.expect(WATCH_LIMIT).await, 2_048_u32.to_be_bytes());
     assert_eq!(peer.expect(CALL_LIMIT).await, 128_u32.to_be_bytes());
     assert_eq!(peer.expect(RESPONSE).await, b"1234");
     assert!(peer.expect(RESPONSE).await.starts_with(b"1234\0"));

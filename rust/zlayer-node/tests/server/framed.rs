@@ -44,6 +44,7 @@ pub(crate) const RESPONSE: u8 = 14;
 pub(crate) const RESPONSE_END: u8 = 15;
 pub(crate) const CANCEL: u8 = 17;
 pub(crate) const CALL_LIMIT: u8 = 18;
+pub(crate) const WATCH_LIMIT: u8 = 19;
 
 pub(crate) const LIST_SERVERS: &str = "/zlayer.cluster.v1.CoordinationService/ListServers";
 

@@ -107,6 +107,12 @@ impl PendingProposals {
         }
     }
 
+    /// Returns when the oldest unfinished proposal began.
+    pub(crate) fn oldest_began(&self) -> Option<Instant> {
+        let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.iter().find(|slot| !slot.is_finished()).map(|slot| slot.began)
+    }
+
     pub(crate) fn waiting(&self) -> u64 {
         self.counts.records.load(Ordering::Acquire)
     }

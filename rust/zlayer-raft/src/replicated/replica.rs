@@ -224,7 +224,7 @@ impl ControlLog for Replicated {
         self.engine.health()
     }
 
-    /// Waits for the proposals for as long as an election may take, and not longer.
+    /// Waits for the proposals until the oldest has waited as long as an election may take.
     fn shutdown(&self) {
         self.shut_down_within(4 * self.engine.timers.election_max);
     }
@@ -237,7 +237,7 @@ impl Replicated {
         // Locked until the engine has ended, so that other callers wait, too.
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(EngineTasks { runtime, stop, snapshot_thread }) = running.take() else { return };
-        let patience = Instant::now() + patience;
+        let patience = engine.pending.oldest_began().unwrap_or_else(Instant::now) + patience;
         while engine.pending.waiting() > 0
             && engine.failure().is_none()
             && Instant::now() < patience

@@ -32,6 +32,7 @@ class FakeCore:
         self.held: list[LockLease] = []
         self.released: list[tuple[str, int]] = []
         self.refusal: Exception | None = None
+        self.is_past_deadline = False
 
     async def acquire_lock(self, wanted: dict[str, Any]) -> LockLease:
         await asyncio.sleep(0)
@@ -40,7 +41,8 @@ class FakeCore:
             self.asked_often.set()
         if self.refusal is not None:
             raise self.refusal
-        held = LockLease(len(self.held) + 1, asyncio.get_running_loop().create_future())
+        ended = asyncio.get_running_loop().create_future()
+        held = LockLease(len(self.held) + 1, ended, lambda: not self.is_past_deadline)
         self.held.append(held)
         return held
 
@@ -264,3 +266,13 @@ async def test_an_endless_wait_is_for_ever(core: FakeCore) -> None:
     assert core.asked[0]["wait_ms"] is None
     with pytest.raises(ValueError, match=r"ttl: expected seconds, .*; got inf"):
         lock(core, ttl=float("inf"))
+
+
+async def test_a_term_that_has_expired_before_its_block_is_cancelled_at_once(core: FakeCore):
+    async for term in campaign(core, "a", 30):
+        core.is_past_deadline = True
+        async with term:
+            await asyncio.sleep(0)
+            pytest.fail("the block went on")
+        break
+    assert core.released == []

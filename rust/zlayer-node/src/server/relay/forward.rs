@@ -22,7 +22,7 @@ use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportEr
 use zlayer_scheduler::scheduling::ServiceRequest;
 
 use super::handle::handle_request;
-use super::{service_watch, static_requests};
+use super::{job_wait, service_watch, static_requests};
 use crate::options::MemberOptions;
 use crate::peers::PeerTransport;
 use crate::requests::{AdminError, AdminRequest, AdminResponse, Effect, Route};
@@ -121,6 +121,13 @@ impl Forwarder {
             let ask_leader = |request| self.route(ControlRequest::Admin(request));
             Box::pin(service_watch::catch_up(&self.admin.services, query, ask_leader)).await?;
         }
+        let _job_wait = if let ControlRequest::Admin(AdminRequest::Job(query)) = &mut request
+            && query.wait_ms > 0
+        {
+            Box::pin(job_wait::admit(&self.admin.services, query)).await
+        } else {
+            None
+        };
         // Copying the artifacts of an apply may have taken a long time.
         if let Some(aged) = request.aged_by(received.elapsed()) {
             request = *aged;

@@ -7,6 +7,7 @@ pub(super) mod feed_filler;
 pub(super) mod follower_stream;
 pub(super) mod forward;
 pub(super) mod handle;
+mod job_wait;
 pub(super) mod leader_relay;
 pub(super) mod peer_rpc;
 pub(super) mod report_relay;

@@ -15,7 +15,7 @@ use crate::answers::jobs::{JobView, JobsPage};
 use crate::requests::{Handled, JobQuery, JobsQuery, Reply};
 
 /// Maximum wait for a change of a job. It is below the time limit of requests to the leader.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Interval between checks whether this server still leads, while no decisions are made.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

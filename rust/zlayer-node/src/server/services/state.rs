@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use zlayer_raft::Leadership;
 
 use super::change_queue::{ChangeQueue, ForwardedChanges};
@@ -10,6 +10,10 @@ use super::feed::ServiceFeed;
 use super::planner::SharedPlanner;
 use crate::server::common::Common;
 use crate::server::session::state::Sessions;
+
+/// Maximum number of this server's waits for jobs that are open at the leader: a quarter of a
+/// connection's streams.
+const JOB_WAITS_MAX: usize = 256;
 
 /// The planner, the queue of changes that wait for it, and the feed of its results.
 pub(crate) struct Services {
@@ -25,6 +29,8 @@ pub(crate) struct Services {
     pub(crate) changes: ChangeQueue,
     /// The changes in flight to the leader, on any other server.
     pub(crate) forwarded: ForwardedChanges,
+    /// Permits to wait for a job at the leader.
+    pub(crate) job_waits: Semaphore,
     /// Counts the decisions that were committed or abandoned, to wake the tasks that wait for a
     /// decision.
     pub(crate) decisions: watch::Sender<u64>,
@@ -44,6 +50,7 @@ impl Services {
             planner_wake: Notify::new(),
             changes: ChangeQueue::default(),
             forwarded: ForwardedChanges::default(),
+            job_waits: Semaphore::new(JOB_WAITS_MAX),
             decisions: watch::channel(0).0,
             feed: ServiceFeed::default(),
         }

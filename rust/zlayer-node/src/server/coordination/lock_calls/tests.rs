@@ -65,10 +65,7 @@ impl Locks {
         let owner = String::new();
         let ttl_ms = TTL.as_millis() as u64;
         let request = LockRequest { name, holder, owner, ttl_ms, wait_ms };
-        let cancelled = self.client.register(ticket);
-        let acquired = self.completions.begin(ticket).unwrap();
-        let ended = self.completions.begin_uncounted(ticket + 1);
-        tokio::spawn(Arc::clone(&self.client).hold(request, cancelled, acquired, ended));
+        tokio::spawn(self.client.hold(&self.completions, ticket, ticket + 1, request).unwrap());
     }
 
     async fn raise_level(&self) {

@@ -3,7 +3,8 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -14,8 +15,10 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::GRPC_CONTENT_TYPE;
 
+use super::watch_waker::WatchWaker;
 use crate::frames::{
-    CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WINDOW_BYTES, encode_trailers,
+    CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WATCHES_MAX, WINDOW_BYTES,
+    encode_trailers,
 };
 use crate::options::ServerLimits;
 use crate::server::coordination::service::request_bytes_max;
@@ -24,13 +27,23 @@ use crate::server::port::connection_service::{Answer, ConnectionService};
 /// Bytes of a request besides its message: the method's path and gRPC's prefix.
 const HEAD_BYTES_MAX: usize = 256;
 
+/// The start of the path of every method that is a watch.
+const WATCH_PATH: &[u8] = b"/zlayer.cluster.v1.CoordinationService/Watch";
+
 /// The unfinished calls of a connection, and its flow control.
 #[derive(Default)]
 pub(super) struct FramedCalls {
-    calls: Vec<(u32, Stage)>,
+    calls: Vec<Call>,
     /// Bytes of requests that were read since the last credit.
     uncredited: u32,
     has_sent_limit: bool,
+}
+
+struct Call {
+    number: u32,
+    stage: Stage,
+    /// Set for a watch. Other calls are few, and are polled in every round.
+    watch: Option<Arc<WatchWaker>>,
 }
 
 enum Stage {
@@ -52,23 +65,29 @@ impl FramedCalls {
         out: &mut FrameWriter,
     ) -> io::Result<()> {
         let (number, part) = frame.numbered().map_err(io::Error::other)?;
-        let index = self.calls.iter().position(|(call_number, _)| *call_number == number);
+        let index = self.calls.iter().position(|call| call.number == number);
+        // Only a whole request counts as a watch, so that watches buffer no requests.
+        let is_watch =
+            index.is_none() && frame.kind == FrameKind::Request && part.starts_with(WATCH_PATH);
         let mut request = match (frame.kind, index) {
             (FrameKind::Cancel, _) => {
                 drop(index.map(|index| self.calls.remove(index)));
                 return Ok(());
             }
             (FrameKind::ResponseCredit, _) => {
-                if let Some(Stage::Sending { unconfirmed, .. }) =
-                    index.map(|index| &mut self.calls[index].1)
+                if let Some(Call { stage: Stage::Sending { unconfirmed, .. }, watch, .. }) =
+                    index.map(|index| &mut self.calls[index])
                 {
                     *unconfirmed = unconfirmed.saturating_sub(CREDIT_BYTES);
+                    if let Some(watch) = watch {
+                        watch.mark_due();
+                    }
                 }
                 return Ok(());
             }
-            (_, None) if self.calls.len() < limits.streams_max as usize => Vec::new(),
+            (_, None) if self.has_room(is_watch, limits) => Vec::new(),
             (_, None) => return Err(io::Error::other("more calls than the limit allows")),
-            (_, Some(index)) => match self.calls.remove(index).1 {
+            (_, Some(index)) => match self.calls.remove(index).stage {
                 Stage::Receiving(request) => request,
                 _ => return Err(io::Error::other("a call's number is in use")),
             },
@@ -82,14 +101,31 @@ impl FramedCalls {
             FrameKind::RequestPart => Stage::Receiving(request),
             _ => Stage::Waiting(service.answer(parse(&request.into())?)),
         };
+        let watch =
+            is_watch.then(|| WatchWaker::new(Waker::from(Arc::clone(&service.caller.connection))));
         self.calls.reserve_exact(1);
-        self.calls.push((number, stage));
+        self.calls.push(Call { number, stage, watch });
         Ok(())
+    }
+
+    /// Whether another call may begin. A watch may also take the place of a call.
+    fn has_room(&self, is_watch: bool, limits: &ServerLimits) -> bool {
+        let calls_max = limits.streams_max as usize;
+        let others = || self.calls.iter().filter(|call| call.watch.is_none()).count();
+        self.calls.len() < calls_max + WATCHES_MAX && (is_watch || others() < calls_max)
+    }
+
+    /// Poll every watch in the next round, so that each learns that the connection is ending.
+    pub(super) fn poll_all_watches_next(&self) {
+        for watch in self.calls.iter().filter_map(|call| call.watch.as_ref()) {
+            watch.mark_due();
+        }
     }
 
     /// Count received bytes, and send the caller credit to send more.
     fn confirm(&mut self, bytes: usize, limits: &ServerLimits, out: &mut FrameWriter) {
         if !std::mem::replace(&mut self.has_sent_limit, true) {
+            out.numbered(FrameKind::WatchLimit, WATCHES_MAX as u32, &[]);
             out.numbered(FrameKind::CallLimit, limits.streams_max, &[]);
         }
         let read = self.uncredited as usize + bytes;
@@ -103,17 +139,38 @@ impl FramedCalls {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter, accepts_bulk: bool) {
         let full = if accepts_bulk { out.len() + PART_BYTES } else { 0 };
         let mut served = 0;
-        self.calls.retain_mut(|(number, stage)| {
+        self.calls.retain_mut(|call| {
             let has_turn = out.len() < full;
-            let Poll::Ready(trailers) = stage.poll(cx, *number, out, full) else {
+            let Poll::Ready(trailers) = call.poll(cx, out, full) else {
                 served += usize::from(has_turn);
                 return true;
             };
-            out.numbered(FrameKind::ResponseEnd, *number, &encode_trailers(&trailers));
+            out.numbered(FrameKind::ResponseEnd, call.number, &encode_trailers(&trailers));
             false
         });
         self.calls.rotate_left(served);
         self.calls.shrink_to(2 * self.calls.len());
+    }
+}
+
+impl Call {
+    /// As [`Stage::poll`], but a watch is polled only if it is due.
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        out: &mut FrameWriter,
+        full: usize,
+    ) -> Poll<HeaderMap> {
+        let Some(watch) = &self.watch else { return self.stage.poll(cx, self.number, out, full) };
+        if !watch.take_due() {
+            return Poll::Pending;
+        }
+        let waker = Waker::from(Arc::clone(watch));
+        let polled = self.stage.poll(&mut Context::from_waker(&waker), self.number, out, full);
+        if out.len() >= full {
+            watch.mark_due();
+        }
+        polled
     }
 }
 

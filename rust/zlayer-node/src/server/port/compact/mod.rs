@@ -4,5 +4,6 @@ mod framed_calls;
 mod framed_session;
 mod framed_watch;
 mod socket;
+mod watch_waker;
 
 pub(super) use socket::Compact;

@@ -175,6 +175,7 @@ impl Compact {
                 | FrameKind::Response
                 | FrameKind::ResponseEnd
                 | FrameKind::CallLimit
+                | FrameKind::WatchLimit
                 | FrameKind::SessionEnd
                 | FrameKind::AssignmentsPart
                 | FrameKind::Assignments
@@ -203,6 +204,9 @@ impl Transport for Compact {
         self.is_shut_down = true;
         if let Some((_, grpc)) = self.tunnel.as_deref_mut() {
             grpc.shut_down();
+        }
+        if let Some(calls) = &self.calls {
+            calls.poll_all_watches_next();
         }
     }
 }
