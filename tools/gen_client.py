@@ -182,6 +182,7 @@ def _documents(routes: list[Route], schemas: dict[str, Any]) -> str:
     """Return a `TypedDict` for each schema that the routes use, directly or not."""
     used: dict[str, Any] = {}
     pending = [name for route in routes for name in _references(route.operations)]
+    pending.append("ProblemDocument")  # Routes refer to it through their error responses.
     while pending:
         if (name := pending.pop()) not in used:
             used[name] = schemas[name]

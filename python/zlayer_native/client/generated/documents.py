@@ -310,6 +310,14 @@ class EndpointsShown(TypedDict):
     stale: NotRequired[bool]
 
 
+class ErrorMember(TypedDict):
+    """Deprecated: repeats the fields of the problem document."""
+
+    code: str
+    message: str
+    hint: str
+
+
 Event = TypedDict(
     "Event",
     {
@@ -988,6 +996,21 @@ class PrefixDeleted(TypedDict):
     """The result of deleting a prefix."""
 
     deleted: int
+
+
+class ProblemDocument(TypedDict):
+    """An error in RFC 9457 format."""
+
+    error: ErrorMember
+    type: Literal["about:blank"]
+    title: str
+    status: int
+    detail: str
+    code: str
+    hint: str
+    revision: NotRequired[int]
+    field: NotRequired[str]
+    advice: NotRequired[list[Advice]]
 
 
 class Profile(TypedDict):

@@ -488,7 +488,7 @@ def _document(content: bytes) -> dict[str, Any] | None:
     return document if isinstance(document, dict) else None
 
 
-def _problem_document(content: bytes) -> dict[str, Any]:
+def _problem_document(content: bytes) -> compat.Problem:
     return compat.as_problem(_document(content) or {})
 
 

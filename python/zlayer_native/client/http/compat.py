@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from zlayer_native.client.generated.paths import NODES, TOKENS
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
+
+if TYPE_CHECKING:
+    from typing import NotRequired
+
+    from zlayer_native.client.generated.documents import ProblemDocument
+
+    class Problem(ProblemDocument):
+        """An error response; `is_old` marks one that was converted from an older format."""
+
+        is_old: NotRequired[bool]
+
 
 _NODES = re.compile(rf"{NODES}(/[0-9]+)?")
 _TOKENS = re.compile(rf"{TOKENS}(/[0-9a-f]+)?")
@@ -37,15 +48,15 @@ def warn_of_token_argument() -> None:
     )
 
 
-def as_problem(document: dict[str, Any]) -> dict[str, Any]:
+def as_problem(document: dict[str, Any]) -> Problem:
     """Convert an older server's `error` object into a problem document."""
     error = document.get("error")
     if "detail" in document or not isinstance(error, dict):
-        return document
-    return {**error, "detail": error.get("message"), "is_old": True}
+        return cast("Problem", document)
+    return cast("Problem", {**error, "detail": error.get("message"), "is_old": True})
 
 
-def older_server(problem: dict[str, Any]) -> OlderServer | None:
+def older_server(problem: Problem) -> OlderServer | None:
     """Return an `OlderServer` error if the server's version caused the problem; otherwise None."""
     # A command requests only paths of its own release, so a server that lacks one is older.
     if problem["detail"] == _NO_PATH:

@@ -26,6 +26,7 @@ from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import NewValue, Transaction, ValueDocument
+    from zlayer_native.model.generated.coordination import ValuesNews
 
 
 class RemoteValues:
@@ -98,13 +99,13 @@ class RemoteValues:
             position = {"prefix": prefix, "after": seen}
             self._watches[watch] = position, self._backend.watch(VALUES, position)
         position, parts = self._watches[watch]
-        response = await anext(parts)
+        response: ValuesNews = await anext(parts)
         if not response["more"]:
             position |= {"after": response["revision"], "mark": response["mark"]}
         changes = [
             (
                 change["key"],
-                change["value"] and _to_stored_value(change["value"])[1],
+                _to_stored_value(change["value"])[1] if change["value"] else None,
                 change["revision"],
             )
             for change in response["changes"]
