@@ -41,6 +41,7 @@ HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from zlayer_native.system.process_bound import ProcessBound
@@ -50,7 +51,7 @@ from zlayer_native.blocking.loop import EventLoopThread
 """
 
 
-def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
+def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     own = node.args
     given = [one.arg for one in own.args[1:]] + [f"*{one.arg}" for one in [own.vararg] if one]
     given += [f"{one.arg}={one.arg}" for one in own.kwonlyargs]
@@ -58,10 +59,15 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     call = f"self._inner.{node.name}({', '.join(given)})"
     returns = ast.unparse(node.returns or ast.Constant(None))
     body = f"{'return ' * (returns != 'None')}self._loop.run({call})"
-    if returns.startswith("AsyncIterator"):
+    if (owner, node.name) == ("KV", "items"):  # One call, instead of one for each item.
+        body = "yield from self._run(self._calls._listing(prefix, stale=stale))"
+        returns = returns.removeprefix("Async")
+    elif returns.startswith("AsyncIterator"):
         body = f"return self._loop.each({call})"
     elif returns in WRAPPED:
         body = f"return {returns}({call}, self._loop)"
+    elif owner == "KV":
+        body = f"return self._run({call.replace('_inner', '_calls', 1)})"
     elif "AsyncIterator" in returns:
         body = f"now, later = self._loop.run({call})\n        return now, self._loop.each(later)"
     summary = (ast.get_docstring(node) or "").partition("\n")[0]
@@ -85,6 +91,9 @@ def _module(name: str, source: str, attribute: str | None) -> str:
     imports.append(f"import {home} as original")
     parts, mark, base = "", "@public_blocking", "ProcessBound"
     summary = f"The same as `zlayer_native.{name}`, without asyncio; usable from any thread."
+    if name == "KV":
+        imports.append("from zlayer_native.blocking.value_calls import value_calls")
+        parts = "        self._calls, self._run = value_calls(self._inner, loop)\n"
     if name == "Administration":
         imports.append("from zlayer_native.blocking.generated.connection import Connection")
         parts, mark, base = "        super().__init__(cluster, loop)\n", "", "Connection"
@@ -93,7 +102,7 @@ def _module(name: str, source: str, attribute: str | None) -> str:
         imports.append(f"from zlayer_native.blocking.generated.{held_as} import {part}")
         parts += f"        self.{held_as} = {part}(cluster, loop)\n"
     methods = (
-        _method(one)
+        _method(name, one)
         for one in classes[name].body
         if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef) and one.name[0] != "_"
     )

@@ -17,6 +17,7 @@ __all__ = [
     "AdaptiveTtlConfig",
     "ArtifactFetch",
     "ClusterClient",
+    "ExpectedResponse",
     "ExpiredLease",
     "LeaseTable",
     "RaftLog",
@@ -464,6 +465,7 @@ class ServerNode:
     def write(self, writes: Sequence[tuple[int, tuple[object, ...]]]) -> list[tuple[int, str]]:
         """Start a `values.ValueWrite` for each ticket; return those that can't be read, and why."""
     def read_value(self, key: str) -> tuple[str, bytes, int, int] | None: ...
+    def is_always_current(self) -> bool: ...
     def snapshot_values(self, prefix: str) -> tuple[list[tuple[str, bytes, int, int]], int]: ...
     def next_changes(self, ticket: int, watch: int, prefix: str, seen: int) -> None:
         """Wait for the fields of the next `values.WatchPart` of a watch; `drain` returns them."""
@@ -472,6 +474,8 @@ class ServerNode:
     def close_watch(self, watch: int) -> None: ...
     def members(self) -> bytes:
         """Return the servers as this one knows them, an `admin.MembersView`."""
+    def expect_response(self, ticket: int) -> ExpectedResponse: ...
+    def forget_response(self, ticket: int) -> None: ...
     def wake_fd(self) -> int: ...
     def drain(self, max: int = 1024) -> Sequence[tuple[int, object, str | None]]:
         """Return completed calls: (ticket, outcome as JSON or None, error as JSON or None)."""
@@ -536,6 +540,13 @@ class ServerNode:
     def shutdown(self, timeout_s: float) -> None: ...
 
 @final
+class ExpectedResponse:
+    """The response to one ticket, which does not go through `drain`."""
+
+    def wait(self) -> tuple[int, object, str | None] | None:
+        """Wait up to 50 ms with the GIL released; return the completion, or None."""
+
+@final
 class ClusterClient:
     """Asks the cluster for locks, values and nodes, from a process that is no server."""
 
@@ -561,6 +572,8 @@ class ClusterClient:
     def close_locks(self) -> bool:
         """Release all locks and leave all queues; block, and return whether that was confirmed."""
     def is_closing(self) -> bool: ...
+    def expect_response(self, ticket: int) -> ExpectedResponse: ...
+    def forget_response(self, ticket: int) -> None: ...
     def wake_fd(self) -> int: ...
     def drain(self, max: int = 1024) -> Sequence[tuple[int, object, str | None]]:
         """Return the tickets that are done, with the outcome or the error as JSON."""

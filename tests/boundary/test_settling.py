@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
 from zlayer_native._bridge import settling
@@ -32,7 +30,7 @@ async def test_a_request_fails_if_the_feature_level_stays_too_low(
     calls: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Each call takes a second.
-    monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: len(calls))
+    monkeypatch.setattr(settling, "monotonic", lambda: len(calls))
 
     async def send() -> None:
         calls.append(1)

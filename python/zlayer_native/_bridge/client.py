@@ -176,7 +176,9 @@ class Client(Requests):
         return await self._write_if_supported(write, "`if_held`")
 
     async def _write_if_supported(self, write: ValueWrite, feature: str) -> int:
-        written = await once_settled(lambda: self._await_write(self._writes.write(write)))
+        written = await once_settled(
+            lambda: self._await_write(self._writes.write(write)), self._sleep
+        )
         return _supported(written, feature)
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:

@@ -36,6 +36,8 @@ class Completions:
         self._tickets = itertools.count(1)
         self._pending: dict[int, asyncio.Future[Any]] = {}
         self._closed = False
+        #: Whether responses that are still missing will never arrive.
+        self.has_failed_pending = False
 
     def open(self) -> tuple[int, asyncio.Future[Any]]:
         """Create a ticket, and the future of its response.
@@ -78,6 +80,12 @@ class Completions:
         self._pending[ticket] = future
         return ticket, future
 
+    def new_ticket(self) -> int:
+        """Make a ticket without a future, for any thread. Raises `Closed` after `close`."""
+        if self._closed:
+            self.check_open()
+        return next(self._tickets)
+
     def check_open(self) -> None:
         """Raise `Closed` after `close`, and `ForkedProcess` in a forked child."""
         check_process(self._process)
@@ -102,17 +110,22 @@ class Completions:
 
     def resolve(self, completions: Iterable[Completion]) -> None:
         """Complete the futures with their outcomes or errors."""
-        for ticket, outcome, error in completions:
-            future = self._pending.get(ticket)
+        for completion in completions:
+            future = self._pending.get(completion[0])
             if future is None or future.done():
                 continue
-            if outcome is not None:
-                future.set_result(_decode(outcome.decode()) if type(outcome) is bytes else outcome)
-            else:
-                failure = error_of(json.loads(error or "{}"))
-                _fail(
-                    future, self._stopped(failure) if isinstance(failure, CoreStopped) else failure
-                )
+            try:
+                future.set_result(self.result(completion))
+            except ZLayerError as error:
+                _fail(future, error.with_traceback(None))
+
+    def result(self, completion: Completion) -> Any:
+        """Return a completion's outcome, or raise its error."""
+        _, outcome, error = completion
+        if outcome is not None:
+            return _decode(outcome.decode()) if type(outcome) is bytes else outcome
+        failure = error_of(json.loads(error or "{}"))
+        raise self._stopped(failure) if isinstance(failure, CoreStopped) else failure
 
     def _stopped(self, error: CoreStopped) -> CoreStopped:
         # The core's error says neither which core stopped, nor whether the program closed it.
@@ -132,6 +145,7 @@ class Completions:
 
     def fail_pending(self) -> None:
         """Fail every call that has no response yet."""
+        self.has_failed_pending = True
         for future in self._pending.values():
             if not future.done():
                 _fail(future, Closed(is_meanwhile=True))

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import copy
 import functools
 import json
 import threading
 import weakref
-from collections.abc import Callable, Sequence
-from typing import Any, Protocol
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Protocol, Self
 
+from zlayer_native._bridge.blocking_calls import BlockingCalls, BlockingCore
 from zlayer_native._bridge.completions import Completion, Completions
 from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._bridge.write_queue import WriteQueue
 from zlayer_native.errors import CoreStopped
 from zlayer_native.model.coordination import LockLease
 from zlayer_native.model.generated.coordination import LockRequest
-from zlayer_native.model.values import ValueWrite
 from zlayer_native.system.supervision import start
 from zlayer_native.system.threads import in_thread
 
@@ -28,12 +29,11 @@ DRAIN_MAX = 1024
 _WITHDRAW_SECS = 0.5
 
 
-class CoreCalls(Protocol):
+class CoreCalls(BlockingCore, Protocol):
     """The part of a core that responds by ticket and holds locks."""
 
     def wake_fd(self) -> int: ...
     def drain(self, most: int, /) -> Sequence[Completion]: ...
-    def write(self, writes: list[tuple[int, ValueWrite]], /) -> Sequence[tuple[int, str]]: ...
     def acquire_lock(self, ticket: int, ended: int, wanted_json: bytes) -> None: ...
     def cancel_acquire(self, ticket: int) -> None: ...
     def release(self, ticket: int, name: str, fence: int) -> None: ...
@@ -48,7 +48,11 @@ class Requests:
     def __init__(self, core: CoreCalls, subject: str) -> None:
         self._core = core
         self._completions = Completions(subject, core.is_closing)
-        self._writes = WriteQueue(core.write, self._completions)
+        self._queue = WriteQueue(core.write, self._completions)
+        #: Set only in the copies that `in_calling_thread` returns.
+        self._blocking: BlockingCalls | None = None
+        self._writes: WriteQueue | BlockingCalls = self._queue
+        self._sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
         #: For each lock that is held or waited for, the ticket that reports its end.
         self._claims: set[int] = set()
         self._has_used_locks = False
@@ -84,6 +88,16 @@ class Requests:
         """
         self._completions.check_open()
 
+    def in_calling_thread(self) -> Self:
+        """Return a view of this core whose reads and writes of values never suspend.
+
+        They block their thread instead, so any thread can run them without an event loop.
+        """
+        view = copy.copy(self)
+        view._blocking = view._writes = BlockingCalls(self._core, self._completions)
+        view._sleep = BlockingCalls.sleep
+        return view
+
     def _drain(self) -> None:
         # Further completions are not lost: the core keeps its descriptor readable.
         self._completions.resolve(self._core.drain(DRAIN_MAX))
@@ -95,8 +109,10 @@ class Requests:
 
     async def _call(self, send: Callable[[int], None]) -> Any:
         """Send under a new ticket, and wait for its completion."""
+        if self._blocking is not None:
+            return await self._blocking.call(send)
         ticket, future = self._completions.open()
-        self._writes.flush()  # Requests reach the core in the order in which they were made.
+        self._queue.flush()  # Requests reach the core in the order in which they were made.
         try:
             send(ticket)
             return await future
@@ -108,7 +124,7 @@ class Requests:
         payload = json.dumps(wanted).encode()
         ended_ticket, ended = self._completions.open()
         ticket, acquired = self._completions.open()
-        self._writes.flush()
+        self._queue.flush()
         self._has_used_locks = True
         self._claims.add(ended_ticket)
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import functools
+import itertools
 import json
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
@@ -63,6 +64,9 @@ _VALUES_PAGE = 500
 
 #: Seconds to wait for a leadership transfer before stopping: about ten times the usual time.
 _HAND_OVER_SECS = 2.0
+#: A single voter's reads need no wait. One in this many yields to the event loop all the same, so
+#: that a task which polls a value does not starve the task that will write it.
+_READS_PER_YIELD = 64
 
 
 @dataclass
@@ -93,6 +97,7 @@ class Server(Requests, Administers):
         self.scope: str | None = None
         self._progress = _Progress()
         self._watches: set[int] = set()
+        self._current_reads = itertools.count(1)
         #: Completes if the core stops without being asked to.
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
 
@@ -173,7 +178,9 @@ class Server(Requests, Administers):
     ) -> object:
         """Send a document and return the response, retrying while the feature level rises."""
         payload = json.dumps(document).encode()
-        return await once_settled(lambda: self._call(lambda ticket: send(ticket, payload)))
+        return await once_settled(
+            lambda: self._call(lambda ticket: send(ticket, payload)), self._sleep
+        )
 
     async def read_barrier(self) -> None:
         """Wait until reads on this server see every write that was acknowledged before the call.
@@ -186,6 +193,10 @@ class Server(Requests, Administers):
 
     async def _catch_up(self, *, stale: bool) -> None:
         if stale:
+            self.check_open()
+        elif self._node.is_always_current():
+            if not next(self._current_reads) % _READS_PER_YIELD:
+                await self._sleep(0)
             self.check_open()
         else:
             await self.read_barrier()
@@ -241,7 +252,7 @@ class Server(Requests, Administers):
 
     async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
         """Delete all keys of a prefix; see `Coordination.delete_prefix`."""
-        return await once_settled(lambda: self._writes.write((prefix, if_held)))
+        return await once_settled(lambda: self._writes.write((prefix, if_held)), self._sleep)
 
     async def transact(
         self,
@@ -254,7 +265,9 @@ class Server(Requests, Administers):
         if size > TRANSACTION_BYTES_MAX:
             reason = f"writes: {size} bytes of values are too many for one transaction: split it"
             raise InvalidRequest(reason, code="invalid")
-        return await once_settled(lambda: self._writes.write(((writes, conditions), if_held)))
+        return await once_settled(
+            lambda: self._writes.write(((writes, conditions), if_held)), self._sleep
+        )
 
     async def await_lock(self, name: str, fence: int, timeout: float) -> Claim:
         """Wait at most `timeout` seconds for a waiter to get the lock; return its state."""
@@ -536,7 +549,7 @@ class Server(Requests, Administers):
             return
         self._wakeup.check()
         self._progress.is_stopped = True
-        self._writes.flush()
+        self._queue.flush()
         self._completions.close()
         self._progress.changed.set()
         try:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from time import monotonic
 from typing import TypeVar
 
 from zlayer_native.errors import FeatureLevelTooLow
@@ -21,18 +22,19 @@ _SETTLING_SECS = 3.0
 _RETRY_SECS = 0.1
 
 
-async def once_settled(send: Callable[[], Awaitable[_T]]) -> _T:
+async def once_settled(
+    send: Callable[[], Awaitable[_T]], sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+) -> _T:
     """Return what `send` returns; call it again while the feature level may still be raised.
 
     Raises:
         FeatureLevelTooLow: the level stays too low: a server is older, or an operator holds it.
     """
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + _SETTLING_SECS
+    deadline = monotonic() + _SETTLING_SECS
     while True:
         try:
             return await send()
         except FeatureLevelTooLow:
-            if loop.time() >= deadline:
+            if monotonic() >= deadline:
                 raise
-        await asyncio.sleep(_RETRY_SECS)
+        await sleep(_RETRY_SECS)

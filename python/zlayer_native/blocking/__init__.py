@@ -1,7 +1,8 @@
 """The same cluster for code without asyncio: `with blocking.Cluster.open(config) as cluster: …`.
 
 A `zlayer_native.Cluster` runs on an event loop in a background thread, and calls block until it
-responds. A `with` block can't be cancelled from another thread, so check the lock's `lost` event;
+responds; reads and writes of values wait directly in the core.
+A `with` block can't be cancelled from another thread, so check the lock's `lost` event;
 leaving the block raises `LockLost` if the lock was lost.
 """
 

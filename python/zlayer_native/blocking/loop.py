@@ -104,6 +104,8 @@ class EventLoopThread:
         self._is_started = threading.Event()
         self._refusal: ZLayerError | None = None
         self._is_over = False
+        #: Whether threads are green threads, as under gevent; known once `start` has returned.
+        self.is_green = False
 
     def start(self) -> None:
         """Start the thread. Call `end` even if this is interrupted.
@@ -126,7 +128,7 @@ class EventLoopThread:
             atexit.register(self.end, _EXIT_SECS)
         finally:
             _set_signal_mask(signals)
-        self.run(asyncio.sleep(0))
+        self.is_green = self.run(_native_thread_id()) == threading.get_native_id()
 
     @property
     def is_inherited(self) -> bool:
@@ -182,6 +184,20 @@ class EventLoopThread:
             raise
         finally:
             self._waiting.discard(call)
+
+    def run_in_caller(self, work: Coroutine[Any, Any, _T]) -> _T:
+        """Run a coroutine that never suspends in the calling thread; raises as `run`."""
+        try:
+            self.check_process()
+            if self._is_over:
+                raise Closed
+            work.send(None)
+        except StopIteration as end:
+            result: _T = end.value
+            return result
+        finally:
+            work.close()
+        raise RuntimeError(f"{work!r} has suspended, and needs an event loop")
 
     def _begin(self, call: _Call[Any]) -> None:
         if self._ending.is_set():  # The shutdown would no longer cancel it.
@@ -251,6 +267,10 @@ def _block_signals(numbers: Iterable[int]) -> set[int]:
 def _set_signal_mask(numbers: Iterable[int]) -> None:
     if sys.platform != "win32":
         signal.pthread_sigmask(signal.SIG_SETMASK, numbers)
+
+
+async def _native_thread_id() -> int:
+    return threading.get_native_id()
 
 
 def _has_running_loop() -> bool:

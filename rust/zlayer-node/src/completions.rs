@@ -1,12 +1,14 @@
 //! The queue of answers to commands and requests, for another event loop to drain.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
+use std::iter::once;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zlayer_core::command::Outcome;
 use zlayer_raft::ProposeError;
 
 use crate::requests::{AdminError, AdminResponse, ValueAnswer};
+use crate::response_slot::ResponseSlot;
 use crate::wake_fd::WakeFd;
 
 /// The answer to one [`crate::ServerNode::submit`] or [`crate::ServerNode::admin_request`].
@@ -31,6 +33,8 @@ pub(crate) struct Completions {
 struct Queue {
     in_progress: usize,
     done: VecDeque<Completion>,
+    /// The tickets whose answers go to a waiting thread instead of into `done`.
+    expected: HashMap<u64, Arc<ResponseSlot>>,
 }
 
 /// A request in progress. Dropping it without a result answers it with "stopped".
@@ -56,6 +60,10 @@ fn stopped() -> Result<AdminResponse, AdminError> {
     Err(ProposeError::stopped(&"the server was stopped").into())
 }
 
+fn overloaded(ticket: u64) -> Completion {
+    Completion { ticket, result: Err(ProposeError::Overloaded.into()) }
+}
+
 impl Completions {
     pub(crate) fn new(commands_max: usize, wake: Arc<WakeFd>) -> Arc<Self> {
         Arc::new(Self { commands_max, wake, queue: Mutex::default() })
@@ -65,15 +73,45 @@ impl Completions {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Deliver the answer of `ticket` to the returned slot instead of the queue. Call this before
+    /// the request begins.
+    pub(crate) fn expect(&self, ticket: u64) -> Arc<ResponseSlot> {
+        Arc::clone(self.queue().expected.entry(ticket).or_default())
+    }
+
+    /// Undo [`Completions::expect`], for a caller that has stopped waiting.
+    pub(crate) fn forget(&self, ticket: u64) {
+        self.queue().expected.remove(&ticket);
+    }
+
+    /// Pass each answer to the thread that expects it, or else to the event loop.
+    fn deliver(&self, mut queue: MutexGuard<'_, Queue>, answers: impl Iterator<Item = Completion>) {
+        let mut is_queued = false;
+        let mut expected = Vec::new();
+        for answer in answers {
+            if let Some(slot) = queue.expected.remove(&answer.ticket) {
+                expected.push((slot, answer));
+            } else {
+                queue.done.push_back(answer);
+                is_queued = true;
+            }
+        }
+        // A woken thread may begin its next request at once, which needs the queue.
+        drop(queue);
+        for (slot, answer) in expected {
+            slot.fill(answer);
+        }
+        if is_queued {
+            self.wake.wake();
+        }
+    }
+
     /// Begin a request. `None` if too many are in progress; the request is then answered with
     /// "overloaded".
     pub(crate) fn begin(self: &Arc<Self>, ticket: u64) -> Option<PendingCompletion> {
         let mut queue = self.queue();
         if queue.in_progress >= self.commands_max {
-            let result = Err(ProposeError::Overloaded.into());
-            queue.done.push_back(Completion { ticket, result });
-            drop(queue);
-            self.wake.wake();
+            self.deliver(queue, once(overloaded(ticket)));
             return None;
         }
         queue.in_progress += 1;
@@ -90,14 +128,7 @@ impl Completions {
         let capacity = self.commands_max.saturating_sub(queue.in_progress);
         let refused = requests.split_off(capacity.min(requests.len()));
         queue.in_progress += requests.len();
-        for (ticket, _) in &refused {
-            let result = Err(ProposeError::Overloaded.into());
-            queue.done.push_back(Completion { ticket: *ticket, result });
-        }
-        drop(queue);
-        if !refused.is_empty() {
-            self.wake.wake();
-        }
+        self.deliver(queue, refused.into_iter().map(|(ticket, _)| overloaded(ticket)));
         let (tickets, requests) = requests.into_iter().unzip();
         let completions = Arc::clone(self);
         (PendingWrites { completions, tickets, results: Vec::new() }, requests)
@@ -133,10 +164,8 @@ impl Drop for PendingCompletion {
         let result = self.result.take().unwrap_or_else(stopped);
         let mut queue = self.completions.queue();
         queue.in_progress -= usize::from(self.is_counted);
-        queue.done.push_back(Completion { ticket: self.ticket, result });
-        drop(queue);
         // This happens in `drop`, so that a request is answered even if its thread ends.
-        self.completions.wake.wake();
+        self.completions.deliver(queue, once(Completion { ticket: self.ticket, result }));
     }
 }
 
@@ -173,15 +202,16 @@ impl Drop for PendingWrites {
         let mut queue = self.completions.queue();
         queue.in_progress -= self.tickets.len();
         let answers = self.tickets.drain(..).zip(results);
-        queue.done.extend(answers.map(|(ticket, result)| Completion { ticket, result }));
-        drop(queue);
-        self.completions.wake.wake();
+        self.completions
+            .deliver(queue, answers.map(|(ticket, result)| Completion { ticket, result }));
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
+
+    use std::time::Duration;
 
     use super::*;
 
@@ -218,6 +248,21 @@ mod tests {
         assert!(!more);
         assert!(matches!(taken[0].result, Err(AdminError::Log(ProposeError::Stopped { .. }))));
         assert!(completions.begin(4).is_some(), "two may be in progress again");
+    }
+
+    #[test]
+    fn an_expected_answer_goes_to_its_slot_unless_the_caller_has_stopped_waiting() {
+        let completions = Completions::new(1, Arc::new(WakeFd::new().unwrap()));
+        let slots = [1, 2, 3].map(|ticket| completions.expect(ticket));
+        let first = completions.begin(1).unwrap();
+        assert!(completions.begin(2).is_none());
+        assert!(slots[0].wait(Duration::ZERO).is_none());
+        drop(first);
+        completions.forget(3);
+        drop(completions.begin(3));
+        let results = slots.map(|slot| slot.wait(Duration::ZERO).map(|answer| answer.result));
+        assert_eq!(results, [Some(stopped()), Some(overloaded(2).result), None]);
+        assert_eq!(completions.take(9).0.iter().map(|c| c.ticket).collect::<Vec<_>>(), [3]);
     }
 
     #[test]

@@ -46,6 +46,7 @@ mod peer_identity;
 mod peers;
 mod port_metrics;
 mod requests;
+mod response_slot;
 mod server_verifier;
 mod streams;
 mod task;
@@ -75,6 +76,7 @@ pub use requests::{
 pub use requests::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 pub use requests::{ChangedValue, SignInCode, StoredValue, ValueAnswer, ValueWrite};
 pub use requests::{admin_request_from_json, command_from_json};
+pub use response_slot::ResponseSlot;
 pub use server::{ServerNode, Within};
 pub use zlayer_raft::{ControlLog, MembershipError, ProposeError, backup, recover};
 pub use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};

@@ -8,6 +8,7 @@ use zlayer_node::{ClientRequest, ClusterClient as Client, LockRequest, Watched};
 use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::CoreError;
 use crate::owner_process::OwnerProcess;
+use crate::response::ExpectedResponse;
 use crate::values::send_writes;
 
 /// A connection to the cluster for locks, values and nodes, in a process that is not a server.
@@ -100,6 +101,17 @@ impl ClusterClient {
     fn release(&self, ticket: u64, name: String, fence: u64) -> PyResult<()> {
         self.owner.check()?;
         self.client.release_lock(ticket, HeldLock { name, fence });
+        Ok(())
+    }
+
+    fn expect_response(&self, ticket: u64) -> PyResult<ExpectedResponse> {
+        self.owner.check()?;
+        Ok(ExpectedResponse(self.client.expect_response(ticket)))
+    }
+
+    fn forget_response(&self, ticket: u64) -> PyResult<()> {
+        self.owner.check()?;
+        self.client.forget_response(ticket);
         Ok(())
     }
 

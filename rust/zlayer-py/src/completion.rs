@@ -23,7 +23,8 @@ pub(crate) fn completion_tuples(
     converted.collect()
 }
 
-fn completion_tuple(
+/// Converts one completed request.
+pub(crate) fn completion_tuple(
     py: Python<'_>,
     ticket: u64,
     result: Result<AdminResponse, AdminError>,

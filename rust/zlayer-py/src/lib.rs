@@ -28,6 +28,7 @@ mod logs;
 mod owner_process;
 mod raft_log;
 mod raft_log_repair;
+mod response;
 mod schedule;
 mod selector;
 mod server;
@@ -61,6 +62,8 @@ mod _native {
     use crate::raft_log::RaftLog;
     #[pymodule_export]
     use crate::raft_log_repair::RaftLogRepair;
+    #[pymodule_export]
+    use crate::response::ExpectedResponse;
     #[pymodule_export]
     use crate::schedule::schedule_instants;
     #[pymodule_export]

@@ -4,7 +4,7 @@
 use std::os::fd::IntoRawFd;
 
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
+use pyo3::types::{PyList, PyTuple};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::HeldLock;
 use zlayer_core::state::EventsQuery;
@@ -16,8 +16,9 @@ use zlayer_node::{
 use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::{CoreError, LoadError};
 use crate::owner_process::OwnerProcess;
+use crate::response::ExpectedResponse;
 use crate::session::duration;
-use crate::values::{ValueTuple, send_writes, value_tuple, value_tuples};
+use crate::values::{ValueTuple, listed_tuples, send_writes, value_tuple};
 
 /// Core of a server: worker port, sessions, leases and control log, all on Rust threads.
 #[pyclass(frozen, module = "zlayer_native._native")]
@@ -150,10 +151,15 @@ impl ServerNode {
         &self,
         py: Python<'py>,
         prefix: &str,
-    ) -> PyResult<(Vec<ValueTuple<'py>>, u64)> {
-        let read = || Ok::<_, PyErr>(self.node.stored_values(prefix));
-        let (values, revision) = self.owner.run_detached(py, read)?;
-        Ok((value_tuples(py, values), revision))
+    ) -> PyResult<(Bound<'py, PyList>, u64)> {
+        self.owner.check()?;
+        let listing = self.node.value_listing(prefix);
+        Ok((listed_tuples(py, &listing)?, listing.revision()))
+    }
+
+    fn is_always_current(&self) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.node.is_always_current())
     }
 
     fn close_watch(&self, watch: u64) {
@@ -166,6 +172,17 @@ impl ServerNode {
     fn members(&self) -> PyResult<Vec<u8>> {
         self.owner.check()?;
         Ok(self.node.members_json())
+    }
+
+    fn expect_response(&self, ticket: u64) -> PyResult<ExpectedResponse> {
+        self.owner.check()?;
+        Ok(ExpectedResponse(self.node.expect_response(ticket)))
+    }
+
+    fn forget_response(&self, ticket: u64) -> PyResult<()> {
+        self.owner.check()?;
+        self.node.forget_response(ticket);
+        Ok(())
     }
 
     fn wake_fd(&self) -> i32 {

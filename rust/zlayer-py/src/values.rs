@@ -4,9 +4,10 @@ use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::{PyBool, PyBytes, PyTuple};
+use pyo3::types::{PyBool, PyBytes, PyList, PyTuple};
 use zlayer_core::command::{Condition, HeldLock, Write};
 use zlayer_core::record::Value;
+use zlayer_core::state::ValueListing;
 use zlayer_node::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
 
 /// Key, value, revision, and the revision that created the key.
@@ -87,8 +88,21 @@ pub(crate) fn value_tuple(py: Python<'_>, stored: StoredValue) -> ValueTuple<'_>
 }
 
 /// Converts stored values.
-pub(crate) fn value_tuples(py: Python<'_>, values: Vec<StoredValue>) -> Vec<ValueTuple<'_>> {
+fn value_tuples(py: Python<'_>, values: Vec<StoredValue>) -> Vec<ValueTuple<'_>> {
     values.into_iter().map(|stored| value_tuple(py, stored)).collect()
+}
+
+/// Converts a listing of this process's own state, without copying its records first.
+pub(crate) fn listed_tuples<'py>(
+    py: Python<'py>,
+    listing: &ValueListing,
+) -> PyResult<Bound<'py, PyList>> {
+    let tuples = PyList::empty(py);
+    for record in listing.remaining() {
+        let value = PyBytes::new(py, &record.value.0);
+        tuples.append((&record.key, value, record.revision, record.created_revision))?;
+    }
+    Ok(tuples)
 }
 
 /// Converts a response. The result is never `bytes`, because `bytes` in a completion mean JSON.

@@ -52,6 +52,12 @@ pub trait ControlLog: Send + Sync + 'static {
     /// that a read is linearizable. A follower asks the leader.
     fn read_barrier(&self) -> ProposeFuture<()>;
 
+    /// Whether the state includes every acknowledged write at all times, so that a read needs no
+    /// [`ControlLog::read_barrier`].
+    fn is_always_current(&self) -> bool {
+        false
+    }
+
     /// Returns the health of the engine.
     fn health(&self) -> LogHealth;
 

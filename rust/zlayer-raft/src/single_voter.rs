@@ -243,6 +243,10 @@ impl ControlLog for SingleVoter {
         self.confirm_leader()
     }
 
+    fn is_always_current(&self) -> bool {
+        self.failure().is_none()
+    }
+
     fn confirm_leader(&self) -> ProposeFuture<()> {
         // No other server can lead, and every acknowledged write has already been applied.
         answered(match self.failure() {

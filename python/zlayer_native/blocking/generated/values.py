@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import zlayer_native.client.coordination.kv as original
@@ -10,6 +10,7 @@ from zlayer_native._public import public_blocking
 from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.blocking.mirror import Mirror
+from zlayer_native.blocking.value_calls import value_calls
 from zlayer_native.client.coordination.kv import Bound
 from zlayer_native.client.coordination.value_types import (
     ChangeBatch,
@@ -27,13 +28,14 @@ class KV(ProcessBound):
     def __init__(self, cluster: Any, loop: EventLoopThread) -> None:
         self._inner: original.KV = cluster.values
         self._loop = loop
+        self._calls, self._run = value_calls(self._inner, loop)
 
     def _describe(self) -> str:
         return self._inner._describe()
 
     def get(self, key: str, *, stale: bool = False) -> KeyValue | None:
         """Return a key with its value, or None if the key does not exist."""
-        return self._loop.run(self._inner.get(key, stale=stale))
+        return self._run(self._calls.get(key, stale=stale))
 
     def put(
         self,
@@ -45,23 +47,23 @@ class KV(ProcessBound):
         if_held: Bound | None = None,
     ) -> int:
         """Write a value; it is durable on a majority when this returns."""
-        return self._loop.run(
-            self._inner.put(key, value, if_revision=if_revision, bound=bound, if_held=if_held)
+        return self._run(
+            self._calls.put(key, value, if_revision=if_revision, bound=bound, if_held=if_held)
         )
 
     def put_many(self, values: Mapping[str, bytes | str]) -> dict[str, int]:
         """Write any number of values, and return the new revision of each key; raises as `put`."""
-        return self._loop.run(self._inner.put_many(values))
+        return self._run(self._calls.put_many(values))
 
     def delete(
         self, key: str, *, if_revision: int | None = None, if_held: Bound | None = None
     ) -> int:
         """Delete a key; the arguments and errors are those of `put`."""
-        return self._loop.run(self._inner.delete(key, if_revision=if_revision, if_held=if_held))
+        return self._run(self._calls.delete(key, if_revision=if_revision, if_held=if_held))
 
     def delete_prefix(self, prefix: str, *, if_held: Bound | None = None) -> int:
         """Delete all keys that start with `prefix` atomically; raises as `put` with `if_held`."""
-        return self._loop.run(self._inner.delete_prefix(prefix, if_held=if_held))
+        return self._run(self._calls.delete_prefix(prefix, if_held=if_held))
 
     def transact(
         self,
@@ -71,17 +73,15 @@ class KV(ProcessBound):
         if_held: Bound | None = None,
     ) -> int:
         """Write several keys atomically if all conditions hold; raises as `put`."""
-        return self._loop.run(
-            self._inner.transact(writes, if_revisions=if_revisions, if_held=if_held)
-        )
+        return self._run(self._calls.transact(writes, if_revisions=if_revisions, if_held=if_held))
 
     def snapshot(self, prefix: str = "", *, stale: bool = False) -> ValueSnapshot:
         """Return the keys that start with `prefix`, all read at one revision."""
-        return self._loop.run(self._inner.snapshot(prefix, stale=stale))
+        return self._run(self._calls.snapshot(prefix, stale=stale))
 
-    def items(self, prefix: str = "", *, stale: bool = False) -> ClosableIterator[KeyValue]:
+    def items(self, prefix: str = "", *, stale: bool = False) -> Iterator[KeyValue]:
         """Yield the keys that start with `prefix`, sorted and at one revision. Raises as `get`."""
-        return self._loop.each(self._inner.items(prefix, stale=stale))
+        yield from self._run(self._calls._listing(prefix, stale=stale))
 
     def watch(self, prefix: str = "", *, after: int = 0) -> ClosableIterator[ValueChange]:
         """Yield the current values, then every change."""

@@ -208,12 +208,15 @@ class KV(ProcessBound):
 
     async def items(self, prefix: str = "", *, stale: bool = False) -> AsyncIterator[KeyValue]:
         """Yield the keys that start with `prefix`, sorted and at one revision. Raises as `get`."""
+        for item in await self._listing(prefix, stale=stale):
+            yield item
+
+    async def _listing(self, prefix: str, *, stale: bool) -> list[KeyValue]:
         try:
             values, _ = await self._core.snapshot_values(prefix, stale=stale)
         except NotSupported:
             values = await _read_pages(cast("PagedValues", self._core), prefix, stale=stale)
-        for record in values:
-            yield KeyValue(*record)
+        return [*starmap(KeyValue, values)]
 
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncIterator[ValueChange]:
         """Yield the current values, then every change.

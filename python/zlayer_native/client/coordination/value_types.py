@@ -10,7 +10,7 @@ from zlayer_native.model.generated.coordination import ValueDocument
 
 
 @public
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class KeyValue:
     """A key with its value.
 
@@ -25,6 +25,14 @@ class KeyValue:
     value: bytes
     revision: int
     created_revision: int
+
+    def __init__(self, key: str, value: bytes, revision: int, created_revision: int) -> None:
+        # The generated `__init__` of a frozen class is slower, and a listing creates thousands.
+        fields = self.__dict__
+        fields["key"] = key
+        fields["value"] = value
+        fields["revision"] = revision
+        fields["created_revision"] = created_revision
 
     @classmethod
     def of(cls, record: ValueDocument) -> KeyValue:

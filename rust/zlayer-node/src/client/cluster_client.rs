@@ -24,6 +24,7 @@ use crate::completions::{Completion, Completions};
 use crate::error::NodeError;
 use crate::locks::{CLOSE_PATIENCE, HoldClock, LockClient, LockRequest};
 use crate::requests::{AdminResponse, ValueWrite};
+use crate::response_slot::ResponseSlot;
 use crate::session::channel::{Channel, channel_slot};
 use crate::session::{Identity, Jitter, Servers, Trust, WorkerSession, check_caller, parse_server};
 use crate::task::boxed;
@@ -326,6 +327,17 @@ impl ClusterClient {
             self.wake.wake();
         }
         taken
+    }
+
+    /// Deliver the response to `ticket` to the returned slot instead of [`Self::drain`]. Call this
+    /// before the request.
+    pub fn expect_response(&self, ticket: u64) -> Arc<ResponseSlot> {
+        self.completions.expect(ticket)
+    }
+
+    /// Undo [`Self::expect_response`], for a caller that has stopped waiting.
+    pub fn forget_response(&self, ticket: u64) {
+        self.completions.forget(ticket);
     }
 
     /// Why the last server could not be reached; empty if all could. Only for a client with its own

@@ -73,6 +73,7 @@ use crate::locks::{CLOSE_PATIENCE, HoldClock, LockRequest};
 use crate::options::ServerOptions;
 use crate::requests::{AdminRequest, AdminResponse, NodesQuery, TokensQuery};
 use crate::requests::{StoredValue, ValueWrite};
+use crate::response_slot::ResponseSlot;
 use crate::task::boxed;
 use crate::tls;
 use admin::state::Admin;
@@ -251,12 +252,14 @@ impl ServerNode {
         self.shared().common.state.with_state(|state| state.value(key).map(StoredValue::from))
     }
 
-    /// Read all values whose keys begin with `prefix` from this server's state, and the revision
-    /// of that state.
-    pub fn stored_values(&self, prefix: &str) -> (Vec<StoredValue>, u64) {
-        let listing =
-            self.shared().common.state.with_state(|state| ValueListing::new(state, prefix));
-        (listing.remaining().map(|record| record.as_ref().into()).collect(), listing.revision())
+    /// List the values whose keys begin with `prefix`, from this server's state.
+    pub fn value_listing(&self, prefix: &str) -> ValueListing {
+        self.shared().common.state.with_state(|state| ValueListing::new(state, prefix))
+    }
+
+    /// Whether a read of this server's state is linearizable without a barrier.
+    pub fn is_always_current(&self) -> bool {
+        self.shared().common.log.is_always_current()
     }
 
     /// Wait for the next changes of a watch on the keys that begin with `prefix`. A new watch
@@ -301,6 +304,17 @@ impl ServerNode {
             self.shared().common.wake.wake();
         }
         completions
+    }
+
+    /// Deliver the response to `ticket` to the returned slot instead of [`Self::drain`]. Call this
+    /// before the request.
+    pub fn expect_response(&self, ticket: u64) -> Arc<ResponseSlot> {
+        self.parts.completions.expect(ticket)
+    }
+
+    /// Undo [`Self::expect_response`], for a caller that has stopped waiting.
+    pub fn forget_response(&self, ticket: u64) {
+        self.parts.completions.forget(ticket);
     }
 
     /// [`Within::nodes_json`] for the whole cluster.

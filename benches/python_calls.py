@@ -1,0 +1,210 @@
+"""One call at a time from Python: the blocking client and an embedded node, beside their baselines.
+
+The blocking client's baseline is the asyncio client, on three servers. The embedded single node's
+is SQLite with a sync for each write. The floors are a bare round trip to another process, and one
+sync. All callers take turns in each round; the result has medians and ranges, in microseconds.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import itertools
+import json
+import socket
+import sqlite3
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+import zlayer_native as zl
+from benches.peers.provenance import commit, machine, require_optimised_core
+from tests.cluster.support.servers import servers
+from zlayer_native import blocking
+from zlayer_native.bench.stats import fdatasync_us
+
+#: Seconds for each figure of a round.
+SECONDS = 0.4
+#: Number of threads, and of asyncio tasks, that share one client.
+CALLERS = 16
+VALUE = bytes(100)
+KEY = "bench/key"
+#: Number of keys below each prefix.
+LISTED = {"bench/list/": 5_000, "bench/long/": 50_000}
+STORED = {f"{prefix}{n:05}": VALUE for prefix, count in LISTED.items() for n in range(count)}
+
+_ECHO = """
+import socket, sys
+with socket.create_connection(("127.0.0.1", int(sys.argv[1]))) as peer:
+    while request := peer.recv(4096):
+        peer.send(request)
+"""
+
+#: Microseconds by operation.
+Times = dict[str, float]
+
+
+def microseconds(call: Callable[[], object]) -> float:
+    """Return the mean time of a call."""
+    began, count = time.perf_counter(), 0
+    while (elapsed := time.perf_counter() - began) < SECONDS:
+        call()
+        count += 1
+    return elapsed / count * 1e6
+
+
+async def async_microseconds(call: Callable[[], Awaitable[object]]) -> float:
+    """Return the mean time of an awaited call."""
+    began, count = time.perf_counter(), 0
+    while (elapsed := time.perf_counter() - began) < SECONDS:
+        await call()
+        count += 1
+    return elapsed / count * 1e6
+
+
+def _shared(times: list[float]) -> float:
+    """Return the time per call of all callers together, from each caller's own."""
+    return 1 / sum(1 / each for each in times)
+
+
+async def time_asyncio(opening: contextlib.AbstractAsyncContextManager[Any]) -> Times:
+    """Time a `Client` or a `Cluster`."""
+    async with opening as store:
+        values: zl.KV = store.values
+        if await values.get(KEY) is None:
+            await values.put_many({**STORED, KEY: VALUE})
+
+        async def listing(prefix: str) -> None:
+            assert len([item async for item in values.items(prefix)]) == LISTED[prefix]
+
+        calls: dict[str, Callable[[], Awaitable[object]]] = {
+            "get": lambda: values.get(KEY),
+            "put": lambda: values.put(KEY, VALUE),
+            "list 5,000": lambda: listing("bench/list/"),
+            "list 50,000": lambda: listing("bench/long/"),
+        }
+        times = {name: await async_microseconds(call) for name, call in calls.items()}
+        for name in ("get", "put"):
+            each = await asyncio.gather(*(async_microseconds(calls[name]) for _ in range(CALLERS)))
+            times[f"{name}, {CALLERS} callers"] = _shared(each)
+        return times
+
+
+def time_blocking(opening: contextlib.AbstractContextManager[Any]) -> Times:
+    """Time a `blocking.Client` or a `blocking.Cluster`."""
+    with opening as store, ThreadPoolExecutor(CALLERS) as threads:
+        values: blocking.KV = store.values
+        assert values.get(KEY) is not None
+        calls: dict[str, Callable[[], object]] = {
+            "get": lambda: values.get(KEY),
+            "put": lambda: values.put(KEY, VALUE),
+            "list 5,000": lambda: list(values.items("bench/list/")),
+            "list 50,000": lambda: list(values.items("bench/long/")),
+        }
+        times = {name: microseconds(call) for name, call in calls.items()}
+        for name in ("get", "put"):
+            each = [*threads.map(microseconds, [calls[name]] * CALLERS)]
+            times[f"{name}, {CALLERS} callers"] = _shared(each)
+        return times
+
+
+def time_sqlite(path: Path) -> Times:
+    """Time SQLite in WAL mode, with a sync for each write."""
+    with contextlib.closing(sqlite3.connect(path)) as database:
+        database.executescript(
+            "pragma journal_mode=wal; pragma synchronous=full;"
+            "create table if not exists kv (key text primary key, value blob)"
+        )
+        with database:
+            rows = [*STORED.items(), (KEY, VALUE)]
+            database.executemany("insert or ignore into kv values (?, ?)", rows)
+        database.isolation_level = None
+        # SQLite skips the sync if a write changes nothing.
+        changes = ((b"%0100d" % number, KEY) for number in itertools.count())
+        run = database.execute
+        between = "select * from kv where key > ?1 and key < ?1 || '~'"
+        calls: dict[str, Callable[[], object]] = {
+            "get": lambda: run("select value from kv where key = ?", (KEY,)).fetchone(),
+            "put": lambda: run("update kv set value = ? where key = ?", next(changes)),
+            "list 5,000": lambda: run(between, ("bench/list/",)).fetchall(),
+            "list 50,000": lambda: run(between, ("bench/long/",)).fetchall(),
+        }
+        return {name: microseconds(call) for name, call in calls.items()}
+
+
+def time_floors(folder: Path) -> Times:
+    """Time a TCP round trip between two Python processes on loopback, and a sync."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        subprocess.Popen([sys.executable, "-c", _ECHO, str(listener.getsockname()[1])]),
+        listener.accept()[0] as peer,
+    ):
+        round_trip = microseconds(lambda: peer.send(VALUE) and peer.recv(4096))
+    return {"round trip": round_trip, "sync": fdatasync_us(folder, 200)["p50"]}
+
+
+def measure(folder: Path, rounds: int) -> list[dict[str, Times]]:
+    """Return each round's times by caller."""
+    (folder / "servers").mkdir()
+    config = zl.Config(data_dir=folder / "embedded")
+    with servers(folder / "servers", real_times=True) as running:
+        options = {
+            "servers": [running.leader().workers],
+            "token_file": running.token("--role", "client", "--allow", "kv:rw:bench/"),
+            "data_dir": folder / "client",
+        }
+        return [
+            {
+                "Client": asyncio.run(time_asyncio(zl.Client(**options))),
+                "blocking.Client": time_blocking(blocking.Client(**options)),
+                "Cluster": asyncio.run(time_asyncio(zl.Cluster.open(config))),
+                "blocking.Cluster": time_blocking(blocking.Cluster.open(config)),
+                "SQLite": time_sqlite(folder / "values.db"),
+                "floors": time_floors(folder),
+            }
+            for _ in range(rounds)
+        ]
+
+
+def _summary(figures: list[float]) -> str:
+    return f"{statistics.median(figures):.4g} ({min(figures):.4g} to {max(figures):.4g})"
+
+
+def main() -> None:
+    """Print the times, and the ratios to the baselines, as JSON."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=5)
+    rounds_wanted = parser.parse_args().rounds
+    require_optimised_core()
+    with tempfile.TemporaryDirectory() as folder:
+        rounds = measure(Path(folder), rounds_wanted)
+    baselines = {"blocking.Client": "Client", "Cluster": "SQLite", "blocking.Cluster": "SQLite"}
+    report = {
+        "commit": commit(),
+        "machine": machine(),
+        "microseconds": {
+            caller: {name: _summary([each[caller][name] for each in rounds]) for name in times}
+            for caller, times in rounds[0].items()
+        },
+        "ratios": {
+            f"{caller} over {baseline}": {
+                name: _summary([each[caller][name] / each[baseline][name] for each in rounds])
+                for name in rounds[0][baseline]
+            }
+            for caller, baseline in baselines.items()
+        },
+    }
+    print(json.dumps(report, indent=2))
+
+
+if __name__ == "__main__":
+    main()
