@@ -1,4 +1,4 @@
-"""Long calls and closing, between release 0.5.0 and today's build."""
+"""Values, long calls and closing, between release 0.5.0 and today's build."""
 
 from __future__ import annotations
 
@@ -46,6 +46,28 @@ async def test_a_released_server_refuses_watches_before_they_starve_writes(tmp_p
             assert (await other.lock_holder("busy")).waiters == 0
 
 
+async def test_a_released_server_lists_values_and_refuses_the_new_calls(tmp_path: Path):
+    keys = [f"a/{number:03}" for number in range(600)]
+    with contextlib.closing(Servers(tmp_path, 1)) as running:
+        running.form(release(RELEASE).zlayerd, level=8)
+        server = running.leader()
+        async with (
+            caller(running, "client") as client,
+            zl.connect(server.url, token_file=server.admin_token) as connection,
+            client.lock("a") as lock,
+        ):
+            await client.values.put_many(dict.fromkeys(keys, "old"))
+            with pytest.raises(zl.NotSupported, match=r"upgrade the servers to 0\.6\.0"):
+                await client.values.put(keys[0], "new", if_held=lock)
+            for values in (client.values, connection.values):
+                for call in (values.snapshot, values.delete_prefix):
+                    with pytest.raises(zl.NotSupported, match=r"upgrade the servers to 0\.6\.0"):
+                        await call("a/")
+                listed = {item.key: item.value async for item in values.items("a/")}
+                async with values.mirror("a/") as mirror:
+                    assert listed == mirror == dict.fromkeys(keys, b"old")
+
+
 def test_a_released_client_locks_writes_and_watches(tmp_path: Path):
     with servers(tmp_path, 1) as running:
         arguments = options(running, "client")
@@ -57,5 +79,8 @@ with blocking.Client(**{arguments!r}) as client, client.lock("a"):
     for value in (b"1", b"2"):
         client.values.put("a", value)
         assert all(next(watch).value == value for watch in watches)
+    client.values.put_many({{f"b/{{number}}": "" for number in range(600)}})
+    client.values.transact({{"b/0": None}}, if_revisions={{"c": 0}})
+    assert len(list(client.values.items("b/"))) == 599
 """
         subprocess.run([*release(RELEASE).python, "-c", program], check=True, timeout=PATIENCE)

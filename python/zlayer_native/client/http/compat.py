@@ -24,6 +24,8 @@ _NODES = re.compile(rf"{NODES}(/[0-9]+)?")
 _TOKENS = re.compile(rf"{TOKENS}(/[0-9a-f]+)?")
 #: How release 274068e refuses a path that it does not serve.
 _NO_PATH = "there is nothing at this path"
+#: How a server refuses a method that it does not serve at a known path.
+_NO_METHOD = "this method is not allowed at this path"
 #: How a server refuses a parameter or a field that it does not know.
 _UNKNOWN = re.compile(r"(?P<name>[^:]+): unknown (?P<kind>parameter|field);")
 
@@ -58,8 +60,8 @@ def as_problem(document: dict[str, Any]) -> Problem:
 
 def older_server(problem: Problem) -> OlderServer | None:
     """Return an `OlderServer` error if the server's version caused the problem; otherwise None."""
-    # A command requests only paths of its own release, so a server that lacks one is older.
-    if problem["detail"] == _NO_PATH:
+    # A command requests only routes of its own release, so a server that lacks one is older.
+    if problem["detail"] in (_NO_PATH, _NO_METHOD):
         return OlderServer("this command")
     if str(problem["detail"]).startswith("all_projects: unknown parameter"):
         return OlderServer("how to list all projects")
