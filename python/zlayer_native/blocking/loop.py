@@ -164,13 +164,7 @@ class EventLoopThread:
         """
         call = _Call(work)
         try:
-            self.check_process()
-            if self.is_current:
-                raise ZLayerError(
-                    "this blocking call would wait for itself: a command, a condition of `wait_for`"
-                    " and a function of `between_commands` run in the thread that serves the call."
-                    " Make the call before or after them"
-                )
+            self._check_caller()
             self._waiting.add(call)
             self._schedule(call, lambda: self._begin(call))
             return call.result()
@@ -188,7 +182,7 @@ class EventLoopThread:
     def run_in_caller(self, work: Coroutine[Any, Any, _T]) -> _T:
         """Run a coroutine that never suspends in the calling thread; raises as `run`."""
         try:
-            self.check_process()
+            self._check_caller()
             if self._is_over:
                 raise Closed
             work.send(None)
@@ -198,6 +192,15 @@ class EventLoopThread:
         finally:
             work.close()
         raise RuntimeError(f"{work!r} has suspended, and needs an event loop")
+
+    def _check_caller(self) -> None:
+        self.check_process()
+        if self.is_current:
+            raise ZLayerError(
+                "this blocking call would wait for itself: a command, a condition of `wait_for`"
+                " and a function of `between_commands` run in the thread that serves the call."
+                " Make the call before or after them"
+            )
 
     def _begin(self, call: _Call[Any]) -> None:
         if self._ending.is_set():  # The shutdown would no longer cancel it.
