@@ -43,6 +43,12 @@ class _Rule(NamedTuple):
     advice: str
     #: Applies only if the declaration has none of these keys.
     unless: tuple[str, ...] = ()
+    #: Applies only if the declaration has one of these keys, if any are given.
+    only_with: tuple[str, ...] = ()
+
+    def applies_to(self, declared: Mapping[str, Any]) -> bool:
+        has_key = not self.only_with or any(map(declared.get, self.only_with))
+        return has_key and not any(map(declared.get, self.unless))
 
 
 #: The keys that bring a program's own files to the node.
@@ -109,6 +115,7 @@ _OF_CAUSE = (
         "build",
         "if the build needs a variable or secret of `env` or `env_from_secret`, mention it as $NAME"
         " in {key}: a build gets no others",
+        only_with=("env", "env_from_secret"),
     ),
     _Rule(
         r"No solution found|No matching distribution",
@@ -225,7 +232,7 @@ def remedy_for(
     elif re.search(_SERVER_ERROR, cause):  # The output says more than the status.
         searches[:0] = [(rule, written) for rule in _OF_OUTPUT]
     for rule, text in searches:
-        if (match := re.search(rule.pattern, text)) and not any(map(declared.get, rule.unless)):
+        if (match := re.search(rule.pattern, text)) and rule.applies_to(declared):
             if as_options and rule.key in _WITHOUT_OPTION:
                 continue
             key = _OPTIONS.get(rule.key, f"--{rule.key}") if as_options else rule.key
