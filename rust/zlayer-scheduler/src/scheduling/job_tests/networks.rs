@@ -327,7 +327,7 @@ fn conflicting_ports_and_names_are_rejected_without_changes() {
     rig.apply("db", aliased("shop", "store"));
     rig.apply("plain", on_host(9000));
     let before = rig.state.hash();
-    for (name, replicas, spec, expected) in [
+    for (name, replicas, spec, expected) in vec![
         ("new", None, publishing(8080, None), "publish: port 8080 is taken by web"),
         ("red..new", None, publishing(8080, Some(A)), "taken by project default"),
         ("new", None, publishing(9000, None), "taken by plain"),
