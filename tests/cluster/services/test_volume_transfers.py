@@ -195,3 +195,19 @@ def test_a_project_reaches_only_its_own_volumes_and_a_drain_moves_all(
     assert Path(started(operator, "mine", 2, token)["path"], "seed").exists()
     assert not Path(started(operator, "mine", 2)["path"], "seed").exists()
     operator.zlayerd("node", "undrain", node)
+
+
+def test_a_move_reports_a_replica_that_fails_on_the_new_node(operator: Operator, api: Any) -> None:
+    # The program works only in the folder in which it first ran.
+    program = (
+        'cd $VOLUME_DATA; [ -e home ] || pwd >home; [ "$(cat home)" = $PWD ] && exec sleep 600'
+    )
+    operator.deploy("picky", exec=["sh", "-c", program], volumes={"data": {}})
+    home = operator.shown("volume", "inspect", "picky.0.data")
+    eventually(Path(home["path"], "home").exists, within=PATIENCE, what="the first start")
+
+    error = operator.refused("volume", "move", "picky.0.data", "--yes")
+    assert f"picky.0 fails on node {OTHER[home['node']]}" in error
+    operator.zlayerd(*error.split("`")[-2].split()[1:], "--yes")
+    assert operator.shown("volume", "inspect", "picky.0.data")["node"] == home["node"]
+    api.services.remove("picky")

@@ -18,6 +18,7 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import Refused, ZLayerError
 from zlayer_native.model.text import text
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
     from zlayer_native.client.following.volumes import Tell
@@ -191,18 +192,20 @@ def move(
 
     The replica is stopped during the copy, and starts on the new node once the copy is complete.
     The old copy is then deleted. If the move is interrupted, the replica restarts where it was.
+    Exit code 3 means that the volume has moved, but the replica fails on the new node.
 
     A shared volume stops all services and jobs that name it, and their other volumes move with it.
 
     Example:
         zlayerd volume move db.0.data --to worker-2
     """
-    from zlayer_native.cli.following import complete
+    from zlayer_native.cli.following import backend_of, complete
+    from zlayer_native.client.following.waits import failed_start
 
     check_can_ask(yes)
     with remote.connect() as api:
+        item = api.volumes_show(name)
         if not yes:
-            item = api.volumes_show(name)
             size = "size unknown" if item["size_bytes"] is None else text.size(item["size_bytes"])
             stop = f"{item['service']}.{item['slot']}"
             if item.get("shared"):
@@ -215,7 +218,17 @@ def move(
             )
         with _transfers(api) as (volumes, progress_callback):
             done = complete(volumes.move(name, progress_callback(name), to=to))
-    output.outcome(output_format, done, name, _move_message(done))
+        output.outcome(output_format, done, name, _move_message(done))
+        if item["state"] == "unused" or item.get("shared") or item["node_id"] == done["node_id"]:
+            return
+        service, slot = item["service"], item["slot"]
+        if failure := complete(failed_start(backend_of(api), service, slot, done["node_id"])):
+            back = f"zlayerd volume move {name} --to {item['node_id']} --project {done['project']}"
+            output.note(
+                f"warning: {service}.{slot} fails on node {done['node']}: {failure};"
+                f" `{back}` moves it back"
+            )
+            raise typer.Exit(exits.DEGRADED)
 
 
 def _move_message(done: VolumeCopied) -> str:

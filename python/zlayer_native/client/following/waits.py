@@ -24,6 +24,11 @@ if TYPE_CHECKING:
 _JOB_MS = 2000
 #: Seconds between two checks of a drain. A replica takes longer than that to move.
 DRAIN_SECS = 0.2
+#: Seconds for which the start of a moved replica is watched.
+_START_SECS = 60.0
+#: Milliseconds after which a healthy replica counts as started. Without a probe, a replica is
+#: healthy until it exits.
+_STARTED_MS = 2000
 
 _T = TypeVar("_T")
 
@@ -147,6 +152,27 @@ def busy_nodes(
         return [node for node in nodes if node["replicas"]]
 
     return polled(backend, timeout, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
+
+
+async def failed_start(backend: Backend, name: str, slot: int, node_id: int) -> str | None:
+    """Watch a slot start on a node; return why it fails, or None if no failure was seen."""
+
+    async def read_state(_: object) -> ServiceShown:
+        return await backend.show("services", name)
+
+    states = polled(backend, _START_SECS, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
+    with contextlib.suppress(Late):
+        async with contextlib.aclosing(states):
+            async for service in states:
+                for replica in service["replicas"]:
+                    if (replica["slot"], replica["node_id"]) != (slot, node_id):
+                        continue
+                    if replica["restarts"] or replica["state"] in ("unhealthy", "failed"):
+                        return replica["detail"] or "it has exited"
+                    age_ms = replica["since_ms_ago"] or 0
+                    if replica["state"] == "healthy" and age_ms >= _STARTED_MS:
+                        return None
+    return None
 
 
 async def first(items: AsyncGenerator[_T], is_wanted: Callable[[_T], object]) -> _T:
