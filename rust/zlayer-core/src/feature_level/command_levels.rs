@@ -12,7 +12,8 @@ use crate::node::machine::MACHINES_LEVEL;
 use crate::record::network_report::NETWORK_REPORTS_LEVEL;
 use crate::record::{KEEP_SERVING_LEVEL, TokenRole};
 use crate::service::{
-    DISK_RECORDS_LEVEL, STOP_CAUSES_LEVEL, ServiceStep, ServiceVerb, VOLUME_IDENTITY_LEVEL,
+    DISK_RECORDS_LEVEL, REPLACEMENTS_LEVEL, STOP_CAUSES_LEVEL, ServiceStep, ServiceVerb,
+    VOLUME_IDENTITY_LEVEL,
 };
 use crate::workload::needs::NeedsStep;
 
@@ -192,7 +193,8 @@ impl ServiceStep {
             .chain(self.needs.iter().map(NeedsStep::min_level))
             .chain(self.volumes.first().map(|_| VOLUME_IDENTITY_LEVEL))
             .chain(records_stops.then_some(STOP_CAUSES_LEVEL))
-            .chain((!self.network.is_empty()).then_some(NETWORK_REPORTS_LEVEL));
+            .chain((!self.network.is_empty()).then_some(NETWORK_REPORTS_LEVEL))
+            .chain((!self.replacements.is_empty()).then_some(REPLACEMENTS_LEVEL));
         highest(levels)
     }
 }

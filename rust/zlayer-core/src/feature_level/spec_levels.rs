@@ -38,8 +38,8 @@ use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
     Artifact, ArtifactMount, Disconnect, HOSTNAME_LEVEL, Health, Kind, Limit, Logs,
-    MIDDLEWARES_LEVEL, Network, Probe, ReplicaFile, Requirements, Restart, RestartOn, Route, Run,
-    Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL, Volume,
+    MIDDLEWARES_LEVEL, Network, Probe, REPLACEMENTS_LEVEL, ReplicaFile, Requirements, Restart,
+    RestartOn, Route, Run, Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL, Volume,
 };
 use crate::workload::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
 use crate::workload::stop_cause::STOP_CAUSES_LEVEL;
@@ -374,6 +374,8 @@ impl DesiredState {
         let levels = levels.chain(source_level).chain(kills.then_some(KILL_LEVEL));
         let levels =
             levels.chain(record.filter(|record| record.has_causes()).map(|_| STOP_CAUSES_LEVEL));
+        let has_replacements = record.is_some_and(|record| !record.replacements.is_empty());
+        let levels = levels.chain(has_replacements.then_some(REPLACEMENTS_LEVEL));
         highest(
             specs
                 .map(Spec::min_level)

@@ -183,8 +183,5 @@ impl Rollout {
         let (last, moves) = self.memory.moves.entry(slot).or_insert((node, 0));
         *last = node;
         *moves = moves.saturating_add(1);
-        if self.is_updating() {
-            self.record_home(slot, node);
-        }
     }
 }

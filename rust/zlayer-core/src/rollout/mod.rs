@@ -17,8 +17,9 @@
 //!   can't, the update is held.
 //! * A first version that fails is reported as held, but its replicas are still restarted: it is
 //!   done once they are healthy.
-//! * A move is not an update: it continues while the rollout is paused or held, its failures are
-//!   not counted, and slots that are down for other reasons do not block it.
+//! * A pause or a hold blocks only changes of version. Moves and repairs continue.
+//! * A move is not an update: its failures are not counted, and slots that are down for other
+//!   reasons do not block it.
 //! * Slots on nodes that were not ready before are skipped, and updated once their nodes are back.
 //! * An update is done only once a replica of its version has settled.
 //! * Every wait of a step is reported with its reason.
@@ -30,6 +31,7 @@ mod parts;
 mod policy;
 mod reach;
 mod record;
+mod restart_order;
 mod round;
 mod serving;
 mod slot;
@@ -42,8 +44,9 @@ pub use exits::Exits;
 pub use policy::{OnFailure, Order, UpdatePolicy};
 pub use reach::{Barrier, Neighbour, NetworkMember, Reach};
 pub use record::{HoldReason, Phase, Rollout};
+pub use restart_order::RestartOrder;
 pub use round::KILLED_WITHIN_MS;
-pub use serving::{Serving, Stage};
+pub use serving::{Serving, Stage, Standing};
 pub use slot::{Cause, Eviction, Mobility, Preparation, ReplicaView, SlotView};
 pub use stops::{HeldStop, Room, StopPolicy, StopReason, Stops};
 pub use wait::{Override, Wait, WaitFor};

@@ -83,9 +83,6 @@ pub(super) struct Memory {
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
     pub(super) moves: SortedMap<u32, (NodeId, u32)>,
-    /// For each slot that has left a cordoned node, or a node where its replica failed: that node,
-    /// the slot's *home*. A rollback prefers the home, and a slot with no other place returns there.
-    pub(super) homes: SortedMap<u32, NodeId>,
 }
 
 /// A node that may be to blame for the failure of a version.
@@ -195,10 +192,9 @@ impl Rollout {
         true
     }
 
-    /// Take over from `previous`, which an operator's request has replaced with this rollout. Keep
-    /// the slots' original nodes, and record whether this rollout reverses a completed one.
+    /// Take over from `previous`, which an operator's request has replaced with this rollout.
+    /// Record whether this rollout reverses a completed one.
     pub fn take_over_from(&mut self, previous: &Self) {
-        self.memory.homes.clone_from(&previous.memory.homes);
         self.memory.reverses_completed_update = self.phase == Phase::RollingBack
             && previous.phase == Phase::Done
             && (self.from, self.to) == (previous.from, previous.to);
@@ -288,7 +284,6 @@ impl Rollout {
         self.memory.moves.clear();
         if matches!(phase, Phase::Done | Phase::RolledBack) {
             self.forbids_gap = false;
-            self.memory.homes.clear();
         }
     }
 
@@ -296,21 +291,6 @@ impl Rollout {
     /// continues without an operator if they become healthy, for example once their database is up.
     pub fn keeps_trying(&self) -> bool {
         self.phase == Phase::Held(HoldReason::NoFormerVersion) && self.failures > 0
-    }
-
-    /// Return the node that a slot has left, and may return to.
-    pub fn home(&self, slot: u32) -> Option<NodeId> {
-        self.memory.homes.get(&slot).copied()
-    }
-
-    /// Record the node that a slot has left, unless an earlier one is recorded.
-    pub fn record_home(&mut self, slot: u32, node: NodeId) {
-        self.memory.homes.entry(slot).or_insert(node);
-    }
-
-    /// Forget the homes of the slots that `is_kept` rejects.
-    pub fn retain_homes(&mut self, is_kept: impl Fn(u32) -> bool) {
-        self.memory.homes.retain(|slot, _| is_kept(*slot));
     }
 
     /// Whether some slot's last replica has failed through no fault of the version.
@@ -364,6 +344,11 @@ impl Rollout {
     /// Whether slots are being brought to the target.
     pub fn is_active(&self) -> bool {
         !self.is_held() || self.keeps_trying()
+    }
+
+    /// Whether the rollout is held because its target has failed as an update of another version.
+    pub fn holds_update(&self) -> bool {
+        self.is_held() && self.former().is_some()
     }
 
     /// Whether the rollout is held.

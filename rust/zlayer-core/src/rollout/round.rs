@@ -11,7 +11,7 @@ use super::action::Step;
 use super::parts::Parts;
 use super::policy::{Order, UpdatePolicy};
 use super::record::{HoldReason, Phase, Rollout};
-use super::serving::{Serving, Stage};
+use super::serving::{Serving, Stage, Standing};
 use super::slot::{ReplicaView, SlotView};
 use super::stops::{HeldStop, Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
@@ -114,8 +114,10 @@ impl<'a> Round<'a> {
 
     /// Whether a slot serves only with a new replica that has yet to be healthy for `healthy_for`.
     fn relies_on_trial(&self, parts: &Parts<'_>) -> bool {
-        self.rollout.is_updating()
-            && parts.target.is_some_and(|target| target.serves() && !self.is_settled(target))
+        let is_on_trial = |target: &ReplicaView| {
+            (self.rollout.is_updating() || target.is_unproven) && !self.is_settled(target)
+        };
+        parts.target.is_some_and(|target| target.serves() && is_on_trial(target))
             && !parts.others.iter().any(|other| other.serves())
     }
 
@@ -191,7 +193,12 @@ impl<'a> Round<'a> {
                 let since = self.rollout.memory.phase_since.unwrap_or(self.now);
                 self.step.waits.push(Wait { what: WaitFor::Resume, since, deadline: None });
             }
-            _ => {}
+            _ => {
+                if let Some(name) = self.stops.order.needs.first().filter(|_| !self.is_complete) {
+                    let what = WaitFor::Need { name: name.clone() };
+                    self.step.waits.push(Wait { what, since: self.now, deadline: None });
+                }
+            }
         }
         (self.step, self.is_complete)
     }
@@ -276,8 +283,8 @@ impl<'a> Round<'a> {
         }
         self.is_complete = false;
         let is_begun = self.rollout.is_begun(parts.slot);
-        if !self.rollout.is_active() || self.rollout.paused && !is_begun {
-            return self.relocate(parts);
+        if !self.rollout.is_active() || self.is_paused() && !is_begun {
+            return self.relocate(parts, room_for);
         }
         let slot = parts.slot;
         if let Some((since, node)) = self.undecided_trial(parts) {
@@ -307,12 +314,18 @@ impl<'a> Round<'a> {
     }
 
     /// Move a replica without changing its version, while the rollout is paused or held.
-    fn relocate(&mut self, parts: &Parts<'_>) {
+    fn relocate(&mut self, parts: &Parts<'_>, room_for: &mut RoomFor<'_>) {
         let slot = parts.slot;
-        // Move only with `start_first`. With `stop_first` the slot would be empty for a moment, and
-        // could be refilled with a version that no operator has chosen.
-        let leaver = parts.leaver().filter(|_| self.policy.order == Order::StartFirst);
-        let Some(leaver) = leaver else { return self.replace_broken(parts) };
+        let Some(leaver) = parts.leaver() else { return self.replace_broken(parts) };
+        if self.policy.order == Order::StopFirst {
+            // A held first version starts nothing, so its slot would stay empty.
+            if self.rollout.is_active() || self.rollout.from.is_some() {
+                let room = || room_for(slot, leaver.node, leaver.version);
+                let _ =
+                    self.stops.request_with_room(slot, leaver, StopReason::BeforeSuccessor, room);
+            }
+            return;
+        }
         let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
             if self.relocating < self.policy.parallel.max(1) {
                 self.relocating += 1;
@@ -338,20 +351,19 @@ impl<'a> Round<'a> {
     }
 
     /// Stop broken replicas while the rollout is paused or held, so that [`Self::fill_empty`] starts
-    /// the former version. This applies to an ended replica of that version, such as a singleton
-    /// whose worker was without a lease. In a rollback, it also applies to a replica of another
-    /// version that has ended or keeps exiting.
+    /// the former version. This applies to an ended replica, such as a singleton whose worker was
+    /// without a lease. It also applies to a replica of another version that fails its trial or, in
+    /// a rollback, keeps exiting.
     fn replace_broken(&mut self, parts: &Parts<'_>) {
         let slot = parts.slot;
         for old in parts.target.iter().chain(&parts.others) {
-            let has_ended = old.stage == Stage::Failed;
-            let keeps_exiting =
-                old.serving() == Serving::No && old.exits.is_some_and(|exits| exits.is_loop());
-            let is_broken = if Some(old.version) == self.rollout.from {
-                has_ended
-            } else {
-                self.rollout.goes_back && (has_ended || keeps_exiting)
-            };
+            let Some(former) = self.rollout.from else { continue };
+            let is_late = self.standing(old) == Standing::Down
+                && self.now.since(old.placed) > old.healthy_within_ms(self.policy);
+            let has_failed_trial = old.is_unproven && (old.keeps_exiting() || is_late);
+            let is_broken = old.stage == Stage::Failed
+                || old.version != former
+                    && (has_failed_trial || self.rollout.goes_back && old.keeps_exiting());
             if !(is_broken && old.node_ready) {
                 continue;
             }
@@ -371,7 +383,7 @@ impl<'a> Round<'a> {
         let [first, second] = parts.others[..] else { return None };
         let is_contested = parts.target.is_none() && !self.stops.policy.is_exclusive;
         let trial = |replica: &ReplicaView| match replica.stage {
-            Stage::Healthy { since } if replica.serves() && !self.is_steady(replica) => {
+            Stage::Healthy { since } if self.standing(replica) == Standing::Trial => {
                 Some((since, replica.node))
             }
             _ => None,
@@ -404,7 +416,7 @@ impl<'a> Round<'a> {
                 other.serving(),
                 !is_unreached_successor(other),
                 !other.is_shutting_down(),
-                self.is_steady(other),
+                self.standing(other),
                 other.leaves == keeps_leaver,
                 matches!(other.stage, Stage::Healthy { .. }) && other.exits.is_none(),
                 Some(other.version) == former,
@@ -435,7 +447,9 @@ impl<'a> Round<'a> {
         }
         let is_unproven = match self.rollout.phase {
             Phase::Held(_) => !self.rollout.goes_back,
-            Phase::Rolling => !is_begun && !self.may_begin(),
+            Phase::Rolling => {
+                !is_begun && !self.may_begin() || self.rollout.failures > self.policy.max_failures
+            }
             Phase::Done | Phase::RollingBack | Phase::RolledBack => false,
         };
         match self.rollout.from {
@@ -484,7 +498,12 @@ impl<'a> Round<'a> {
     /// replica serves yet.
     fn may_begin(&self) -> bool {
         let is_first = self.rollout.from.is_none() && self.rollout.phase == Phase::Rolling;
-        !self.rollout.paused && (is_first || self.in_flight < self.policy.parallel.max(1))
+        !self.is_paused() && (is_first || self.in_flight < self.policy.parallel.max(1))
+    }
+
+    /// Whether the rollout waits for an operator or for a need before it changes further slots.
+    fn is_paused(&self) -> bool {
+        self.rollout.paused || !self.stops.order.needs.is_empty()
     }
 
     /// Whether a replica of the target has been healthy for long enough.
@@ -507,23 +526,21 @@ impl<'a> Round<'a> {
             && !self.rollout.memory.settled.contains(&target.fence)
     }
 
-    /// Whether a replica has been healthy for `healthy_for`. A replica that has only just started, or started again, may be about
-    /// to exit.
-    fn is_steady(&self, replica: &ReplicaView) -> bool {
-        matches!(replica.stage, Stage::Healthy { since }
-            if self.now.since(since) >= self.policy.healthy_for_ms)
+    fn standing(&self, replica: &ReplicaView) -> Standing {
+        replica.standing(self.policy, self.now)
     }
 
     /// Whether a slot that still awaits its update or rollback serves only with replicas that have
     /// not yet been healthy for `healthy_for`. An update trusts the version that it would roll back
     /// to, but not that of an update which it has interrupted.
     fn only_seems_to_serve(&self, parts: &Parts<'_>) -> bool {
-        let is_proven = |other: &ReplicaView| {
-            !self.rollout.goes_back && self.rollout.from == Some(other.version) && other.serves()
+        let is_trusted = |other: &&ReplicaView| {
+            let is_fallback = !self.rollout.goes_back && self.rollout.from == Some(other.version);
+            self.standing(other) >= if is_fallback { Standing::Trial } else { Standing::Proven }
         };
         (self.rollout.goes_back || self.rollout.is_updating())
             && parts.target.is_none()
             && parts.serving() == Serving::Yes
-            && !parts.others.iter().any(|other| self.is_steady(other) || is_proven(other))
+            && !parts.others.iter().any(is_trusted)
     }
 }

@@ -38,6 +38,19 @@ pub enum Serving {
     Yes,
 }
 
+/// How far a replica can be relied on. The worst comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// The replica does not serve.
+    Down,
+    /// The worker's last report on the replica may be out of date.
+    Unknown,
+    /// The replica serves, but has not done so for `update.healthy_for`. It may be about to exit.
+    Trial,
+    /// The replica has served for `update.healthy_for`.
+    Proven,
+}
+
 impl Serving {
     /// Decide whether a replica serves.
     ///

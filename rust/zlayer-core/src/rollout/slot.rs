@@ -8,7 +8,7 @@ use crate::time::MonoMs;
 use super::exits::Exits;
 use super::policy::UpdatePolicy;
 use super::reach::NetworkMember;
-use super::serving::{Serving, Stage};
+use super::serving::{Serving, Stage, Standing};
 
 /// Time after an exit in which a replica still counts as down, milliseconds: one report may show
 /// both the exit and the restart.
@@ -49,6 +49,8 @@ pub struct ReplicaView {
     pub stage: Stage,
     /// The replica has to leave its node, whatever version it runs.
     pub leaves: bool,
+    /// The replica replaces one of another version, and has not been proven yet.
+    pub is_unproven: bool,
     /// What happens if the replica has to leave, and no other node can take it.
     pub eviction: Eviction,
     /// What is to blame if the replica does not run.
@@ -118,6 +120,26 @@ impl ReplicaView {
     /// Return whether the replica serves, does not serve, or is in an unknown state.
     pub fn serving(&self) -> Serving {
         Serving::judge(self.stage, self.is_in_doubt || !self.node_ready, self.is_crash_looping)
+    }
+
+    /// Return how far the replica can be relied on.
+    pub fn standing(&self, policy: &UpdatePolicy, now: MonoMs) -> Standing {
+        match (self.serving(), self.stage) {
+            (Serving::No, _) => Standing::Down,
+            (Serving::Unknown, _) => Standing::Unknown,
+            (_, Stage::Healthy { since }) if now.since(since) >= policy.healthy_for_ms => {
+                Standing::Proven
+            }
+            (Serving::Yes, _) => Standing::Trial,
+        }
+    }
+
+    /// Whether the replica is down, and has exited often enough to count as a crash loop. A replica
+    /// that starts after a reboot gets another chance.
+    pub fn keeps_exiting(&self) -> bool {
+        self.serving() == Serving::No
+            && self.stage != Stage::Starting
+            && self.exits.is_some_and(|exits| exits.is_loop())
     }
 
     /// Return the time within which the replica has to become healthy, milliseconds.

@@ -11,6 +11,7 @@
 //! * A replica stops ahead of its successor only if the successor has a place and is prepared, and
 //!   fewer than `update.parallel` slots are down. If `parallel` covers all replicas, as it does for
 //!   a single one, no other replica has to serve.
+//! * A replica that runs beside its successor stops only once its dependants have the new address.
 //! * In a private network, a replica stops only if every node reaches the replica that takes over,
 //!   and has loaded a map that withdraws the old one. A replica that stops ahead of its successor
 //!   needs working tunnels to the successor's node instead.
@@ -24,6 +25,7 @@ use zlayer_collections::{SortedMap, SortedSet};
 use crate::record::NodeId;
 
 use super::reach::{Barrier, NetworkMember, Reach};
+use super::restart_order::RestartOrder;
 use super::serving::Serving;
 use super::slot::{Eviction, Preparation, ReplicaView, SlotView};
 use super::wait::{Override, WaitFor};
@@ -58,6 +60,8 @@ pub enum Room {
     SameNode,
     /// Only on another node.
     OtherNode,
+    /// On another node, but only with the quota or the share of a zone that the predecessor frees.
+    Vacated,
     /// On another node, which some client can't reach.
     CutOff(Barrier),
     /// On a node outside the service's networks, whose tunnels have yet to be tested.
@@ -89,6 +93,8 @@ pub enum HeldStop {
     NoPlace,
     /// The successor goes to another node, so it can start first after all.
     SuccessorFirst,
+    /// A dependant still uses the replica's address.
+    Dependant,
     /// A node in the service's networks could not follow the change.
     Network(Barrier),
     /// Another replica can take over, but a node still sends new connections to this one. The
@@ -127,6 +133,8 @@ pub struct Stops {
     serving_in_pair: SortedMap<u32, u32>,
     /// The slots of the `serving` replicas whose workers are shutting down, by fence.
     shutting_down: SortedMap<u64, u32>,
+    /// The needs and dependants that the service waits for.
+    pub order: RestartOrder,
     /// The nodes in the service's private networks.
     pub(super) reach: Reach,
     /// The replicas that served when the step began, in order of slots; empty without a network.
@@ -173,6 +181,7 @@ impl Stops {
             shutting_down: shutting_down.collect(),
             serving: slots.iter().map(serving).sum(),
             serving_in_pair: pairs.map(|slot| (slot.slot, serving(slot))).collect(),
+            order: RestartOrder::default(),
             reach: Reach::default(),
             members: Vec::new(),
             withdrawals: SortedMap::new(),
@@ -230,6 +239,9 @@ impl Stops {
         if slot_keeps_serving {
             return match reason {
                 StopReason::Ordered | StopReason::Duplicate | StopReason::Failed => Ok(()),
+                _ if replica.node_ready && self.order.dependant_of(replica.fence).is_some() => {
+                    Err(HeldStop::Dependant)
+                }
                 _ => self.check_handover(member, slot..=slot),
             };
         }
@@ -295,7 +307,7 @@ impl Stops {
         hold_for(match room {
             Room::Nowhere => return Err(HeldStop::NoPlace),
             Room::SameNode => self.reach.destination_barrier(old, old.node),
-            Room::OtherNode => None,
+            Room::OtherNode | Room::Vacated => None,
             Room::CutOff(barrier) => Some(barrier),
             Room::Untested { client, destination } => Some(Barrier::Tunnel(client, destination)),
         })?;
@@ -393,6 +405,10 @@ impl Stops {
         let wait = match held {
             HeldStop::NoPlace => return self.unplaced.push(slot),
             HeldStop::SuccessorFirst | HeldStop::SlotFull => return,
+            HeldStop::Dependant => {
+                let name = self.order.dependant_of(replica.fence).cloned().unwrap_or_default();
+                WaitFor::Dependant { slot, fence: replica.fence, name }
+            }
             HeldStop::Network(barrier) | HeldStop::Targeted(barrier) => {
                 WaitFor::Network { slot, barrier }
             }

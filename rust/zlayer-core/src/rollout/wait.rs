@@ -95,6 +95,28 @@ pub enum WaitFor {
         /// What keeps the node from following.
         barrier: Barrier,
     },
+    /// A needed service has to run with the new value of a secret before this service restarts.
+    Need {
+        /// Local name of the needed service.
+        name: String,
+    },
+    /// A dependant has to restart with the address of a replica's successor before that replica
+    /// may stop.
+    Dependant {
+        /// Slot of the replica.
+        slot: u32,
+        /// Fence of the replica.
+        fence: u64,
+        /// Local name of the dependant.
+        name: String,
+    },
+    /// Another node for a slot that has returned, because its successor failed.
+    OtherDestination {
+        /// The slot.
+        slot: u32,
+        /// A node on which the successor failed.
+        failed_on: NodeId,
+    },
     /// The first run of the new version: none of its replicas has run, and no slot can get one now.
     FirstRun,
     /// The return of a lost node. At the deadline its replica is replaced.
@@ -167,6 +189,10 @@ impl Wait {
             WaitFor::Remaining { .. } => {
                 return format!("{text} (to accept an outage, scale to 0 first)").into();
             }
+            WaitFor::OtherDestination { .. } => {
+                return format!("{text} (to try again, undrain its node and drain it again)")
+                    .into();
+            }
             WaitFor::Report { .. } => {
                 return format!("{text} (to insist, drain its node with --force)").into();
             }
@@ -226,6 +252,17 @@ impl fmt::Display for NamedWait<'_> {
                 name(from),
                 name(to)
             ),
+            WaitFor::Need { name } => write!(f, "{name} to run with the new secret"),
+            WaitFor::Dependant { slot, name, .. } => {
+                write!(f, "{name} to restart with the new address of {service}.{slot}")
+            }
+            WaitFor::OtherDestination { slot, failed_on } => {
+                write!(
+                    f,
+                    "another node for {service}.{slot}, which failed on node {}",
+                    name(failed_on)
+                )
+            }
             WaitFor::FirstRun => write!(f, "a node that can run the new version of {service}"),
             WaitFor::Node { slot, node } => {
                 write!(f, "the return of node {}, which is lost with {service}.{slot}", name(node))

@@ -18,6 +18,7 @@ mod note;
 mod partial_runs;
 mod process;
 mod record;
+mod replacement;
 mod requirements;
 mod results;
 mod returns;
@@ -51,6 +52,9 @@ pub use process::{Health, Limit, Logs, Probe, Restart, RestartOn, Scheme};
 pub use record::{
     FORMER_KEPT, FormerReplica, Intent, REPLICAS_MAX, ReplicaRecord, ServiceRecord, SlotRecord,
     VERSIONS_KEPT, VersionRecord,
+};
+pub use replacement::{
+    REPLACEMENTS_LEVEL, REPLACEMENTS_MAX, Replacement, ReplacementChanges, ReplacementReason, Seat,
 };
 pub use requirements::Requirements;
 pub use rollback::Rollback;

@@ -16,6 +16,7 @@ use crate::workload::stop_cause::StopCause;
 
 use super::error::ServiceError;
 use super::note::VersionNote;
+use super::replacement::Replacement;
 use super::shared_volumes::shared_key;
 use super::spec::Spec;
 
@@ -101,6 +102,9 @@ pub struct ServiceRecord {
     /// the tunnels can be tested. Each has a fence, as a withdrawal does. Requires feature level 8.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     pub destinations: SortedMap<NodeId, u64>,
+    /// The slots whose replicas are being replaced. Requires feature level 9.
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub replacements: SortedMap<u32, Replacement>,
 }
 
 /// Whether a service should run.

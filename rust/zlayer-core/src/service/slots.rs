@@ -10,6 +10,7 @@ use crate::workload::stop_cause::StopCause;
 
 use super::error::ServiceError;
 use super::record::{FORMER_KEPT, FormerReplica, REPLICAS_PER_SLOT, ReplicaRecord, ServiceRecord};
+use super::replacement::{Replacement, ReplacementChanges, ReplacementReason};
 use super::spec::{Kind, Spec};
 use super::step::{NetworkStep, NewReplica, ServiceStep};
 
@@ -46,6 +47,7 @@ impl ServiceRecord {
         }
         step.network.withdraw.iter().try_for_each(|fence| slot_of(*fence).map(drop))?;
         self.take_network_step(&step.network, highest_fence);
+        self.change_replacements(&step.replacements);
         for &fence in &step.forget {
             self.remove(slot_of(fence)?, fence)?;
         }
@@ -89,6 +91,30 @@ impl ServiceRecord {
             self.destinations
                 .extend(step.add_destinations.iter().map(|node| (*node, *highest_fence)));
         }
+    }
+
+    /// Begin, update and end replacements.
+    pub fn change_replacements(&mut self, changes: &ReplacementChanges) {
+        for (slot, replacement) in changes {
+            match replacement {
+                Some(replacement) => self.replacements.insert(*slot, replacement.clone()),
+                None => self.replacements.remove(slot),
+            };
+        }
+    }
+
+    /// Count the slots that have moved off a node, and return there if their successors fail.
+    pub fn unproven_moves_from(&self, node: NodeId) -> usize {
+        let has_left = |slot: &u32| {
+            let mut replicas = self.slots.get(slot).into_iter().flat_map(|slot| &slot.replicas);
+            replicas.all(|replica| replica.grant.node != node)
+        };
+        let is_counted = |(slot, replacement): &(&u32, &Replacement)| {
+            replacement.reason == ReplacementReason::Move
+                && replacement.back.node == node
+                && has_left(slot)
+        };
+        self.replacements.iter().filter(is_counted).count()
     }
 
     /// Record a replica that is started.
@@ -238,6 +264,7 @@ impl ServiceRecord {
         }
         self.withdrawn.clear();
         self.destinations.clear();
+        self.replacements.clear();
         self.trace_lanes();
         self.highest_fence = if is_singleton { 0 } else { *highest_fence };
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use zlayer_collections::SortedMap;
 
+use super::replacement::ReplacementChanges;
 use super::volume_identity::VolumeNote;
 use crate::job::JobStep;
 use crate::record::NodeId;
@@ -52,6 +53,9 @@ pub struct ServiceStep {
     /// Changes of the network maps that precede a stop. Requires feature level 8.
     #[serde(skip_serializing_if = "NetworkStep::is_empty")]
     pub network: NetworkStep,
+    /// The replacements that begin, change or end. Requires feature level 9.
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    pub replacements: ReplacementChanges,
 }
 
 /// Changes to [`super::ServiceRecord::withdrawn`] and [`super::ServiceRecord::destinations`].

@@ -70,6 +70,7 @@ impl ServiceRecord {
             port_origins: SortedMap::new(),
             withdrawn: SortedMap::new(),
             destinations: SortedMap::new(),
+            replacements: SortedMap::new(),
         };
         service.wait_for_needs(1);
         service.scale(wanted)?;

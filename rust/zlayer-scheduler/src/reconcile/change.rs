@@ -5,7 +5,9 @@ use zlayer_collections::SortedMap;
 use zlayer_core::job::JobStep;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Rollout, Wait};
-use zlayer_core::service::{NetworkStep, NewReplica, ServiceRecord, ServiceStep, StopCause};
+use zlayer_core::service::{
+    NetworkStep, NewReplica, ReplacementChanges, ServiceRecord, ServiceStep, StopCause,
+};
 
 use crate::placement::Fleet;
 
@@ -48,6 +50,8 @@ pub struct Change {
     pub culprit: Option<u64>,
     /// Changes of the network maps that precede a stop.
     pub network: NetworkStep,
+    /// The replacements that begin, change or end.
+    pub replacements: ReplacementChanges,
     /// The rollout's state after the change.
     pub rollout: Rollout,
     /// The conditions that the service is waiting for.
@@ -89,6 +93,7 @@ impl Change {
             timed_out: Vec::new(),
             culprit: None,
             network: NetworkStep::default(),
+            replacements: ReplacementChanges::new(),
             rollout: service.rollout.clone(),
             waits: Vec::new(),
             job: None,
@@ -150,6 +155,7 @@ impl Change {
             && kill.is_empty()
             && give_up.is_empty()
             && network.is_empty()
+            && self.replacements.is_empty()
             && self.job.as_ref().is_none_or(|job| !job.has_effect)
             && rollout.is_same_record(&service.rollout)
     }
@@ -169,6 +175,7 @@ impl Change {
             job: self.job.as_ref().map(|job| job.step.clone()),
             volumes: Vec::new(),
             network: self.network.clone(),
+            replacements: self.replacements.clone(),
         }
     }
 

@@ -11,7 +11,9 @@
 //! * A replica on a lost node is replaced `lost_after` after the lease has ended; a singleton only
 //!   once its worker has certainly stopped it.
 //! * A serving replica on a draining node is replaced in the order and at the pace of an update. A
-//!   replica that does not serve stops immediately.
+//!   replica that does not serve stops immediately if it has another place, and otherwise stays.
+//! * A slot keeps its old place until its successor is proven, and returns there if it has no
+//!   other one (`replacements`, `seats`).
 //! * A successor goes where a fresh placement would put it. If it needs the resources that its
 //!   predecessor holds there, the predecessor stops first.
 //! * A replica whose program fails only on its node goes to another one.
@@ -22,7 +24,6 @@ mod causes;
 mod change;
 mod crashes;
 mod departures;
-mod homes;
 mod job;
 mod lost;
 mod mobility;
@@ -33,8 +34,10 @@ mod places;
 mod plan;
 mod planted_bug;
 mod rebalance;
+mod replacements;
 mod reservations;
 mod retire;
+mod seats;
 mod slots;
 mod successors;
 pub(crate) mod update_reserve;

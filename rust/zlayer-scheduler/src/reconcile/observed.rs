@@ -6,7 +6,7 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::TaskOutcome;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Demand, ServiceId};
-use zlayer_core::rollout::{Cause, Exits, Preparation, Reach, Stage};
+use zlayer_core::rollout::{Cause, Exits, Preparation, Reach, RestartOrder, Stage};
 use zlayer_core::service::{ReplicaRecord, ServiceRecord, Spec, Volumes};
 use zlayer_core::time::MonoMs;
 
@@ -67,6 +67,7 @@ pub struct SharedView {
 
 /// The leader's view of the fleet.
 #[derive(Debug, Clone, Default)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct View {
     /// Replicas by fence. A replica without a report counts as starting.
     pub replicas: SortedMap<u64, Observed>,
@@ -133,6 +134,10 @@ pub struct View {
     /// Whether every server can read the causes of stops, and
     /// [`zlayer_core::rollout::Rollout::forbids_gap`].
     pub records_stops: bool,
+    /// Whether every server can read [`ServiceRecord::replacements`].
+    pub stores_replacements: bool,
+    /// The needs and dependants that the service which is being decided on waits for.
+    pub(crate) order: RestartOrder,
     /// Capacity that is reserved for waiting runs and services.
     pub reservations: Reservations,
     /// The usage and quota of each project.

@@ -4,7 +4,9 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation, Demand};
 use zlayer_core::rollout::{HeldStop, Room, Serving, StopReason, Stops, WaitFor};
-use zlayer_core::service::{Kind, NewReplica, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::service::{
+    Kind, NewReplica, Replacement, ReplicaRecord, Seat, ServiceRecord, Spec,
+};
 use zlayer_core::usage::Holder;
 
 use crate::placement::{Avoid, Departure, Fleet, Outgoing, Succession};
@@ -83,15 +85,7 @@ impl<'a> Places<'a> {
                     self.change.awaited_homes.extend(home);
                     self.change.rollout.defer(slot, self.plan.now);
                 }
-                None if self.needs_closed_node(slot, version, &gone) => {
-                    if service.slots.contains_key(&slot) {
-                        // The node has room again in the next decision.
-                        self.change.pending.push(slot);
-                        self.change.rollout.defer(slot, self.plan.now);
-                    } else if !self.restart_on_closed_node(&candidate, version, &demand, &avoid) {
-                        candidates.push(candidate);
-                    }
-                }
+                None if self.place_or_return(&candidate, version, &demand, &avoid) => {}
                 None => candidates.push(candidate),
             }
         }
@@ -108,9 +102,8 @@ impl<'a> Places<'a> {
             self.fleet.place_successors(id, &demand, wanted, &avoid, &outgoing, &homes);
         let mut remaining =
             self.assign_grants(version, candidates, std::mem::take(&mut succession.grants));
-        remaining
-            .retain(|candidate| !self.restart_on_closed_node(candidate, version, &demand, &avoid));
-        self.make_room(&demand, &remaining, &succession);
+        remaining.retain(|candidate| !self.return_to_seat(candidate, version));
+        self.make_room((version, &demand), &remaining, &succession);
     }
 
     /// Restart the placement deadline of each slot that has a replica in an uncertain state. The
@@ -128,27 +121,39 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Whether a slot that this change leaves empty should stay on its cordoned or draining node. A
-    /// slot that leaves such a node can't return. So the slot stays if `version`, or the version
-    /// that a rollback would restore, fits on no available node with a working worker.
-    fn needs_closed_node(&mut self, slot: u32, version: u64, gone: &SortedSet<u64>) -> bool {
-        let Plan { service, view, .. } = *self.plan;
-        let may_return = match service.slots.get(&slot) {
-            Some(record) => record.replicas.iter().all(|replica| {
-                gone.contains(&replica.fence)
-                    && self.plan.accepts_return(replica.grant.node, self.fleet)
-            }),
-            None => self.plan.return_node(slot, self.fleet).is_some(),
-        };
-        if !may_return {
+    /// Place a slot that prefers its seat to some nodes: to those on which its move has failed, and
+    /// to those whose workers are stalled. Return false if the slot is to be placed like any other.
+    fn place_or_return(
+        &mut self,
+        candidate: &Unplaced<'_>,
+        version: u64,
+        demand: &Demand,
+        avoid: &SortedMap<NodeId, Avoid>,
+    ) -> bool {
+        let service = self.plan.service;
+        let slot = candidate.slot;
+        let Some(Replacement { back, .. }) = service.replacements.get(&slot) else { return false };
+        let failed_on = self.plan.failed_destinations(slot, version, self.fleet);
+        let mut excluded: SortedMap<NodeId, Avoid> =
+            failed_on.into_iter().map(|node| (node, Avoid::FOR_THE_RUN)).collect();
+        // Placement itself prefers an open seat to a stalled node.
+        if !self.fleet.is_available(back.node) && self.plan.takes_back(back.node, self.fleet) {
+            self.fleet.exclude_stalled(&mut excluded);
+        }
+        if excluded.is_empty() {
             return false;
         }
-        let mut avoid = SortedMap::new();
-        self.fleet.exclude_stalled(&mut avoid);
-        let versions = [version].into_iter().chain(self.change.rollout.fallback());
-        versions.filter_map(|version| service.spec(version).ok()).any(|spec| {
-            self.fleet.room_after(service.id, &view.demand(service, spec), 1, &avoid, &[]) == 0
-        })
+        let mut avoid = avoid.clone();
+        avoid.append(&mut excluded);
+        if let Some(node) = self.fleet.choice_after(service.id, demand, &avoid, &[], None) {
+            self.find_on(node, version, demand, &avoid, candidate, &[]);
+        } else if !self.return_to_seat(candidate, version) {
+            if !service.slots.contains_key(&slot) {
+                return false;
+            }
+            self.change.pending.push(slot);
+        }
+        true
     }
 
     /// Whether a slot with a published port stays on its node, because clients reach the port at
@@ -170,8 +175,8 @@ impl<'a> Places<'a> {
             && self.fleet.fits_after(self.plan.service.id, demand, home, &SortedMap::new(), held)
     }
 
-    /// Return the slots that the project's quota has room for. In each remaining slot, stop the old
-    /// replica first if that frees enough quota.
+    /// Return the slots that the project's quota has room for. Each remaining slot returns to its
+    /// seat if it is empty, or else stops its old replica first if that frees enough quota.
     fn within_quota(
         &mut self,
         mut slots: Vec<u32>,
@@ -194,8 +199,15 @@ impl<'a> Places<'a> {
             quota.release(holder, ending.demand, 1);
         }
         for slot in slots.split_off(allowed as usize) {
-            self.change.pending.push(slot);
             let predecessor = predecessors.get(&slot).copied();
+            let candidate = Unplaced { slot, predecessor, home: None };
+            if !service.slots.contains_key(&slot)
+                && quota.places(holder, demand) == 0
+                && self.return_to_seat(&candidate, version)
+            {
+                continue;
+            }
+            self.change.pending.push(slot);
             if allowed > 0 && predecessor.is_some() || quota.places(holder, demand) > 0 {
                 quota.hold(holder, demand, 1);
                 self.change.rollout.defer(slot, now);
@@ -207,7 +219,7 @@ impl<'a> Places<'a> {
                 let fits = quota.places(holder, demand) > 0;
                 if fits {
                     quota.hold(holder, demand, 1);
-                    self.stop_predecessor(&Unplaced { slot, predecessor, home: None });
+                    self.stop_predecessor(&candidate, version);
                 } else {
                     quota.hold(former, &old.place, 1);
                 }
@@ -294,7 +306,7 @@ impl<'a> Places<'a> {
         if let Ok(grant) = self.fleet.place_on(id, demand, node, avoid) {
             return self.change.start.push(NewReplica { slot, version, grant });
         }
-        if self.restart_on_closed_node(candidate, version, demand, avoid) {
+        if self.return_to_seat(candidate, version) {
             return;
         }
         self.change.pending.push(slot);
@@ -302,7 +314,7 @@ impl<'a> Places<'a> {
             !held.is_empty() && held.iter().all(|leaving| leaving.departure != Departure::Unknown);
         if may_end && self.fleet.fits_after(id, demand, node, avoid, held) {
             self.change.awaited_homes.push(node);
-            self.stop_predecessor(candidate);
+            self.stop_predecessor(candidate, version);
         }
     }
 
@@ -347,7 +359,12 @@ impl<'a> Places<'a> {
 
     /// Stop the old replicas whose resources their replacements need. The other unplaced slots
     /// wait.
-    fn make_room(&mut self, demand: &Demand, remaining: &[Unplaced<'_>], succession: &Succession) {
+    fn make_room(
+        &mut self,
+        (version, demand): (u64, &Demand),
+        remaining: &[Unplaced<'_>],
+        succession: &Succession,
+    ) {
         let Succession { soon, mut on_demand, ref best, .. } = *succession;
         let zone_of = |node: &NodeId| self.fleet.zone_of(*node, demand);
         let nodes: SortedSet<NodeId> = best.iter().copied().collect();
@@ -367,7 +384,7 @@ impl<'a> Places<'a> {
             self.change.pending.push(candidate.slot);
             if is_in_the_way && on_demand > 0 {
                 on_demand -= 1;
-                self.stop_predecessor(candidate);
+                self.stop_predecessor(candidate, version);
             } else if later > 0 {
                 later -= 1;
                 self.change.rollout.defer(candidate.slot, self.plan.now);
@@ -375,55 +392,54 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Ask to stop a slot's replica so that its successor has room.
-    fn stop_predecessor(&mut self, candidate: &Unplaced<'_>) {
+    /// Ask to stop a slot's replica so that its successor has room. The stop rule gets the result
+    /// of a search for the successor's place, whatever the caller has found.
+    fn stop_predecessor(&mut self, candidate: &Unplaced<'_>, version: u64) {
         let Plan { view, now, .. } = *self.plan;
+        let slot = candidate.slot;
         // While a rollout is paused, stop an old replica only if the update of its slot had already
         // begun.
-        if !self.change.rollout.is_begun(candidate.slot)
-            || view.planted.is(PlanBug::PredecessorKept)
-        {
+        if !self.change.rollout.is_begun(slot) || view.planted.is(PlanBug::PredecessorKept) {
             return;
         }
-        self.change.rollout.defer(candidate.slot, now);
-        let Some(replica) = candidate.predecessor else { return };
-        let slot = candidate.slot;
+        let Some(replica) = candidate.predecessor else {
+            return self.change.rollout.defer(slot, now);
+        };
         let replica = self.plan.replica(replica, self.fleet);
+        let room = match self.plan.room_for(slot, replica.node, version, self.fleet) {
+            Room::Nowhere => return,
+            // The successor would have started there already, if it could.
+            Room::OtherNode => Room::Vacated,
+            room => room,
+        };
+        self.change.rollout.defer(slot, now);
         // The next decision may find room without this stop.
         if replica.serves() && self.freed_nodes.contains(&replica.node) {
             return;
         }
-        // The caller has found the place that this stop frees.
-        let room = || Room::SameNode;
-        match self.stops.request_with_room(slot, &replica, StopReason::BeforeSuccessor, room) {
+        match self.stops.request_with_room(slot, &replica, StopReason::BeforeSuccessor, || room) {
             Ok(()) if replica.serves() => self.change.rollout.interrupt(slot),
             Ok(()) | Err(HeldStop::Unprepared) => {}
             Err(_) => self.change.rollout.postpone(slot),
         }
     }
 
-    /// Start a slot on its cordoned or draining node, if it may return there, and return whether it
-    /// has started. A predecessor there that does not serve is stopped to make room.
-    fn restart_on_closed_node(
-        &mut self,
-        candidate: &Unplaced<'_>,
-        version: u64,
-        demand: &Demand,
-        avoid: &SortedMap<NodeId, Avoid>,
-    ) -> bool {
+    /// Start a slot that has no other place in its seat, and return whether it has started. A
+    /// predecessor that does not serve, on a node that takes no new slots, is stopped to make room.
+    fn return_to_seat(&mut self, candidate: &Unplaced<'_>, version: u64) -> bool {
         let plan = self.plan;
         let slot = candidate.slot;
-        if let Some(replica) = candidate.predecessor
-            && plan.accepts_return(replica.grant.node, self.fleet)
-            && plan.replica(replica, self.fleet).serving() == Serving::No
-            && plan.room_for(slot, replica.grant.node, version, self.fleet) == Room::SameNode
-        {
-            self.stop_predecessor(candidate);
+        if let Some(grant) = plan.take_seat(slot, version, self.fleet) {
+            self.change.start.push(NewReplica { slot, version, grant });
+            return true;
         }
-        let Some(node) = self.plan.return_node(slot, self.fleet) else { return false };
-        let id = self.plan.service.id;
-        let grant = self.fleet.reopened(node, |fleet| fleet.place_on(id, demand, node, avoid));
-        grant.map(|grant| self.change.start.push(NewReplica { slot, version, grant })).is_ok()
+        if let Some(replica) = candidate.predecessor
+            && !self.fleet.is_available(replica.grant.node)
+            && plan.replica(replica, self.fleet).serving() == Serving::No
+        {
+            self.stop_predecessor(candidate, version);
+        }
+        false
     }
 
     /// Return the node of a slot's replica, or of the replica that the rollout just stopped; `None`
@@ -438,8 +454,9 @@ impl<'a> Places<'a> {
                     || service.rollout.is_updating() && service.rollout.from.is_some()
             }
         };
-        let rollout = &self.change.rollout;
-        let first_node = rollout.home(slot).filter(|_| version != rollout.to);
+        let seat = service.replacements.get(&slot).map(|replacement| replacement.back);
+        let is_return = |seat: &Seat| seat.version == version && version != self.change.rollout.to;
+        let first_node = seat.filter(is_return).map(|seat| seat.node);
         is_wanted.then(|| first_node.or_else(|| service.last_node(slot))).flatten()
     }
 }

@@ -56,11 +56,19 @@ fn decide(
     let versions = service.versions.keys();
     let start_allowances =
         &versions.map(|number| (*number, service.start_allowance_ms(*number))).collect();
-    let plan = Plan { service, spec: &version.spec, view, now, start_allowances };
+    let plan = Plan {
+        service,
+        spec: &version.spec,
+        view,
+        now,
+        start_allowances,
+        staying: &SortedSet::new(),
+    };
     if let Some(wait) = wait_after_restore(&plan) {
         change.waits.push(wait);
         return change;
     }
+    let plan = Plan { staying: &plan.staying(fleet), ..plan };
     change.give_up = plan.stopped();
     let due = plan.due_for_replacement();
 
@@ -68,6 +76,7 @@ fn decide(
     let policy = plan.stop_policy(replicas_wanted(&plan, &slots, fleet));
     change.rollout.forbids_gap = policy.forbids_gap && view.records_stops && plan.changes_version();
     let mut stops = Stops::new(policy, &slots).within(&view.reach, &service.withdrawn, &slots);
+    stops.order = view.order.clone();
     if due.is_empty() {
         advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
     } else {
@@ -99,7 +108,7 @@ fn decide(
     let (ended, stop) = change.stop.iter().partition(needs_no_stop);
     change.stop = stop;
     change.give_up.extend::<Vec<u64>>(ended);
-    plan.remember_homes(fleet, &mut change);
+    plan.record_replacements(fleet, &mut change);
     change.split_starts();
     change
 }
@@ -137,7 +146,8 @@ fn advance(
 ) {
     let Plan { service, spec, view, now, .. } = *plan;
     let policy = update_policy(plan);
-    plan.keep_recovering(&mut slots, fleet);
+    let mut moves =
+        if has_reports { plan.watch_moves(&mut slots, fleet, stops) } else { Vec::new() };
     plan.retire(&mut slots, stops, |slot, replica| plan.reason_to_retire(slot, replica));
 
     let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));
@@ -176,7 +186,13 @@ fn advance(
 
     let mut wanted: SortedMap<u64, Vec<u32>> = SortedMap::new();
     for (slot, version) in starts {
-        wanted.entry(version).or_default().push(slot);
+        // A move changes no version, although the rollout would refill the slot with another one.
+        let is_emptied = || !service.slots.contains_key(&slot);
+        let replacement = plan.move_of(slot).filter(|_| plan.is_halted() && is_emptied());
+        wanted
+            .entry(replacement.map_or(version, |replacement| replacement.back.version))
+            .or_default()
+            .push(slot);
     }
     // Place the replicas of the target version first, because the capacity that an old replica has
     // freed is meant for its replacement.
@@ -193,7 +209,9 @@ fn advance(
     }
     let held = change.rollout.wait_for_stops(stops, now, &policy);
     change.waits = held.into_iter().map(|wait| plan.attribute_to_volumes(wait, fleet)).collect();
-    change.waits.extend(waits.into_iter().chain(plan.waits_for_nodes()).chain(vacant));
+    // The rollout reports most waits for the successors of moves too.
+    moves.retain(|of_move| waits.iter().all(|wait| wait.what != of_move.what));
+    change.waits.extend(moves.into_iter().chain(waits).chain(plan.waits_for_nodes()).chain(vacant));
 }
 
 /// Whether every slot runs the target, or has never run anything else.
@@ -224,9 +242,8 @@ fn order(plan: &Plan<'_>) -> Order {
     }
     let rollout = &service.rollout;
     let mut replicas = service.replicas().map(|(_, replica)| replica);
-    let changes_no_version = !rollout.is_active()
-        || rollout.paused && rollout.is_updating()
-        || replicas.all(|replica| replica.version == rollout.target());
+    let changes_no_version =
+        plan.is_halted() || replicas.all(|replica| replica.version == rollout.target());
     let is_move = changes_no_version && service.replicas().any(|(_, replica)| plan.leaves(replica));
     if is_move { Order::StartFirst } else { spec.order().0 }
 }

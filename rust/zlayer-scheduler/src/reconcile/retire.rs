@@ -5,7 +5,8 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Affinity;
 use zlayer_core::rollout::{
-    Eviction, Order, Phase, ReplicaView, Serving, SlotView, Stage, StopPolicy, StopReason, Stops,
+    Eviction, Order, Phase, ReplicaView, Serving, SlotView, Stage, Standing, StopPolicy,
+    StopReason, Stops,
 };
 use zlayer_core::service::{Intent, Kind, Spec};
 
@@ -188,9 +189,8 @@ impl Plan<'_> {
             && rollout.from.is_some_and(|from| {
                 replica.version != from || rollout.goes_back && rollout.checks_target()
             });
-        let is_new = matches!(replica.stage, Stage::Healthy { since }
-            if self.now.since(since) < self.spec.update.healthy_for_ms);
-        is_new && (is_on_trial || replica.exits.is_some())
+        replica.standing(&self.spec.update, self.now) == Standing::Trial
+            && (is_on_trial || replica.exits.is_some())
     }
 
     /// Stop the replicas of the `surplus` slots, unless they have to serve in place of the remaining

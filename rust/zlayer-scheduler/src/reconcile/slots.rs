@@ -24,6 +24,8 @@ pub(super) struct Plan<'a> {
     pub(super) now: MonoMs,
     /// [`ServiceRecord::start_allowance_ms`] of each version.
     pub(super) start_allowances: &'a SortedMap<u64, u64>,
+    /// Fences of the replicas that stay on their draining nodes, for lack of another place.
+    pub(super) staying: &'a SortedSet<u64>,
 }
 
 impl Plan<'_> {
@@ -43,10 +45,15 @@ impl Plan<'_> {
         let view = |slot| {
             let replicas = service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
             let replicas = replicas.iter().filter(|replica| !gone.contains(&replica.fence));
-            SlotView {
-                slot,
-                replicas: replicas.map(|replica| self.replica(replica, fleet)).collect(),
+            let mut replicas: Vec<_> =
+                replicas.map(|replica| self.replica(replica, fleet)).collect();
+            let seat = service.replacements.get(&slot).map(|replacement| replacement.back);
+            let replaced =
+                seat.map(|seat| seat.version).or(replicas.first().map(|old| old.version));
+            for replica in &mut replicas {
+                replica.is_unproven = Some(replica.version) != replaced;
             }
+            SlotView { slot, replicas }
         };
         numbers.into_iter().map(view).collect()
     }
@@ -56,7 +63,10 @@ impl Plan<'_> {
     fn slots_per_node(&self, fleet: &Fleet, change: &mut Change) -> SortedSet<u32> {
         let Plan { service, spec, view, .. } = *self;
         let former = service.former.iter().map(|former| former.slot);
-        let returning = former.filter(|slot| self.return_node(*slot, fleet).is_some());
+        let returning = former.filter(|slot| {
+            let seats = self.seats(*slot, service.rollout.target(), fleet);
+            seats.iter().any(|seat| !fleet.is_available(seat.node))
+        });
         let mut slots: SortedSet<u32> = service.slots.keys().copied().chain(returning).collect();
         let has_room = |reason: &PlacementReason| {
             matches!(reason, PlacementReason::NotChosen | PlacementReason::Stalled)
@@ -105,6 +115,7 @@ impl Plan<'_> {
             start_allowance_ms: self.start_allowances.get(&replica.version).copied().unwrap_or(0),
             stage: self.view.stage_of(replica, self.now),
             leaves,
+            is_unproven: false,
             eviction: if leaves { self.eviction_urgency(node) } else { Eviction::Waits },
             cause: cause.unwrap_or(Cause::Version),
             successor: self.successor_preparation(replica, fleet),
@@ -160,7 +171,7 @@ impl Plan<'_> {
     }
 
     fn accepts_target(&self, node: NodeId, fleet: &Fleet) -> bool {
-        (fleet.is_available(node) || self.accepts_return(node, fleet))
+        self.takes_back(node, fleet)
             && fleet.suits(node, &self.view.demand(self.service, self.spec))
     }
 
@@ -185,9 +196,17 @@ impl Plan<'_> {
             // A replica with volumes cannot move, only stop, so it blocks an ordinary drain.
             self.view.forced.contains(node) || self.view.shutting_down.contains(node)
         } else {
-            replica.leaving || self.view.draining.contains(node) && !self.is_restarting(replica)
+            (replica.leaving || self.view.draining.contains(node))
+                && !self.staying.contains(&replica.fence)
         };
         is_unwanted && self.spec.kind == Kind::Service
+    }
+
+    /// Whether the rollout changes no version now, because it is held or paused, or waits for a need.
+    pub(super) fn is_halted(&self) -> bool {
+        let rollout = &self.service.rollout;
+        !rollout.is_active()
+            || rollout.is_updating() && (rollout.paused || !self.view.order.needs.is_empty())
     }
 
     /// Return how urgently replicas have to leave this node.

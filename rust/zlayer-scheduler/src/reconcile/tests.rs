@@ -82,6 +82,7 @@ impl World {
             let (slot, _) = self.service.replica(*fence).unwrap();
             self.service.record_stop_cause(slot, *fence, *cause);
         }
+        self.service.change_replacements(&change.replacements);
         self.end(&change.give_up);
         for NewReplica { slot, version, grant } in change.start.clone() {
             let fence = self.service.highest_fence + 1;

@@ -4,7 +4,8 @@
 //! Until the update has succeeded or has been rolled back, the slot also holds the resources of the
 //! version that it may return to. If both are on one node, it holds the larger of the two. No job
 //! or other service can take that capacity, or the project's quota for it. A slot that is
-//! down keeps its capacity on a node that is not `Ready`, since it may find no other place.
+//! down keeps its capacity on a node that is not `Ready`, since it may find no other place. A slot
+//! that has moved keeps its capacity in its seat, until its successor is proven.
 //!
 //! Reservations follow from the service's record, so they need no log entries, and a new leader
 //! computes the same ones. They are lifted while the service itself is decided on.
@@ -13,7 +14,9 @@ use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_DEVICE};
 use zlayer_core::rollout::{Phase, Rollout};
-use zlayer_core::service::{FormerReplica, Intent, Kind, ServiceRecord, Spec, StopCause};
+use zlayer_core::service::{
+    FormerReplica, Intent, Kind, ReplacementReason, Seat, ServiceRecord, Spec, StopCause,
+};
 
 use crate::placement::{Availability, Fleet};
 
@@ -106,7 +109,10 @@ pub(crate) fn reserve(
                 reserved.iter().filter(|(other, _)| *other == node).map(|(_, demand)| demand);
             let excess =
                 excess(&spec.place, &of_replicas.chain(of_reservations).collect::<Vec<_>>());
-            let is_usable = (is_open || has_data_there) && fleet.suits(node, &spec.place);
+            let seat = service.replacements.get(&slot).map(|replacement| replacement.back);
+            let is_admitted = seat == Some(Seat { node, version }) && spec.kind == Kind::Service;
+            let is_usable =
+                (is_open || has_data_there) && (is_admitted || fleet.suits(node, &spec.place));
             if is_usable && !excess.reserves_capacity() {
                 continue;
             }
@@ -125,6 +131,7 @@ pub(crate) fn reserve(
             }
         }
     }
+    reserve_vacated_seats(service, fleet);
     for (version, count) in homeless {
         let Ok(spec) = service.spec(version) else { continue };
         let demand = spec.demand();
@@ -136,6 +143,22 @@ pub(crate) fn reserve(
             if fleet.reserve(service.id, excess(&spec.place, &[]), grant.node) {
                 view.quotas.reserve(service, version, &spec.place);
             }
+        }
+    }
+}
+
+/// Reserve the seats of the slots whose successors run on other nodes after a move. A return needs
+/// no quota.
+fn reserve_vacated_seats(service: &ServiceRecord, fleet: &mut Fleet) {
+    for (slot, replacement) in &service.replacements {
+        let Seat { node, version } = replacement.back;
+        let has_moved = (service.slots.get(slot))
+            .is_some_and(|slot| slot.replicas.iter().all(|replica| replica.grant.node != node));
+        if replacement.reason == ReplacementReason::Move
+            && has_moved
+            && let Ok(spec) = service.spec(version)
+        {
+            fleet.reserve(service.id, excess(&spec.place, &[]), node);
         }
     }
 }

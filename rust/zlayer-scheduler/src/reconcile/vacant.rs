@@ -3,7 +3,7 @@
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{SlotView, Stops, Wait, WaitFor};
+use zlayer_core::rollout::{Phase, SlotView, Stops, Wait, WaitFor};
 use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, Spec, StopCause};
 use zlayer_core::usage::Holder;
 
@@ -35,7 +35,7 @@ pub(super) fn set_aside_vacant(
     let mut vacant = SortedSet::new();
     if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
         empty.retain(|slot| {
-            plan.return_node(*slot, fleet).is_none() || plan.view.volumes_block(*slot, plan.spec)
+            !plan.relies_on_seat(*slot, fleet) || plan.view.volumes_block(*slot, plan.spec)
         });
         let is_closed = |node: NodeId| !fleet.is_available(node);
         let waits = |slot: &u32| {
@@ -79,7 +79,8 @@ pub(super) fn set_aside_vacant(
             let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
             // A new leader did not see the stops, so it learns from the records of former replicas
             // which slots have freed the capacity.
-            let freed = plan.interrupted().filter(|former| fleet.is_available(former.node));
+            let freed = (service.former.iter())
+                .filter(|former| is_interrupted(plan, former) && fleet.is_available(former.node));
             let freed: SortedSet<u32> = freed.map(|former| former.slot).collect();
             empty.sort_by_key(|slot| (!is_emptied(slot), !freed.contains(slot)));
             let without_room = empty.into_iter().skip(room.saturating_sub(ending));
@@ -109,6 +110,20 @@ fn is_stranded(plan: &Plan<'_>, former: &FormerReplica) -> bool {
 /// Its slot counts against `update.parallel` until the copy ends.
 fn awaits_copy(plan: &Plan<'_>, former: &FormerReplica) -> bool {
     former.stop_cause != Some(StopCause::VolumeCopy)
-        && plan.is_interruption(former.stop_cause, former.version)
+        && is_interrupted(plan, former)
         && plan.view.held.contains(&former.slot)
+}
+
+/// Whether the cluster itself stopped this replica, for a change of version or a copy of a volume.
+fn is_interrupted(plan: &Plan<'_>, former: &FormerReplica) -> bool {
+    use StopCause::{Failed, Restart, Rollback, Secret, Update, VolumeCopy};
+    let rollout = &plan.service.rollout;
+    match former.stop_cause {
+        Some(Update | Rollback | Restart | Secret | VolumeCopy) => true,
+        Some(Failed) => {
+            !matches!(rollout.phase, Phase::Done | Phase::RolledBack)
+                || former.version != rollout.target()
+        }
+        _ => false,
+    }
 }

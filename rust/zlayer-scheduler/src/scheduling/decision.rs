@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use zlayer_core::command::{Command, Refusal};
 use zlayer_core::project::Member;
+use zlayer_core::rollout::RestartOrder;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::workload::needs::NeedsStep;
 
@@ -64,6 +65,8 @@ pub struct Draft {
     pub(super) request: Option<ServiceRequest>,
     /// The steps that the evaluation of the service's `needs` has already applied to `service`.
     pub(super) needs: Vec<NeedsStep>,
+    /// The needs and dependants that the service has to wait for.
+    pub(super) order: RestartOrder,
     /// The job has a schedule that must start no runs, because its version is outdated: see
     /// [`zlayer_core::state::State::outdated`].
     pub(super) is_suspended: bool,

@@ -2,7 +2,7 @@
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::RunTotals;
-use zlayer_core::names::qualified::local_name;
+use zlayer_core::names::qualified::{local_name, sibling};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
@@ -22,6 +22,8 @@ type Progress = (ServiceId, Intent, u64, RunTotals, usize, Option<UnixMs>);
 #[derive(Debug, Clone, Default)]
 pub(super) struct Dependants {
     by_need: SortedMap<String, (Option<Progress>, SortedSet<String>)>,
+    /// The services that have been given the address of each service. An entry may be out of date.
+    with_address: SortedMap<String, SortedSet<String>>,
     sweep_at: MonoMs,
 }
 
@@ -37,14 +39,29 @@ impl Dependants {
         }
     }
 
+    /// Record whose addresses a service has been given.
+    pub(super) fn record_addresses(&mut self, service: &ServiceRecord) {
+        for name in service.addresses.keys().filter(|_| service.job.is_none()) {
+            let users = self.with_address.entry(sibling(&service.name, name)).or_default();
+            users.insert(service.name.clone());
+        }
+    }
+
+    /// Return the names of the services that may have the address of `needed`.
+    pub(super) fn with_address_of(&self, needed: &str) -> impl Iterator<Item = &String> {
+        self.with_address.get(needed).into_iter().flatten()
+    }
+
     /// Add to `due` the dependants of the services that are due.
     pub(super) fn wake(&mut self, state: &State, due: &mut SortedSet<String>, now: MonoMs) {
         let names: Vec<String> = if now >= self.sweep_at {
             self.sweep_at = now.plus(SWEEP_MS);
-            self.by_need.retain(|_, (_, names)| {
+            let keeps_any = |names: &mut SortedSet<String>| {
                 names.retain(|name| state.service(name).is_some());
                 !names.is_empty()
-            });
+            };
+            self.by_need.retain(|_, (_, names)| keeps_any(names));
+            self.with_address.retain(|_, names| keeps_any(names));
             self.by_need.keys().cloned().collect()
         } else {
             due.iter().filter(|name| self.by_need.contains_key(*name)).cloned().collect()

@@ -5,7 +5,7 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Refusal;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
-use zlayer_core::rollout::{Order, Stage};
+use zlayer_core::rollout::{Exits, Order, Stage};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
@@ -259,8 +259,10 @@ impl Planner {
             return true;
         }
         let stage = view.replicas.get(&replica.fence).map(|observed| observed.stage);
-        let is_failing = matches!(stage, Some(Stage::Failed | Stage::Unhealthy { .. }));
+        let keeps_exiting = matches!(stage, Some(Stage::Failed | Stage::Unhealthy { .. }))
+            && view.exits.get(&replica.fence).is_some_and(Exits::is_loop);
         StrandedReason::for_spec(group.spec) != StrandedReason::Volume
-            && (is_failing || group.stops_without_replacement() && !query.keep_serving)
+            && !query.keep_serving
+            && (keeps_exiting || group.stops_without_replacement())
     }
 }

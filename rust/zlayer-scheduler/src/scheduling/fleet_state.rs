@@ -212,6 +212,8 @@ impl FleetState {
             }
         }
         self.view.records_stops = state.all_nodes_support(zlayer_core::service::STOP_CAUSES_LEVEL);
+        self.view.stores_replacements =
+            state.all_nodes_support(zlayer_core::service::REPLACEMENTS_LEVEL);
         let identified = self.identifies;
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);

@@ -3,8 +3,8 @@
 use zlayer_collections::SortedMap;
 use zlayer_core::job::LeftFiles;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Rollout, Wait, WaitFor};
-use zlayer_core::service::{NewReplica, ServiceRecord};
+use zlayer_core::rollout::{RestartOrder, Rollout, Wait, WaitFor};
+use zlayer_core::service::{NewReplica, Replacement, ServiceRecord};
 use zlayer_core::time::MonoMs;
 use zlayer_core::workload::needs::NeedsStep;
 
@@ -16,6 +16,10 @@ use crate::placement::{Avoid, Failures};
 pub struct ServiceMemory {
     /// The rollout as last decided, including the timers that are not written to the log.
     pub rollout: Option<Rollout>,
+    /// The service's replacements, while the feature level is too low to store them.
+    pub(super) replacements: SortedMap<u32, Replacement>,
+    /// Needs and dependants that did not restart in time, and are no longer waited for.
+    pub overdue: RestartOrder,
     /// Nodes on which replicas of the version that is rolled out failed.
     pub failures: Failures,
     /// The newest failure of a replica of that version, as human-readable text.
@@ -80,6 +84,15 @@ impl ServiceMemory {
     /// Return the first wait for a node in the service's private networks.
     pub fn network_wait(&self) -> Option<&Wait> {
         self.waits.iter().find(|wait| matches!(wait.what, WaitFor::Network { .. }))
+    }
+
+    /// Return the fence of the replica whose successor is ready to take over, and that runs only
+    /// until the service's dependants have the new address.
+    pub(super) fn handing_over(&self) -> Option<u64> {
+        self.waits.iter().find_map(|wait| match wait.what {
+            WaitFor::Dependant { fence, .. } => Some(fence),
+            _ => None,
+        })
     }
 
     /// Return the nodes that a run's lanes should avoid; with `run` 0, those that a service's

@@ -36,6 +36,7 @@ mod planner;
 mod project_rules;
 mod queue;
 mod report;
+mod restart_order;
 mod revival;
 mod serial_groups;
 mod shared_groups;

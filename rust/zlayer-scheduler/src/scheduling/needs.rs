@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use zlayer_collections::SortedSet;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Refusal;
 use zlayer_core::job::{JobRecord, JobVerb, NeededEnd, RunRecord, RunState};
-use zlayer_core::names::qualified::{DEFAULT, project_of, sibling};
+use zlayer_core::names::qualified::{DEFAULT, local_name, project_of, sibling};
 use zlayer_core::rollout::{HoldReason, Phase};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
@@ -15,6 +15,7 @@ use zlayer_core::workload::needs::NeedsState::{Failed, Met, Waiting};
 use zlayer_core::workload::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
 
 use super::fleet_state::FleetState;
+use super::memory::ServiceMemory;
 use super::needed_tasks::task_needs_state;
 use super::revival;
 use super::serial_groups::SerialGroups;
@@ -29,6 +30,8 @@ pub(super) struct NeedsEvaluator<'a> {
     pub(super) state: &'a State,
     pub(super) fleet: &'a FleetState,
     pub(super) serial_groups: &'a SerialGroups,
+    /// The leader's memory of each service, by name.
+    pub(super) memories: &'a SortedMap<String, ServiceMemory>,
     /// Whether the evaluation is part of a user's request.
     pub(super) is_request: bool,
     pub(super) now: MonoMs,
@@ -65,6 +68,10 @@ impl NeedsEvaluator<'_> {
         }
         let judged = self.evaluate_all(service);
         apply_steps(service, judged)?;
+        // A restart would start the held version again, so new addresses wait for the operator.
+        if service.rollout.holds_update() {
+            return Ok(steps);
+        }
         let target = service.rollout.target();
         let mut moved = None;
         let addresses = |record: &ServiceRecord| {
@@ -234,7 +241,8 @@ impl NeedsEvaluator<'_> {
             waiting.version == version || target < version || needed.waits_to_begin()
         });
         let is_rolled_out = matches!(rollout.phase, Phase::Done | Phase::RolledBack)
-            || version == 0 && rollout.from.is_some();
+            || version == 0 && rollout.from.is_some()
+            || needed.wanted == 1 && self.handing_over(needed).is_some();
         let is_abandoned = target < version || rollout.goes_back && rollout.to == version;
         let is_wanted =
             |(_, replica): &(u32, &ReplicaRecord)| version == 0 || replica.version == target;
@@ -270,8 +278,17 @@ impl NeedsEvaluator<'_> {
             && (!rollout.keeps_trying() || needed.replicas().any(is_overdue))
     }
 
-    /// Return the endpoints of a service that do not keep crashing; none while a new leader waits
-    /// for its reports.
+    pub(super) fn memory(&self, service: &ServiceRecord) -> Option<&ServiceMemory> {
+        self.memories.get(&service.name)
+    }
+
+    /// Return [`ServiceMemory::handing_over`] of a service.
+    pub(super) fn handing_over(&self, needed: &ServiceRecord) -> Option<u64> {
+        self.memory(needed)?.handing_over()
+    }
+
+    /// Return the endpoints of a service that neither keep crashing nor are handing over; none
+    /// while a new leader waits for its reports.
     fn serving<'s>(&self, needed: &'s ServiceRecord) -> Vec<(u32, &'s ReplicaRecord)> {
         let FleetState { reachability, view, .. } = self.fleet;
         if !self.fleet.has_all_reports(needed, self.now) {
@@ -279,8 +296,10 @@ impl NeedsEvaluator<'_> {
         }
         let endpoints =
             needed.replicas_among(&reachability.endpoints(needed, view)).collect::<Vec<_>>();
+        let outgoing = self.handing_over(needed);
         endpoints
             .into_iter()
+            .filter(|(_, replica)| Some(replica.fence) != outgoing)
             .filter(|(_, replica)| !view.crashes.is_looping(replica.fence, self.now))
             .collect()
     }
@@ -296,22 +315,28 @@ impl NeedsEvaluator<'_> {
             return None;
         }
         let first = self.serving(needed).into_iter().filter(|(slot, _)| *slot == 0);
-        let addresses = first.filter_map(|(_, replica)| {
-            let spec = needed.spec(replica.version).ok()?;
-            let ports = spec.ports_by_name(&replica.grant.ports);
-            let host = self.fleet.reachability.address(replica.grant.node).to_owned();
-            let Some(network) = &spec.network else { return Some(Address { host, ports }) };
-            let own_network = &service.spec(service.rollout.target()).ok()?.network;
-            Some(
-                match own_network.as_ref().and_then(|joined| joined.common_network_with(network)) {
-                    Some(_) => Address { host: name.to_owned(), ports },
-                    None => network.seen_from_outside(Address { host, ports }),
-                },
-            )
-        });
+        let addresses = first.filter_map(|(_, replica)| self.address_of(service, needed, replica));
         let mut addresses: Vec<Address> = addresses.collect();
         let still_serves = known.is_some_and(|known| addresses.contains(known));
         addresses.pop().filter(|_| !still_serves)
+    }
+
+    /// Return the address at which `service` reaches a replica of `needed`.
+    pub(super) fn address_of(
+        &self,
+        service: &ServiceRecord,
+        needed: &ServiceRecord,
+        replica: &ReplicaRecord,
+    ) -> Option<Address> {
+        let spec = needed.spec(replica.version).ok()?;
+        let ports = spec.ports_by_name(&replica.grant.ports);
+        let host = self.fleet.reachability.address(replica.grant.node).to_owned();
+        let Some(network) = &spec.network else { return Some(Address { host, ports }) };
+        let own_network = &service.spec(service.rollout.target()).ok()?.network;
+        Some(match own_network.as_ref().and_then(|joined| joined.common_network_with(network)) {
+            Some(_) => Address { host: local_name(&needed.name).to_owned(), ports },
+            None => network.seen_from_outside(Address { host, ports }),
+        })
     }
 }
 

@@ -208,6 +208,7 @@ impl Planner {
             self.serial_groups = SerialGroups::default();
             for service in state.services_after("") {
                 self.reserve_for_update(service.id);
+                self.dependants.record_addresses(service);
             }
             // The reloaded fleet does not hold the resources of starts that were deferred to later
             // log entries, so drop those starts.
@@ -326,6 +327,10 @@ impl Planner {
         memory.in_flight = false;
         memory.rollout = Some(change.rollout.clone());
         memory.later.clone_from(&change.later);
+        if !self.fleet.view.stores_replacements {
+            memory.replacements.clone_from(&service.replacements);
+        }
+        self.dependants.record_addresses(service);
         if memory.unsettled.take().is_some() {
             self.reserve_at = Some(now);
         }

@@ -76,6 +76,8 @@ pub struct ServiceFacts {
     pub cut_off: Option<ReplicaRef>,
     /// A stop waits for a node in the service's private networks.
     pub waits_for_network: bool,
+    /// A need or a dependant that did not restart in time, and has not caught up since.
+    pub overdue: Option<String>,
     /// Description of a published port that has moved since the last apply.
     pub moved_port: Option<String>,
     /// The replica of one of the slots that are counted in `unsure`.
@@ -87,7 +89,7 @@ pub struct ServiceFacts {
 
 /// The state of a replica, for deciding how its slot is counted. The best state comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum Condition {
     Serving,
     Unsure,
     Failing,
@@ -128,6 +130,7 @@ impl ServiceFacts {
             cut_off: cut_off(fleet, service),
             moved_port: moved_port(fleet, service),
             waits_for_network: memory.is_some_and(|memory| memory.network_wait().is_some()),
+            overdue: memory.and_then(|memory| memory.overdue.first_name().cloned()),
             unheard: None,
             done_in_ms: None,
         };
@@ -165,7 +168,7 @@ impl ServiceFacts {
             && !fleet.fleet.could_ever_hold(&fleet.view.demand(service, spec), needed);
     }
 
-    /// Count each wanted slot by the best [`Standing`] among its replicas. `start_ms` is the time
+    /// Count each wanted slot by the best [`Condition`] among its replicas. `start_ms` is the time
     /// that a start may take.
     fn count_slots(
         &mut self,
@@ -182,7 +185,7 @@ impl ServiceFacts {
         };
         if is_counted {
             let serves = |replica: &ReplicaRecord| {
-                standing(fleet, replica, now, start_ms) == Standing::Serving
+                condition(fleet, replica, now, start_ms) == Condition::Serving
             };
             let beyond = service.slots.range(service.wanted..);
             self.surplus = beyond.filter(|(_, slot)| slot.replicas.iter().any(serves)).count();
@@ -190,29 +193,29 @@ impl ServiceFacts {
         let mut filled = 0;
         for (&slot, record) in service.slots.iter().filter(|(slot, _)| is_wanted(**slot)) {
             filled += 1;
-            let mut best = Standing::Starting;
+            let mut best = Condition::Starting;
             let mut unheard = None;
             for replica in &record.replicas {
-                let standing = standing(fleet, replica, now, start_ms);
+                let condition = condition(fleet, replica, now, start_ms);
                 let named = ReplicaRef { slot, fence: replica.fence, node: replica.grant.node };
-                match standing {
-                    Standing::Failing => self.failing = self.failing.or(Some(named)),
-                    Standing::Unsure => unheard = Some(named),
+                match condition {
+                    Condition::Failing => self.failing = self.failing.or(Some(named)),
+                    Condition::Unsure => unheard = Some(named),
                     _ => {}
                 }
-                best = best.min(standing);
+                best = best.min(condition);
             }
             let is_new = |replica| fleet.knows_history_of(replica);
             let is_first_start = || !is_used(slot) && record.replicas.iter().all(is_new);
             match best {
-                Standing::Serving => self.serving += 1,
-                Standing::Unsure => {
+                Condition::Serving => self.serving += 1,
+                Condition::Unsure => {
                     self.unsure += 1;
                     self.unheard = self.unheard.or(unheard);
                 }
-                Standing::Failing | Standing::Lost => self.broken += 1,
-                Standing::Starting if is_first_start() => self.fresh += 1,
-                Standing::Starting | Standing::Absent => {}
+                Condition::Failing | Condition::Lost => self.broken += 1,
+                Condition::Starting if is_first_start() => self.fresh += 1,
+                Condition::Starting | Condition::Absent => {}
             }
         }
         // A large service is started over several log entries, so slots that have never had a
@@ -302,10 +305,12 @@ impl ServiceFacts {
         };
         let fit = self.never_fits.then(|| "it can never fit on the present nodes".to_owned());
         let waiting = self.waiting.as_ref().map(|(version, _)| version.to_string());
+        let overdue = self.overdue.as_ref().map(|name| format!("{name} did not restart in time"));
         let verdict = Verdict { alarm, ..Verdict::notice(health, self.figures()) };
         verdict
             .with_detail(rollout)
             .with_detail(waiting)
+            .with_detail(overdue)
             .with_detail(fit)
             .with_detail(self.moved_port.clone())
     }
@@ -328,6 +333,7 @@ impl ServiceFacts {
         } else if lacks_room
             || self.other_data_on.is_some()
             || self.cut_off.is_some()
+            || self.overdue.is_some()
             || !is_starting && !is_in_turn
         {
             (Degraded, true)
@@ -371,6 +377,9 @@ impl ServiceFacts {
             Degraded if self.serving >= self.wanted && self.cut_off.is_some() => {
                 "has a fault in its network".to_owned()
             }
+            Degraded if self.serving >= self.wanted && self.overdue.is_some() => {
+                "no longer waits for a need or a dependant to restart".to_owned()
+            }
             Degraded if self.serving >= self.wanted => "has replicas without a node".to_owned(),
             Degraded => format!("has {} of {} replicas ready", self.serving, self.wanted),
             _ => "has replicas whose state is unknown".to_owned(),
@@ -395,30 +404,30 @@ fn cut_off(fleet: &FleetState, service: &ServiceRecord) -> Option<ReplicaRef> {
     Some(ReplicaRef { slot, fence: replica.fence, node: replica.grant.node })
 }
 
-fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: u64) -> Standing {
+fn condition(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: u64) -> Condition {
     let observed = fleet.view.replicas.get(&replica.fence);
     let is_late = observed.is_some_and(|observed| now.since(observed.placed) > start_ms)
         && !fleet.view.preparing.contains(&replica.fence);
     match fleet.serving(replica, now) {
-        _ if is_lost(fleet, replica) => return Standing::Lost,
-        Serving::Yes => return Standing::Serving,
-        Serving::Unknown => return Standing::Unsure,
-        Serving::No if replica.stopping => return Standing::Absent,
+        _ if is_lost(fleet, replica) => return Condition::Lost,
+        Serving::Yes => return Condition::Serving,
+        Serving::Unknown => return Condition::Unsure,
+        Serving::No if replica.stopping => return Condition::Absent,
         Serving::No => {}
     }
     match fleet.view.stage_of(replica, now) {
         // A healthy replica that does not serve is in a crash loop.
-        Stage::Failed | Stage::Unhealthy { .. } | Stage::Healthy { .. } => Standing::Failing,
-        Stage::Stopping { .. } => Standing::Absent,
+        Stage::Failed | Stage::Unhealthy { .. } | Stage::Healthy { .. } => Condition::Failing,
+        Stage::Stopping { .. } => Condition::Absent,
         Stage::Starting
             if restarts(fleet, replica) > 0 || fleet.view.causes.contains_key(&replica.fence) =>
         {
-            Standing::Failing
+            Condition::Failing
         }
         Stage::Starting if is_late || fleet.view.crashes.has_restarted(replica.fence) => {
-            Standing::Absent
+            Condition::Absent
         }
-        Stage::Starting => Standing::Starting,
+        Stage::Starting => Condition::Starting,
     }
 }
 

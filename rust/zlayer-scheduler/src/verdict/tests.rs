@@ -39,6 +39,7 @@ fn service(phase: Phase, serving: usize) -> ServiceFacts {
         failing: None,
         cut_off: None,
         waits_for_network: false,
+        overdue: None,
         moved_port: None,
         unheard: None,
         done_in_ms: None,

@@ -5,8 +5,9 @@ use zlayer_core::feature_level;
 use zlayer_core::job::{JobSpec, JobVerb};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::{Ipv4Text, NetworkSupport, NodeNetwork};
+use zlayer_core::project::{ProjectRecord, Quota, local_name, sibling};
 use zlayer_core::record::secret::SealedSecret;
-use zlayer_core::record::{Inventory, NodeId, Value};
+use zlayer_core::record::{Inventory, NodeId, PortRange, Value};
 use zlayer_core::service::{Run, ServiceRecord, ServiceVerb, Spec, VolumeChange};
 use zlayer_core::time::UnixMs;
 use zlayer_scheduler::scheduling::Undecided;
@@ -19,7 +20,9 @@ use super::machine::{Admission, Machine, Worker};
 use super::process::{Phase, Process};
 use super::promises::{Gap, Observations, Requests, needs_outage};
 use super::release::{LARGE_GIB, MACHINE_GIB, OVERSIZED_GIB, Program, Release, SMALL_GIB};
-use super::shape::{CLIENT, PRIVATE_RANGE, SECRET, SERVICE, Setting, Shape, join_network};
+use super::shape::{
+    CLIENT, DEPENDANT, LABEL, PRIVATE_RANGE, PROJECT, SECRET, SERVICE, Setting, Shape, join_network,
+};
 use super::step::{NodeStep, Rival, Step};
 use super::world::World;
 use crate::Ms;
@@ -36,6 +39,7 @@ impl World {
     pub(super) fn new(shape: Shape) -> Checked<Self> {
         let mut journal = Journal::new();
         journal.apply(0, Command::RaiseFeatureLevel { to: feature_level::MAX });
+        journal.apply(0, put_project(full_quota(shape)));
         journal.apply(0, put_secret(1));
         let machines = (1..=shape.nodes).filter_map(|key| enrol(&mut journal, key)).collect();
         let replicas = (!shape.has(Setting::PerNode)).then_some(shape.replicas.into());
@@ -70,6 +74,9 @@ impl World {
         if shape.has(Setting::Networked) {
             world.start_client()?;
         }
+        if shape.has(Setting::Needed) {
+            world.start_dependant()?;
+        }
         while !world.is_at_rest {
             require(world.now < DEPLOY_MS, "the first version never comes to rest")?;
             world.wait()?;
@@ -92,7 +99,8 @@ impl World {
 
     /// Return the next step with which an operator brings a cluster at rest back to normal.
     pub(super) fn next_repair(&self) -> Option<Step> {
-        let can_be_updated = self.scene().is_version_obsolete() && !needs_outage(self.scene());
+        let needs_fix = self.scene().is_version_obsolete() || self.scene().holds_bad_version();
+        let can_be_updated = needs_fix && !needs_outage(self.scene());
         let new_version = can_be_updated.then_some(Step::Apply(Program::Good));
         let repairs = [Step::Heal, Step::Reopen, Step::RemoveRivals].into_iter();
         repairs.chain(new_version).chain([Step::Resume]).find(|step| self.allows(*step))
@@ -103,15 +111,19 @@ impl World {
         let Self { shape, declared, requests, machines, .. } = self;
         let is_crowded = shape.has(Setting::Crowded);
         match step {
-            Step::Wait | Step::Apply(_) | Step::ApplyOversized | Step::Secret | Step::NewLeader => {
-                true
-            }
+            // The leader refuses a version that exceeds the quota.
+            Step::Apply(_) | Step::ApplySingle if requests.has_lowered_quota => false,
+            Step::Wait | Step::Apply(_) | Step::Secret | Step::NewLeader => true,
+            Step::ApplyOversized => !shape.has(Setting::Quota),
+            Step::LowerQuota => shape.has(Setting::Quota) && !requests.has_lowered_quota,
             Step::ApplySmall(_) => is_crowded,
             Step::ApplySingle | Step::Rebalance => declared.replicas > 1,
             Step::Rollback => self.newest_version() > 1,
             // Several small replicas could share a machine, and then have no way back to a large
             // version.
-            Step::Scale(replicas) if is_crowded => u32::from(replicas) < declared.replicas,
+            Step::Scale(replicas) if is_crowded || shape.has(Setting::Quota) => {
+                u32::from(replicas) < declared.replicas
+            }
             Step::Scale(replicas) => {
                 let is_fixed = shape.has(Setting::PerNode) || shape.has(Setting::Singleton);
                 !is_fixed && u32::from(replicas) != declared.replicas
@@ -126,7 +138,7 @@ impl World {
             Step::RemoveRivals => requests.has_rivals(),
             Step::CutAll => machines.iter().filter(|machine| machine.is_working()).count() > 1,
             Step::Heal => machines.iter().any(Machine::has_fault),
-            Step::Reopen => machines.iter().any(|machine| machine.admission != Admission::Open),
+            Step::Reopen => self.scene().is_restricted(),
             Step::On(index, step) => machines
                 .get(usize::from(index))
                 .is_some_and(|machine| self.allows_on(machine, step)),
@@ -136,17 +148,24 @@ impl World {
     fn allows_on(&self, machine: &Machine, step: NodeStep) -> bool {
         let is_open = machine.admission == Admission::Open;
         let is_up = machine.worker == Worker::Up;
+        let is_fragile = self.shape.has(Setting::Fragile);
         match step {
             NodeStep::Cordon => is_open,
             NodeStep::Drain => machine.admission != Admission::Drained,
             NodeStep::DrainKeepServing => {
-                is_open && (self.shape.stops_first() || self.shape.has(Setting::Pinned))
+                is_open
+                    && (self.shape.stops_first() || self.shape.has(Setting::Pinned) || is_fragile)
             }
+            NodeStep::Relabel => self.shape.has(Setting::Selective) && machine.has_label,
+            NodeStep::Exit | NodeStep::End => {
+                is_fragile && is_up && machine.processes.iter().any(is_healthy)
+            }
+            NodeStep::Break => is_fragile && !machine.is_broken && machine.processes.is_empty(),
             NodeStep::MoveTo => {
                 let is_other = self.copy_source().is_some_and(|node| node != machine.node);
                 let is_empty = machine.used_gib() == 0 && machine.disk.is_empty();
                 let has_room = is_empty || !self.shape.has(Setting::Crowded);
-                is_other && is_open && machine.is_working() && has_room
+                is_other && machine.takes_new_slots() && machine.is_working() && has_room
             }
             NodeStep::Cut => machine.is_working(),
             NodeStep::PowerOff => {
@@ -206,7 +225,17 @@ impl World {
                 self.apply(Program::Good, usual_gib, Some(1))?;
             }
             Step::Rollback => self.request(SERVICE, &ServiceVerb::RollBack { to: None })?,
-            Step::Secret => self.append(put_secret(self.newest_version() + 1))?,
+            Step::Secret => {
+                let is_held = self.status.health == HealthState::Failed && self.status.is_alarm;
+                if is_held && self.scene().holds_bad_version() {
+                    self.requests.held_after.get_or_insert(self.declared.version);
+                }
+                self.append(put_secret(self.newest_version() + 1))?;
+            }
+            Step::LowerQuota => {
+                self.requests.has_lowered_quota = true;
+                self.append(put_project(Some(1 << 20)))?;
+            }
             Step::Scale(replicas) => {
                 self.requests.has_scaled_down |= u32::from(replicas) < self.declared.replicas;
                 self.request(SERVICE, &ServiceVerb::Scale { replicas: replicas.into() })?;
@@ -241,10 +270,7 @@ impl World {
                 working.for_each(|machine| machine.enter(Worker::Silent, now));
             }
             Step::Heal => self.machines.iter_mut().for_each(|machine| machine.heal(now)),
-            Step::Reopen => {
-                (0..self.machines.len())
-                    .try_for_each(|index| self.set_admission(index, Admission::Open))?;
-            }
+            Step::Reopen => self.reopen()?,
             Step::On(index, step) => self.execute_on(index.into(), step)?,
         }
         Ok(())
@@ -259,6 +285,10 @@ impl World {
             NodeStep::Drain => return self.set_admission(index, Admission::Drained),
             NodeStep::DrainKeepServing => {
                 return self.set_admission(index, Admission::DrainedKeepServing);
+            }
+            NodeStep::Relabel => {
+                machine.has_label = false;
+                return self.append(set_label(node, "other"));
             }
             NodeStep::MoveTo => return self.begin_copy(Some(node)),
             NodeStep::Restart => {
@@ -276,11 +306,18 @@ impl World {
                 let healthy = machine.processes.iter_mut().filter(|process| is_healthy(process));
                 healthy.for_each(|process| process.phase = Phase::Unhealthy);
             }
-            NodeStep::CrashLoop => {
+            NodeStep::End => {
+                if let Some(process) = machine.processes.iter_mut().find(|other| is_healthy(other))
+                {
+                    process.phase = Phase::Ended;
+                }
+            }
+            NodeStep::Break => machine.is_broken = true,
+            NodeStep::CrashLoop | NodeStep::Exit => {
                 if let Some(process) =
                     machine.processes.iter_mut().find(|candidate| is_healthy(candidate))
                 {
-                    process.is_damaged = true;
+                    process.is_damaged = step == NodeStep::CrashLoop;
                     process.exit(now);
                 }
             }
@@ -288,6 +325,19 @@ impl World {
             NodeStep::Back => machine.heal(now),
         }
         machine.has_failed |= !matches!(step, NodeStep::Cut | NodeStep::Back);
+        Ok(())
+    }
+
+    fn reopen(&mut self) -> Checked {
+        if std::mem::take(&mut self.requests.has_lowered_quota) {
+            self.append(put_project(full_quota(self.shape)))?;
+        }
+        for index in 0..self.machines.len() {
+            if !std::mem::replace(&mut self.machines[index].has_label, true) {
+                self.append(set_label(self.machines[index].node, "web"))?;
+            }
+            self.set_admission(index, Admission::Open)?;
+        }
         Ok(())
     }
 
@@ -323,11 +373,21 @@ impl World {
 
     /// Start the client on the last machine. It needs no memory, and can run nowhere else.
     fn start_client(&mut self) -> Checked {
-        let mut spec = Spec::new(Run::Exec(vec![CLIENT.to_owned()]));
+        let mut spec = Spec::new(Run::Exec(vec!["client".to_owned()]));
         join_network(&mut spec);
         spec.place.node = self.machines.last().map(|machine| machine.node);
         spec.update.healthy_for_ms = 0;
         self.request(CLIENT, &ServiceVerb::Apply { replicas: Some(1), spec: spec.into() })?;
+        self.react()
+    }
+
+    /// Start the service that needs the service under test. It needs no memory.
+    fn start_dependant(&mut self) -> Checked {
+        let mut spec = Spec::new(Run::Exec(vec![DEPENDANT.to_owned()]));
+        spec.needs = vec![local_name(SERVICE).to_owned()];
+        spec.env_from_secret.insert("KEY".to_owned(), SECRET.to_owned());
+        spec.update.healthy_for_ms = 0;
+        self.request(DEPENDANT, &ServiceVerb::Apply { replicas: Some(1), spec: spec.into() })?;
         self.react()
     }
 
@@ -357,6 +417,9 @@ impl World {
 
     /// Send a request to the leader. Only a rollback may be refused; any other refusal is a breach.
     fn request(&mut self, name: &str, verb: &ServiceVerb) -> Checked {
+        if !matches!(verb, ServiceVerb::Scale { .. } | ServiceVerb::Rebalance { .. }) {
+            self.requests.held_after = None;
+        }
         for _ in 0..3 {
             match self.leader.decide_request(self.now, name, verb.clone()) {
                 Ok(decision) => return decision.map_or(Ok(()), |decision| self.commit(&decision)),
@@ -404,10 +467,12 @@ fn enrol(journal: &mut Journal, key: u8) -> Option<Machine> {
     let (jti, token) = journal.token(1);
     journal.apply(0, token);
     let node_id = journal.enrol(0, &jti, key.into())?;
+    let address = format!("192.0.2.{key}");
     let inventory = Some(Inventory {
         memory_bytes: MACHINE_GIB << 30,
+        ports: PortRange { first: 20_000, last: 20_009 },
         feature_level: Some(feature_level::MAX),
-        address: format!("192.0.2.{key}"),
+        address: address.clone(),
         containers: ContainerSupport::Images,
         network: Some(Box::new(NodeNetwork {
             support: NetworkSupport::Ready,
@@ -418,12 +483,30 @@ fn enrol(journal: &mut Journal, key: u8) -> Option<Machine> {
         ..Inventory::default()
     });
     journal.apply(0, Command::NoteInventory { node_id, inventory });
-    Some(Machine::new(node_id))
+    journal.apply(0, set_label(node_id, "web"));
+    Some(Machine::new(node_id, address))
+}
+
+fn set_label(node_id: NodeId, value: &str) -> Command {
+    let set = [(LABEL.to_owned(), value.to_owned())].into();
+    Command::SetLabels { node_id, set, unset: Vec::new() }
+}
+
+/// Return the quota of memory with which a shape starts, in bytes.
+fn full_quota(shape: Shape) -> Option<u64> {
+    let gib = u64::from(shape.replicas) * shape.first_release().memory_gib;
+    shape.has(Setting::Quota).then_some(gib << 30)
+}
+
+fn put_project(memory_bytes: Option<u64>) -> Command {
+    let quota = Quota { memory_bytes, ..Quota::default() };
+    let project = Box::new(ProjectRecord { quota, ..ProjectRecord::new(PROJECT) });
+    Command::PutProject { project, if_revision: None }
 }
 
 fn put_secret(number: u64) -> Command {
     let id = format!("{number:032x}");
     let key_id = "0".repeat(32);
     let value = SealedSecret { id, key_id, is_text: true, for_job: false, sealed: Value(vec![0]) };
-    Command::PutSecret { name: SECRET.to_owned(), value }
+    Command::PutSecret { name: sibling(SERVICE, SECRET), value }
 }

@@ -27,6 +27,8 @@ impl World {
         let may_stop_first = shape.stops_first() || shape.is_tight();
         let is_copy_target = self.copy.map(|copy| copy.target == machine.node);
         (machine.worker, machine.admission, machine.has_reported, is_copy_target).hash(hasher);
+        (machine.has_label, machine.is_broken, machine.dependants.len()).hash(hasher);
+        self.observations.failed_destinations.contains(&machine.node).hash(hasher);
         (machine.has_failed && may_stop_first).hash(hasher);
         for process in &machine.processes {
             ('p', slot_key(process.slot), process.version, process.phase, process.order)
@@ -50,6 +52,7 @@ impl World {
                     'h',
                     slot_key(*slot),
                     observed.gap,
+                    observed.is_evicted,
                     observed.is_reserved,
                     observed.has_lost_machine,
                 )

@@ -5,7 +5,7 @@ use zlayer_collections::SortedSet;
 use zlayer_core::command::{Command, Entry, Outcome};
 use zlayer_core::node::network_support::private_address;
 use zlayer_core::record::NodeId;
-use zlayer_core::service::{ServiceRecord, ServiceVerb, StopCause};
+use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_scheduler::network_map::Neighbourhood;
@@ -96,11 +96,6 @@ impl Leader {
     pub(super) fn service(&self) -> Checked<&ServiceRecord> {
         let service = self.state.service(SERVICE).map(|service| &**service);
         service.ok_or_else(|| Breach("the service is gone".to_owned()))
-    }
-
-    /// Return the cause that `service ps` shows for the stop of a replica.
-    pub(super) fn stop_cause(&self, fence: u64) -> Option<StopCause> {
-        self.service().ok()?.replicas_among([&fence]).next()?.1.stop_cause
     }
 
     /// Whether a replica belongs to a job and has no task, so that its stop interrupts nothing.

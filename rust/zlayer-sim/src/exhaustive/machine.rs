@@ -5,15 +5,17 @@
 //! running, so a report is accurate when it is sent.
 
 use zlayer_collections::SortedMap;
+use zlayer_core::project::local_name;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
+use zlayer_core::workload::needs::Address;
 use zlayer_scheduler::scheduling::{NodeReport, ReplicaStatus};
 
 use super::network::Hub;
 use super::process::{Order, Phase, Process, WORK_MS};
 use super::release::LARGE_GIB;
-use super::shape::{CLIENT, SERVICE, VOLUME};
+use super::shape::{CLIENT, DEPENDANT, SERVICE, VOLUME};
 use super::step::Rival;
 use crate::Ms;
 
@@ -68,8 +70,11 @@ impl Admission {
 }
 
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub(crate) struct Machine {
     pub(super) node: NodeId,
+    /// IP address of the machine.
+    pub(super) address: String,
     pub(super) admission: Admission,
     pub(super) worker: Worker,
     /// Time at which the state in `worker` times out. For a lost worker, the time at which its
@@ -81,6 +86,13 @@ pub(crate) struct Machine {
     /// The rivals' replicas and tasks that are assigned to this machine, by fence. They start and
     /// stop instantly, and never fail.
     pub(super) rivals: SortedMap<u64, Rival>,
+    /// The dependant's replicas, by fence, each with the address that it was started with. They
+    /// too start and stop instantly.
+    pub(super) dependants: SortedMap<u64, Option<Address>>,
+    /// The machine has the label that a selective service asks for.
+    pub(super) has_label: bool,
+    /// Every replica that starts here keeps exiting.
+    pub(super) is_broken: bool,
     pub(super) hub: Hub,
     /// Ids of the volumes, by slot.
     pub(super) disk: SortedMap<u32, u64>,
@@ -92,14 +104,18 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(node: NodeId) -> Self {
+    pub(super) fn new(node: NodeId, address: String) -> Self {
         Self {
             node,
+            address,
             admission: Admission::Open,
             worker: Worker::Up,
             worker_due: 0,
             processes: Vec::new(),
             rivals: SortedMap::new(),
+            dependants: SortedMap::new(),
+            has_label: true,
+            is_broken: false,
             hub: Hub::default(),
             disk: SortedMap::new(),
             has_failed: false,
@@ -115,6 +131,10 @@ impl Machine {
             Worker::Left => Liveness::Left,
             _ => Liveness::Ready,
         }
+    }
+
+    pub(super) fn takes_new_slots(&self) -> bool {
+        self.admission == Admission::Open && self.has_label
     }
 
     /// Whether the worker is applying its assignments, or is about to.
@@ -143,6 +163,7 @@ impl Machine {
 
     pub(super) fn has_fault(&self) -> bool {
         self.is_out_of_order()
+            || self.is_broken
             || self.hub.is_blocked
             || self.processes.iter().any(Process::has_fault)
     }
@@ -220,6 +241,7 @@ impl Machine {
             self.processes.iter_mut().for_each(Process::lose_power);
         }
         self.processes.iter_mut().for_each(|process| process.heal(now));
+        self.is_broken = false;
         self.hub.is_blocked = false;
         self.hub.is_off = false;
         if self.is_out_of_order() {
@@ -277,11 +299,16 @@ impl Machine {
             }
         }
         self.rivals.clear();
+        let mut dependants = std::mem::take(&mut self.dependants);
         self.hub.client = None;
         for assignment in assignments.items().filter(|assignment| !assignment.stopping) {
             let Some(service) = state.service_by_id(assignment.service) else { continue };
             if service.name == CLIENT {
                 self.hub.client = Some(assignment.fence);
+            } else if service.name == DEPENDANT {
+                let current = || service.addresses.get(local_name(SERVICE)).cloned();
+                let address = dependants.remove(&assignment.fence).unwrap_or_else(current);
+                self.dependants.insert(assignment.fence, address);
             } else if service.name != SERVICE {
                 let rival = if assignment.lane.is_some() { Rival::Job } else { Rival::Service };
                 self.rivals.insert(assignment.fence, rival);
@@ -327,6 +354,7 @@ impl Machine {
             let may_start = phase == Phase::Waiting && self.may_start(state, slot);
             let process = &mut self.processes[index];
             if may_start {
+                process.lacks_file = self.is_broken;
                 process.start(now, data_format);
             }
             process.advance(now);
@@ -356,8 +384,8 @@ impl Machine {
             let name = VOLUME.to_owned();
             DiskVolume { service, slot, name, id, superseded_at: None, is_staged: false }
         });
-        let others =
-            self.rivals.keys().chain(&self.hub.client).filter(|_| self.worker != Worker::Exiting);
+        let others = self.rivals.keys().chain(self.dependants.keys()).chain(&self.hub.client);
+        let others = others.filter(|_| self.worker != Worker::Exiting);
         let others = others.map(|fence| ReplicaStatus::healthy(*fence));
         NodeReport {
             revision: state.assignments(self.node).map_or(0, |assignments| assignments.revision()),

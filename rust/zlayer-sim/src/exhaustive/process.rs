@@ -61,6 +61,10 @@ pub(crate) struct Process {
     pub(super) may_stop: bool,
     /// A fault makes the process exit shortly after each start.
     pub(super) is_damaged: bool,
+    /// The process was started on a broken machine, and exits at once after each start.
+    pub(super) lacks_file: bool,
+    /// The first port of the process, if it has any.
+    pub(super) port: Option<u16>,
     /// The version that the worker is preparing to replace this process.
     pub(super) successor: Option<Successor>,
     /// Restarts that the leader has seen since it last lost track of the worker, capped at
@@ -89,6 +93,8 @@ impl Process {
             order: Order::Run,
             may_stop: false,
             is_damaged: false,
+            lacks_file: false,
+            port: assignment.grant.ports.first().copied(),
             successor: None,
             watched_restarts: 0,
             killed_after: spec.fencing().map(|times| times.kill_ms),
@@ -120,10 +126,15 @@ impl Process {
                 && self.watched_restarts < EVIDENT_RESTARTS
     }
 
-    /// Whether the process is in a crash loop, and an observer can tell.
-    pub(super) fn is_evidently_looping(&self) -> bool {
-        matches!(self.phase, Phase::UpBriefly | Phase::Exited)
-            && self.watched_restarts >= EVIDENT_RESTARTS
+    /// Whether the process has been restarted repeatedly, and has not recovered.
+    pub(super) fn keeps_exiting(&self) -> bool {
+        matches!(self.phase, Phase::UpBriefly | Phase::Exited | Phase::Recovering)
+            && self.restarts >= EVIDENT_RESTARTS.into()
+    }
+
+    /// Return for how long the process has been in the phase `Healthy`; 0 in any other phase.
+    pub(super) fn healthy_for_ms(&self, now: Ms) -> Ms {
+        if self.phase == Phase::Healthy { now.saturating_sub(self.due) } else { 0 }
     }
 
     /// Return the deadlines of the process's timers. They may be in the past.
@@ -136,6 +147,7 @@ impl Process {
         let is_obsolete = self.release.build < data_format;
         self.program = if is_obsolete { Program::Flaky } else { self.release.program };
         (self.phase, self.due) = match self.program {
+            _ if self.lacks_file => (Phase::Exited, now + WORK_MS),
             Program::Crashing => (Phase::Exited, now + WORK_MS),
             Program::Slow => (Phase::Starting, now + SLOW_START_MS),
             Program::Good | Program::Flaky | Program::Migrating => (Phase::Starting, now + WORK_MS),
@@ -159,6 +171,7 @@ impl Process {
                 self.restarts += 1;
                 self.watched_restarts = EVIDENT_RESTARTS.min(self.watched_restarts + 1);
                 match self.program {
+                    _ if self.lacks_file => self.exit(now),
                     Program::Crashing => self.exit(now),
                     _ if is_flaky => self.enter(Phase::UpBriefly, now + BRIEF_RUN_MS),
                     _ => self.enter(Phase::Recovering, now + RECOVERY_MS),
@@ -199,6 +212,7 @@ impl Process {
 
     /// End the process's faults.
     pub(super) fn heal(&mut self, now: Ms) {
+        self.lacks_file = false;
         match (std::mem::take(&mut self.is_damaged), self.phase) {
             (_, Phase::Unhealthy) => self.phase = Phase::Healthy,
             (true, Phase::UpBriefly) => self.enter(Phase::Recovering, now + RECOVERY_MS),

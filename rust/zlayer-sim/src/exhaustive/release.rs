@@ -61,7 +61,8 @@ impl Release {
         let mut spec = Spec::new(Run::Exec(names.map(|(_, name)| name.to_owned()).collect()));
         let sha256 = format!("{:064x}", self.build);
         let name = "build.tar".to_owned();
-        spec.artifact = Some(Artifact { sha256, size: self.build, name, url: None });
+        let url = Some(format!("https://example.com/{name}"));
+        spec.artifact = Some(Artifact { sha256, size: self.build, name, url });
         spec.place.memory_bytes = self.memory_gib << 30;
         spec
     }

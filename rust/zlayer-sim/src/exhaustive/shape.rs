@@ -4,16 +4,22 @@ use std::fmt;
 use std::net::Ipv4Addr;
 
 use zlayer_core::resources::{Affinity, PortDemand};
-use zlayer_core::rollout::Order;
+use zlayer_core::rollout::{OnFailure, Order};
 use zlayer_core::service::{Health, Kind, Network, Probe, Spec, Volume};
 
 use super::release::{LARGE_GIB, Program, Release};
 use crate::Ms;
 
-/// Name of the service under test.
-pub(super) const SERVICE: &str = "web";
+/// The project of the service under test. Rivals are in another one.
+pub(super) const PROJECT: &str = "shop";
+/// Qualified name of the service under test.
+pub(super) const SERVICE: &str = "shop..web";
 /// Name of the service that sends it requests in a private network.
-pub(super) const CLIENT: &str = "front";
+pub(super) const CLIENT: &str = "shop..front";
+/// Name of the service that has it in its `needs`.
+pub(super) const DEPENDANT: &str = "shop..mailer";
+/// The label that a selective service asks for.
+pub(super) const LABEL: &str = "role";
 /// Start of the range of private addresses.
 pub(super) const PRIVATE_RANGE: Ipv4Addr = Ipv4Addr::new(10, 199, 0, 0);
 pub(super) const VOLUME: &str = "data";
@@ -24,7 +30,7 @@ pub(super) const SIZE_MAX: u8 = 3;
 pub(super) const HEALTHY_FOR_MS: Ms = 3_000;
 /// `update.healthy_within`. As with the default settings, a lost node is replaced before this
 /// deadline.
-const HEALTHY_WITHIN_MS: Ms = 40_000;
+pub(super) const HEALTHY_WITHIN_MS: Ms = 40_000;
 /// `health.start_within`, the longest deadline of the service.
 pub(super) const START_WITHIN_MS: Ms = 60_000;
 
@@ -49,11 +55,21 @@ pub(super) enum Setting {
     Crowded,
     /// The service is in a private network, with a client on the last machine.
     Networked,
+    /// The project's quota has no room for one more replica, and may be lowered.
+    Quota,
+    /// The service selects a label, which machines may lose.
+    Selective,
+    /// Replicas may exit once or end, and a machine may be unable to run the program.
+    Fragile,
+    /// `update.on_failure: hold`.
+    Held,
+    /// Another service needs the service, and gets its address.
+    Needed,
 }
 
 /// The kinds of service. Singletons and services with a volume stop first, whatever `update.order`
 /// says.
-const SERVICES: [(&str, &[Setting]); 21] = [
+const SERVICES: [(&str, &[Setting]); 31] = [
     ("start-first", &[]),
     ("stop-first", &[Setting::StopFirst]),
     ("singleton", &[Setting::Singleton]),
@@ -75,6 +91,16 @@ const SERVICES: [(&str, &[Setting]); 21] = [
     ("crowded-volume", &[Setting::Crowded, Setting::Volume]),
     ("network", &[Setting::Networked]),
     ("network-stop-first", &[Setting::Networked, Setting::StopFirst]),
+    ("quota", &[Setting::Quota]),
+    ("quota-volume", &[Setting::Quota, Setting::Volume]),
+    ("selective-volume", &[Setting::Selective, Setting::Volume]),
+    ("selective-singleton", &[Setting::Selective, Setting::Singleton]),
+    ("fragile", &[Setting::Fragile]),
+    ("fragile-singleton", &[Setting::Fragile, Setting::Singleton]),
+    ("fragile-stop-first", &[Setting::Fragile, Setting::StopFirst]),
+    ("held", &[Setting::Held, Setting::Fragile]),
+    ("held-stop-first", &[Setting::Held, Setting::StopFirst]),
+    ("needed", &[Setting::Needed]),
 ];
 
 /// A kind of service with its numbers of replicas and nodes, written as `volume/2on3`.
@@ -106,6 +132,7 @@ impl Shape {
                 && (!shape.has(Setting::PerNode) || shape.replicas == shape.nodes)
                 && (!shape.has(Setting::TwoAtOnce) || shape.replicas > 1)
                 && (!shape.has(Setting::Networked) || shape.nodes > 1)
+                && (!shape.has(Setting::Needed) || shape.replicas == 1)
         })
     }
 
@@ -115,9 +142,8 @@ impl Shape {
 
     /// Whether an old version must always stop before the new version starts.
     pub(super) fn stops_first(self) -> bool {
-        let settings =
-            [Setting::StopFirst, Setting::Singleton, Setting::Volume, Setting::FixedPort];
-        settings.into_iter().any(|setting| self.has(setting))
+        let settings = [Setting::Volume, Setting::FixedPort, Setting::Quota];
+        self.moves_stop_first() || settings.into_iter().any(|setting| self.has(setting))
     }
 
     /// Whether a replica must stop before its successor starts, even on another machine.
@@ -165,6 +191,7 @@ impl Shape {
     /// Build the spec of a release with the settings of this shape.
     pub(super) fn spec(self, release: Release) -> Spec {
         let mut spec = release.to_spec();
+        PROJECT.clone_into(&mut spec.project);
         spec.env_from_secret.insert("KEY".to_owned(), SECRET.to_owned());
         spec.health = Some(Health {
             probe: Probe::Exec(vec!["probe".to_owned()]),
@@ -193,7 +220,14 @@ impl Shape {
                 Setting::Pinned => spec.place.affinity = Affinity::Pin,
                 Setting::TwoAtOnce => spec.update.parallel = self.parallel(),
                 Setting::Networked => join_network(&mut spec),
-                Setting::Slow | Setting::Crowded => {}
+                Setting::Selective => {
+                    spec.place.selector = format!("{LABEL}=web").parse().unwrap_or_default();
+                }
+                Setting::Held => spec.update.on_failure = OnFailure::Hold,
+                Setting::Needed => {
+                    spec.place.ports = vec![PortDemand { name: "http".to_owned(), port: 0 }];
+                }
+                Setting::Slow | Setting::Crowded | Setting::Quota | Setting::Fragile => {}
             }
         }
         spec

@@ -35,12 +35,14 @@ pub(super) enum Step {
     Submit(Rival),
     /// The rivals are removed.
     RemoveRivals,
+    /// The quota falls below what one replica needs.
+    LowerQuota,
     NewLeader,
     /// All machines lose their connections.
     CutAll,
     /// All faults end.
     Heal,
-    /// All cordons and drains end.
+    /// All cordons and drains end, and labels and the quota are restored.
     Reopen,
     /// An action or a fault on the machine with this index.
     On(u8, NodeStep),
@@ -71,6 +73,8 @@ pub(super) enum NodeStep {
     Cordon,
     Drain,
     DrainKeepServing,
+    /// The machine loses the label that the service selects.
+    Relabel,
     /// The volume of slot 0 is moved here.
     MoveTo,
     /// The connection breaks, and the replicas keep running. The worker is silent at first, and
@@ -84,6 +88,12 @@ pub(super) enum NodeStep {
     Unhealthy,
     /// The first serving replica exits, and exits again shortly after each restart.
     CrashLoop,
+    /// The first serving replica exits once, and its worker restarts it.
+    Exit,
+    /// The first serving replica ends, and its worker does not restart it.
+    End,
+    /// A file goes missing, so that every replica which starts here from now on keeps exiting.
+    Break,
     /// The worker hangs, but keeps renewing its lease.
     Stall,
     /// The worker asks for its replicas to be moved, stops those that remain, and leaves.
@@ -94,7 +104,7 @@ pub(super) enum NodeStep {
     Back,
 }
 
-const STEPS: [(&str, Step); 26] = [
+const STEPS: [(&str, Step); 27] = [
     ("wait", Step::Wait),
     ("good", Step::Apply(Program::Good)),
     ("slow", Step::Apply(Program::Slow)),
@@ -117,22 +127,27 @@ const STEPS: [(&str, Step); 26] = [
     ("second-service", Step::Submit(Rival::Service)),
     ("job", Step::Submit(Rival::Job)),
     ("remove-rivals", Step::RemoveRivals),
+    ("lower-quota", Step::LowerQuota),
     ("new-leader", Step::NewLeader),
     ("cut-all", Step::CutAll),
     ("heal", Step::Heal),
     ("reopen", Step::Reopen),
 ];
 
-const NODE_STEPS: [(&str, NodeStep); 13] = [
+const NODE_STEPS: [(&str, NodeStep); 17] = [
     ("cordon", NodeStep::Cordon),
     ("drain", NodeStep::Drain),
     ("keep-serving", NodeStep::DrainKeepServing),
+    ("relabel", NodeStep::Relabel),
     ("move-to", NodeStep::MoveTo),
     ("cut", NodeStep::Cut),
     ("off", NodeStep::PowerOff),
     ("restart", NodeStep::Restart),
     ("unhealthy", NodeStep::Unhealthy),
     ("crash-loop", NodeStep::CrashLoop),
+    ("exit", NodeStep::Exit),
+    ("end", NodeStep::End),
+    ("break", NodeStep::Break),
     ("stall", NodeStep::Stall),
     ("shut-down", NodeStep::ShutDown),
     ("block", NodeStep::Block),

@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use zlayer_core::command::Command;
+use zlayer_core::project::local_name;
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
-use zlayer_core::service::StopCause;
 use zlayer_scheduler::scheduling::Decision;
 
 use super::breach::{Breach, Checked};
@@ -12,7 +12,7 @@ use super::copy::VolumeCopy;
 use super::leader::Leader;
 use super::machine::{Machine, Worker};
 use super::process::{Order, Phase};
-use super::promises::{self, Gap, Observations, Requests, Scene};
+use super::promises::{self, Observations, Requests, Scene};
 use super::release::Program;
 use super::shape::{HEALTHY_FOR_MS, START_WITHIN_MS, Setting, Shape};
 use super::status::{Declared, Status};
@@ -208,6 +208,7 @@ impl World {
                 self.observations.cut_off_at_stop.insert(slot, cut_off);
             }
         }
+        promises::check_hold_is_kept(self.scene())?;
         for (index, position) in stopped {
             let machine = &self.machines[index];
             let process = &machine.processes[position];
@@ -216,18 +217,16 @@ impl World {
                 if machine.worker == Worker::Lost {
                     continue;
                 }
+                promises::check_dependants_have_followed(self.scene(), machine, process, self.now)?;
                 let gap = promises::check_stop(self.scene(), &self.observations, machine, process)?;
                 if let Some(gap) = gap {
                     let cut_off = promises::forbidden_destinations(self.scene(), machine);
                     self.observations.cut_off_at_stop.insert(process.slot, cut_off);
                     self.observations.open_gap(process.slot, machine.node, gap);
                 }
-            } else if (process.is_evidently_looping() || self.scene().drain_accepts_gap(machine))
-                && self.leader.stop_cause(process.fence) == Some(StopCause::Drain)
-            {
-                // A drain may stop a replica that does not serve. From then on, the drain is what
-                // keeps the slot down.
-                self.observations.open_gap(process.slot, machine.node, Gap::Move);
+            } else {
+                let accepts_gap = self.scene().drain_accepts_gap(machine);
+                self.observations.record_stop_of_faulty(machine, process, accepts_gap);
             }
             self.machines[index].processes[position].may_stop = true;
         }
@@ -293,7 +292,7 @@ fn node_name(node: NodeId) -> char {
 }
 
 fn describe_entry(Decision { change, service, .. }: &Decision) -> String {
-    let mut line = format!("    entry: {} v{}", service.name, change.rollout.target());
+    let mut line = format!("    entry: {} v{}", local_name(&service.name), change.rollout.target());
     for (verb, fences) in
         [("forget", &change.give_up), ("stop", &change.stop), ("move", &change.leave)]
     {

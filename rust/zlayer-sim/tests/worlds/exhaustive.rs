@@ -304,13 +304,70 @@ fn a_reboot_is_no_part_of_a_crash_loop() {
     }
 }
 
+/// Return the last state of a trace before the operator's first repair.
+fn state_before_repairs(trace: &str) -> &str {
+    let is_repair = |line: &&str| line.ends_with("  heal") || line.ends_with("  reopen");
+    let lines = trace.lines().take_while(|line| !is_repair(line));
+    lines.filter(|line| line.contains("status:")).last().unwrap_or_default()
+}
+
 #[test]
-fn a_drain_stops_a_replica_in_a_crash_loop_and_keeps_its_slot_off_the_node() {
-    let rolled_back = format!("migrating,wait,wait,wait,flaky,{}", "wait,".repeat(10));
-    let history = format!("{rolled_back}keep-serving:a,wait,wait,wait,slow");
-    let trace = assert_holds("port/1on1", &history);
-    let (while_drained, _) = trace.split_once(" reopen\n").unwrap_or((&trace, ""));
-    assert!(while_drained.contains("(Drain)") && !while_drained.contains("v4 on a"), "{trace}");
+fn only_a_plain_drain_gives_up_a_replica_that_keeps_exiting() {
+    for (drain, stays) in [("drain", false), ("keep-serving", true)] {
+        let trace = assert_holds("port/1on1", &format!("{drain}:a,crash-loop:a"));
+        assert_eq!(state_before_repairs(&trace).contains("slot 0"), stays, "{trace}");
+    }
+}
+
+#[test]
+fn a_brief_failure_does_not_end_a_replica_that_a_drain_waits_for() {
+    for fault in ["exit", "end", "unhealthy"] {
+        let trace = assert_holds("fragile/1on1", &format!("drain:a,{fault}:a"));
+        assert!(!trace.contains("(Drain)"), "{trace}");
+    }
+}
+
+#[test]
+fn a_full_quota_does_not_let_a_drain_stop_a_replica_without_a_place() {
+    assert_holds("quota/1on1", "keep-serving:a");
+    assert_holds("quota/2on2", "cordon:b,drain:a");
+}
+
+#[test]
+fn a_slot_returns_whatever_labels_and_quotas_now_say() {
+    assert_holds("selective-volume/1on1", "relabel:a,export");
+    assert_holds("selective-singleton/1on1", "relabel:a,shut-down:a");
+    assert_holds("quota-volume/1on1", "lower-quota,export");
+}
+
+#[test]
+fn a_move_that_fails_returns_and_is_not_tried_there_again() {
+    for history in ["break:b,keep-serving:a", "break:b,keep-serving:a,wait,wait,new-leader"] {
+        let trace = assert_holds("fragile-singleton/1on2", history);
+        assert_eq!(trace.matches("v1 on b").count(), 1, "{trace}");
+        assert!(state_before_repairs(&trace).contains("v1 Healthy"), "{trace}");
+    }
+}
+
+#[test]
+fn a_hold_blocks_only_changes_of_version() {
+    let held = format!("crashing,{}", "wait,".repeat(6));
+    assert_holds("held-stop-first/1on2", &format!("{held}secret"));
+    assert_holds("held-stop-first/1on2", &format!("{held}keep-serving:a"));
+    assert_holds("held/2on2", "crashing,drain:a");
+    assert_holds(
+        "held/2on1",
+        &format!("good,{}crash-loop:a,wait,wait,wait,end:a", "wait,".repeat(4)),
+    );
+}
+
+#[test]
+fn a_needed_replica_stops_after_its_dependant_has_the_new_address() {
+    for history in ["drain:a", "secret", "good", "drain:a,wait,wait,new-leader"] {
+        let trace = assert_holds("needed/1on2", history);
+        let restart = trace.find("stop #2");
+        assert!(restart.is_some() && restart < trace.find("stop #1"), "{trace}");
+    }
 }
 
 #[test]

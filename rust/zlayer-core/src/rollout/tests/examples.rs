@@ -28,6 +28,7 @@ fn replica(fence: u64, version: u64, stage: Stage) -> ReplicaView {
         leaves: false,
         is_in_doubt: false,
         is_crash_looping: false,
+        is_unproven: false,
         start_allowance_ms: 0,
         eviction: Eviction::Waits,
         cause,

@@ -143,6 +143,7 @@ impl World {
             leaves: false,
             is_in_doubt: false,
             is_crash_looping: false,
+            is_unproven: false,
             start_allowance_ms: 0,
             eviction: Eviction::Waits,
             cause: Cause::Version,

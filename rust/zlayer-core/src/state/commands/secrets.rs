@@ -16,7 +16,9 @@ use crate::project::{DEFAULT, QualifiedName, is_qualified, local_name, project_o
 use crate::record::NodeId;
 use crate::record::secret::{SealedSecret, SecretRecord};
 use crate::rollout::Phase;
-use crate::service::{Intent, ServiceRecord, ServiceStep, ServiceVerb, VersionRecord};
+use crate::service::{
+    Intent, REPLACEMENTS_LEVEL, ServiceRecord, ServiceStep, ServiceVerb, VersionRecord,
+};
 use crate::state::control_state::{Applied, State};
 use crate::state::limits::VALUE_BYTES_MAX;
 use crate::state::rules;
@@ -473,6 +475,10 @@ impl State {
             // A rollout that an operator paused must stay paused.
             if before.rollout.paused {
                 service.rollout.pause();
+            }
+            // Only an operator starts a held version again.
+            if before.rollout.holds_update() && self.feature_level >= REPLACEMENTS_LEVEL {
+                service.rollout.phase = before.rollout.phase;
             }
             released.append(&mut self.pin_secrets(&mut service));
             service.revision = self.applied_index;

@@ -17,9 +17,9 @@ use crate::record::{Inventory, Liveness, NodeId};
 use crate::resources::ServiceId;
 use crate::rollout::Phase;
 use crate::service::{
-    Intent, Kind, RETURN_HISTORY_LEVEL, ReplicaRecord, STOP_CAUSES_LEVEL, ServiceError,
-    ServiceRecord, ServiceStep, ServiceVerb, Spec, StopCause, VERSION_HISTORY_LEVEL, VersionRecord,
-    no_earlier_run,
+    Intent, Kind, REPLACEMENTS_LEVEL, RETURN_HISTORY_LEVEL, ReplicaRecord, STOP_CAUSES_LEVEL,
+    ServiceError, ServiceRecord, ServiceStep, ServiceVerb, Spec, StopCause, VERSION_HISTORY_LEVEL,
+    VersionRecord, no_earlier_run,
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
@@ -76,6 +76,18 @@ impl State {
     /// Return a node's assignments; `None` if it has never had any.
     pub fn assignments(&self, node: NodeId) -> Option<&Arc<NodeAssignments>> {
         self.assignments.get(node)
+    }
+
+    /// Count the replicas that are assigned to a node. During a drain with `--keep-serving`, also
+    /// count those whose successors are not proven yet: they may still return.
+    pub fn replicas_left_on(&self, node: NodeId) -> usize {
+        let assigned = self.assignments(node).map_or(0, |assigned| assigned.fences().len());
+        let drain = self.node(node).and_then(|record| record.drain.as_ref());
+        if !drain.is_some_and(|drain| drain.keep_serving) {
+            return assigned;
+        }
+        let moving = self.services.values().map(|service| service.unproven_moves_from(node));
+        assigned + moving.sum::<usize>()
     }
 
     /// Return the nodes whose assignments changed after the entry at `index`; `None` if the history
@@ -188,6 +200,10 @@ impl State {
         service.history = if has_history { service.proven_versions() } else { Vec::new() };
         if self.must_forget_causes(&service) {
             service.forget_causes();
+        }
+        if !service.replacements.is_empty() && !self.all_nodes_support(REPLACEMENTS_LEVEL) {
+            // In mode `static`, an older node has joined, which would reject a copy of the record.
+            service.replacements.clear();
         }
         self.last_fence = fence;
         self.allocate_addresses(&mut service);

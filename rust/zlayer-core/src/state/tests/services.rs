@@ -349,6 +349,7 @@ fn wild_change() -> impl Strategy<Value = (bool, Option<ServiceVerb>, ServiceSte
         0..3,
     );
     let step = (fences(), fences(), starts).prop_map(|(forget, stop, start)| ServiceStep {
+        replacements: [].into(),
         causes: Vec::new(),
         job: None,
         needs: Vec::new(),

@@ -14,7 +14,7 @@ use zlayer_scheduler::verdict::{
 
 use super::members::{document, joining, local_document, local_facts};
 use super::state::Admin;
-use super::views::{observe, replicas_on};
+use super::views::observe;
 use crate::requests::{AdminError, AdminResponse, Handled, Reply};
 use crate::server::services::scheduler::{leader_or_error, plan};
 
@@ -132,7 +132,7 @@ fn with_nodes(admin: &Admin, mut survey: Survey) -> Survey {
     state.with_state(|state| {
         for (id, facts) in observations {
             let Some(record) = state.node(id) else { continue };
-            let replicas = if record.draining { replicas_on(state, id) } else { 0 };
+            let replicas = if record.draining { state.replicas_left_on(id) } else { 0 };
             survey.node(record, &NodeFacts { replicas, ..facts });
         }
     });

@@ -163,7 +163,7 @@ pub(crate) fn routes(admin: &Admin, scope: &Scope) -> Vec<u8> {
 pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> SortedMap<String, ObservedView> {
     let members: Vec<(NodeRecord, usize)> = admin.common.state.with_state(|state| {
         let members = ids.iter().filter_map(|id| state.node(*id));
-        members.map(|node| (node.clone(), replicas_on(state, node.id))).collect()
+        members.map(|node| (node.clone(), state.replicas_left_on(node.id))).collect()
     });
     let now = admin.common.clock.now();
     members
@@ -210,7 +210,7 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
         reserved,
         reserved_by_services,
     };
-    NodeFacts { record: record.clone(), replicas: replicas_on(state, record.id), usage }
+    NodeFacts { record: record.clone(), replicas: state.replicas_left_on(record.id), usage }
 }
 
 /// Return the resources that are reserved on a node: in total, and by services alone.
@@ -298,7 +298,7 @@ pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8>
             .take(limit)
             .map(|record| {
                 if query.brief {
-                    let replicas = replicas_on(state, record.id);
+                    let replicas = state.replicas_left_on(record.id);
                     NodeFacts { record: record.clone(), replicas, usage: NodeUsage::default() }
                 } else {
                     node_facts(state, scope, record)

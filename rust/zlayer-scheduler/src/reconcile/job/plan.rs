@@ -33,7 +33,14 @@ pub fn reconcile_job(
         return change;
     };
     let Surroundings { view, now, time, .. } = around;
-    let plan = Plan { service, spec, view, now, start_allowances: &SortedMap::new() };
+    let plan = Plan {
+        service,
+        spec,
+        view,
+        now,
+        start_allowances: &SortedMap::new(),
+        staying: &SortedSet::new(),
+    };
     change.give_up = plan.stopped();
     for (_, lane) in plan.due_for_replacement() {
         plan.give_up(lane, &mut change);

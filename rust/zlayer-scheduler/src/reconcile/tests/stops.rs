@@ -86,13 +86,13 @@ fn surplus_replicas_run_until_a_new_singleton_is_placed() {
 }
 
 #[test]
-fn a_slot_that_lost_its_destination_during_a_drain_counts_as_down() {
+fn a_slot_that_lost_its_destination_during_a_drain_returns() {
     let mut world = settled(2, 3, stop_first());
     world.set(1_000, Availability::Draining);
     assert_eq!(world.stay_up(1), [StopCause::Drain]);
     world.fleet.set_availability(1_001, Availability::Cordoned);
+    assert_eq!((world.stay_up(5), world.nodes().len()), (vec![], 3));
     world.update();
-    assert_eq!(world.stay_up(5), []);
     world.bring_back(1_001);
     world.settle();
     assert_eq!((world.nodes(), world.service.rollout.phase), (vec![1_001; 3], Phase::Done));

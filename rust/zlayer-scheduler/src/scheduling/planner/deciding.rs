@@ -19,7 +19,8 @@ use crate::reconcile::{
 use crate::scheduling::decision::{Decision, Draft, ServiceRequest, Undecided};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::needs::{NeedsEvaluator, mark_retried};
-use crate::scheduling::next_reconcile::{next_reconcile_at, pause_ms};
+use crate::scheduling::next_reconcile::{PLACEMENT_RETRY_MS, next_reconcile_at, pause_ms};
+use crate::scheduling::restart_order::restart_order;
 use crate::scheduling::{optional_keys, project_rules};
 
 /// Time for which the planner leaves a job idle after a request found it busy, in milliseconds.
@@ -150,6 +151,7 @@ impl Planner {
             state,
             fleet: &self.fleet,
             serial_groups: &self.serial_groups,
+            memories: &self.services,
             is_request: request.is_some(),
             now,
             time,
@@ -167,6 +169,7 @@ impl Planner {
         Ok(Draft {
             if_revision: service.revision,
             replicas_before,
+            order: restart_order(&evaluator, &self.dependants, &service),
             service,
             request,
             needs,
@@ -180,8 +183,16 @@ impl Planner {
     /// Until the outcome is reported ([`Planner::committed`], [`Planner::undone`] or
     /// [`Planner::lost`]), the planner decides nothing else about the service.
     pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
-        let Draft { service, if_revision, replicas_before, request, needs, is_suspended, choices } =
-            draft;
+        let Draft {
+            service,
+            if_revision,
+            replicas_before,
+            request,
+            needs,
+            mut order,
+            is_suspended,
+            choices,
+        } = draft;
         self.fleet.view.replicas_before = replicas_before;
         self.fleet.prepare_shared_view(&service, choices, now);
         if !needs.is_empty() {
@@ -209,6 +220,11 @@ impl Planner {
                 memory.last_failure = None;
             }
         }
+        if !self.fleet.view.stores_replacements {
+            service.replacements.clone_from(&memory.replacements);
+        }
+        memory.skip_overdue(&mut order, now);
+        self.fleet.view.order = order;
         update_reserve::unreserve(service.id, &mut self.fleet.fleet, &mut self.fleet.view);
         let later = std::mem::take(&mut memory.later);
         if is_as_planned && !later.is_empty() {
@@ -239,6 +255,9 @@ impl Planner {
         // These sets apply only to this service.
         self.fleet.view.held.clear();
         self.fleet.view.withheld.clear();
+        if !self.fleet.view.stores_replacements {
+            service.change_replacements(&std::mem::take(&mut change.replacements));
+        }
         // The failure count is reset when a rollout gives up, so an increase of that count would
         // miss this case. Detect it separately.
         let gave_up = change.rollout.phase != service.rollout.phase
@@ -254,31 +273,42 @@ impl Planner {
         if is_applied && service.withdraws_update() {
             change.rollout.withdraw();
         }
-        let memory = self.services.entry(service.name.clone()).or_default();
         // These replicas move with the next decisions, as many at a time as an update may change.
         change.leave = leave.into_iter().filter(|fence| !change.stop.contains(fence)).collect();
         if !request.as_ref().is_some_and(|request| request.dry_run) {
-            memory.pending = change.pending.len();
-            memory.pending_slots.clone_from(&change.pending);
-            memory.waits.clone_from(&change.waits);
-            // A new service has one wait per replica, so release that memory when the list has
-            // shrunk.
-            memory.waits.shrink_to_fit();
-            memory.pause_ms = pause_ms(&service, change.waits.len());
-            // Only an update fails at these deadlines; other waits continue.
-            let can_fail = change.rollout.is_updating() && change.rollout.from.is_some();
-            for wait in memory.waits.iter_mut().filter(|_| !can_fail) {
-                match wait.what {
-                    WaitFor::Place { .. } => wait.deadline = None,
-                    WaitFor::Health { .. } => wait.deadline = wait.deadline.filter(|at| *at >= now),
-                    _ => {}
-                }
-            }
-            memory.reconcile_at = next_reconcile_at(&self.fleet, &service, &change, now);
-            self.queue.set(&service, &change, memory, &self.fleet.view);
-            self.end_override(&service, &change);
+            self.record_waits(&service, &mut change, now);
         }
         self.conclude(service, change, if_revision, request)
+    }
+
+    /// Remember what a service waits for after a change, and when to reconcile it again.
+    fn record_waits(&mut self, service: &ServiceRecord, change: &mut Change, now: MonoMs) {
+        let memory = self.services.entry(service.name.clone()).or_default();
+        memory.pending = change.pending.len();
+        memory.pending_slots.clone_from(&change.pending);
+        let limit_ms = service.spec(change.rollout.target());
+        let limit_ms = limit_ms.map_or(0, |spec| spec.update.healthy_within_ms);
+        memory.date_order_waits(&mut change.waits, limit_ms, now);
+        memory.waits.clone_from(&change.waits);
+        // A new service has one wait per replica, so release that memory when the list has
+        // shrunk.
+        memory.waits.shrink_to_fit();
+        memory.pause_ms = pause_ms(service, change.waits.len());
+        // Only an update fails at these deadlines; other waits continue.
+        let can_fail = change.rollout.is_updating() && change.rollout.from.is_some();
+        for wait in memory.waits.iter_mut().filter(|_| !can_fail) {
+            match wait.what {
+                WaitFor::Place { .. } => wait.deadline = None,
+                WaitFor::Health { .. } => wait.deadline = wait.deadline.filter(|at| *at >= now),
+                _ => {}
+            }
+        }
+        memory.reconcile_at = next_reconcile_at(&self.fleet, service, change, now);
+        // No event reports that an overdue service has caught up.
+        let recheck_at = memory.overdue.first_name().map(|_| now.plus(PLACEMENT_RETRY_MS));
+        memory.reconcile_at = memory.reconcile_at.into_iter().chain(recheck_at).min();
+        self.queue.set(service, change, memory, &self.fleet.view);
+        self.end_override(service, change);
     }
 
     /// Remember the replica whose failure a change counts against the version.
@@ -335,6 +365,9 @@ impl Planner {
         let has_notes = !needs.is_empty() || !volumes.is_empty();
         if request.is_none() && !has_notes && change.is_empty(&service) && !is_gone {
             memory.rollout = Some(change.rollout);
+            if !self.fleet.view.stores_replacements {
+                memory.replacements = service.replacements;
+            }
             return None;
         }
         memory.in_flight = true;

@@ -4,8 +4,8 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 
 use super::scene::Scene;
-use crate::exhaustive::machine::Machine;
-use crate::exhaustive::process::Order;
+use crate::exhaustive::machine::{Admission, Machine};
+use crate::exhaustive::process::{Order, Process};
 
 /// Why a slot that has served is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -26,7 +26,7 @@ pub(crate) struct ObservedSlot {
     /// The machine on which the slot serves, or to which it was last assigned.
     pub(crate) home: NodeId,
     /// The machine on which the slot last served.
-    origin: NodeId,
+    pub(crate) origin: NodeId,
     /// Why the slot is down. The reason stays the same until the slot serves again or is no longer
     /// wanted, or a drain stops its crash-looping replica.
     pub(crate) gap: Option<Gap>,
@@ -34,17 +34,30 @@ pub(crate) struct ObservedSlot {
     pub(crate) is_reserved: bool,
     /// The slot's machine has had a fault while the slot was down.
     pub(crate) has_lost_machine: bool,
+    /// The slot's replica kept exiting during a plain drain, and was stopped.
+    pub(crate) is_evicted: bool,
 }
 
 impl ObservedSlot {
     fn new(home: NodeId, gap: Option<Gap>) -> Self {
-        Self { home, origin: home, gap, is_reserved: true, has_lost_machine: false }
+        Self {
+            home,
+            origin: home,
+            gap,
+            is_reserved: true,
+            has_lost_machine: false,
+            is_evicted: false,
+        }
     }
 
-    /// Whether the slot may start again on `home`. A cordon keeps only new slots away. A drain that
-    /// waits for serving replicas admits a slot that is down only because the cluster has stopped
-    /// it.
+    /// Whether the slot may start again on `home`. Cordons, labels, quotas and drains keep only new
+    /// slots away, unless the operator has asked for the downtime with a plain drain.
     pub(super) fn is_admitted(self, scene: Scene<'_>, home: &Machine) -> bool {
+        !(scene.drain_accepts_gap(home) || self.is_evicted && home.admission == Admission::Drained)
+    }
+
+    /// Whether the slot's resources on `home` stay reserved, should a drain of that machine end.
+    fn keeps_resources(self, scene: Scene<'_>, home: &Machine) -> bool {
         let is_interrupted =
             matches!(self.gap, Some(Gap::Update | Gap::Copy)) && !self.has_lost_machine;
         !home.admission.is_drain() || is_interrupted && !scene.drain_accepts_gap(home)
@@ -63,6 +76,8 @@ pub(crate) struct Observations {
     /// For each slot that has stopped first and has no successor yet: the machines that the client
     /// could not reach at the stop. A further step clears this, as it may leave no other place.
     pub(crate) cut_off_at_stop: SortedMap<u32, Vec<NodeId>>,
+    /// The machines on which a replica has failed that was to take over from a drained machine.
+    pub(crate) failed_destinations: SortedSet<NodeId>,
 }
 
 impl Observations {
@@ -71,6 +86,25 @@ impl Observations {
         self.slots
             .entry(slot)
             .and_modify(|observed| *observed = ObservedSlot::new(home, Some(gap)));
+    }
+
+    /// Record the stop of a replica that is not healthy. `accepts_gap` is
+    /// [`Scene::drain_accepts_gap`].
+    pub(crate) fn record_stop_of_faulty(
+        &mut self,
+        machine: &Machine,
+        process: &Process,
+        accepts_gap: bool,
+    ) {
+        let Some(observed) = self.slots.get_mut(&process.slot) else { return };
+        if observed.origin != machine.node {
+            self.failed_destinations.insert(machine.node);
+        }
+        let is_evicted = process.keeps_exiting() && machine.admission == Admission::Drained;
+        if is_evicted || accepts_gap {
+            *observed =
+                ObservedSlot { is_evicted, ..ObservedSlot::new(machine.node, Some(Gap::Move)) };
+        }
     }
 
     /// Record what runs now.
@@ -89,7 +123,7 @@ impl Observations {
             {
                 observed.has_lost_machine |= home.is_out_of_order() || origin.is_out_of_order();
                 let cannot_return = observed.has_lost_machine || origin.admission.is_drain();
-                observed.is_reserved &= observed.is_admitted(scene, home);
+                observed.is_reserved &= observed.keeps_resources(scene, home);
                 observed.is_reserved &= observed.home == observed.origin || !cannot_return;
             }
         }
@@ -103,6 +137,9 @@ impl Observations {
             }
         }
         self.slots.retain(|slot, _| scene.wants_slot(*slot));
+        if !scene.machines.iter().any(|machine| machine.admission.is_drain()) {
+            self.failed_destinations.clear();
+        }
         if scene.serving().all(|process| process.version == scene.declared.version) {
             self.replicas_before_change = scene.replicas();
         }

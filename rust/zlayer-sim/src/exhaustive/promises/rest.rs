@@ -5,7 +5,8 @@ use super::observations::{Gap, Observations, ObservedSlot};
 use super::rivals::check_rival_has_free_memory;
 use super::scene::Scene;
 use crate::exhaustive::breach::{Breach, Checked, require};
-use crate::exhaustive::machine::{Admission, Machine, Worker};
+use crate::exhaustive::machine::{Machine, Worker};
+use crate::exhaustive::process::Process;
 use crate::exhaustive::release::MACHINE_GIB;
 use crate::exhaustive::shape::Setting;
 use crate::exhaustive::status::Status;
@@ -29,14 +30,25 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
     }
     // A failed change may wait until the operator has run `resume` once.
     let awaits_operator = status.is_alarm && !scene.requests.has_just_resumed;
-    if awaits_operator || scene.machines.iter().any(Machine::has_fault) || needs_outage(scene) {
+    let is_held = scene.holds_bad_version();
+    if awaits_operator && !is_held
+        || scene.machines.iter().any(Machine::has_fault)
+        || needs_outage(scene)
+    {
         return Ok(());
     }
     for machine in scene.machines.iter().filter(|machine| machine.admission.is_drain()) {
-        let may_stay = !scene.has_room_elsewhere(machine) && !scene.shape.has(Setting::PerNode);
-        require(may_stay || machine.processes.is_empty(), "a drain never ends, though it could")?;
+        // A move is not tried again where it has failed.
+        let is_untried = |other: &&Machine| !observations.failed_destinations.contains(&other.node);
+        let untried: Vec<Machine> = scene.machines.iter().filter(is_untried).cloned().collect();
+        let may_stay = !Scene { machines: &untried, ..scene }.has_room_elsewhere(machine)
+            && !scene.shape.has(Setting::PerNode);
+        // A slot that a scale-down has removed stands in until the held update has ended.
+        let stands_in = |process: &Process| is_held && !scene.wants_slot(process.slot);
+        let has_ended = machine.processes.iter().all(stands_in);
+        require(may_stay || has_ended, "a drain never ends, though it could")?;
     }
-    if scene.machines.iter().any(|machine| machine.admission != Admission::Open) {
+    if scene.is_restricted() || is_held {
         return Ok(());
     }
     if scene.requests.has_rivals() {
@@ -64,7 +76,11 @@ pub(super) fn could_serve(scene: Scene<'_>, slot: u32, observed: ObservedSlot) -
     let mut with_largest = scene;
     with_largest.declared.release.memory_gib =
         sizes.fold(scene.declared.release.memory_gib, u64::max);
-    can_return(scene, slot, observed, home) || with_largest.has_room_elsewhere(home)
+    // Do no harm: had the cluster not moved the slot, it would still serve on its origin.
+    let origin = scene.machine(observed.origin).filter(|_| observed.gap == Some(Gap::Move));
+    origin.into_iter().chain([home]).any(|machine| can_return(scene, slot, observed, machine))
+        || with_largest.has_room_elsewhere(home)
+            && !scene.machines.iter().any(|machine| machine.is_broken)
 }
 
 /// Whether a slot can start again on its own machine. While its resources are reserved there, the
@@ -82,7 +98,10 @@ fn can_return(scene: Scene<'_>, slot: u32, observed: ObservedSlot, home: &Machin
         });
     let is_promised_room =
         observed.is_reserved && observed.gap == Some(Gap::Update) && !has_displaced_slot;
-    !home.is_out_of_order() && observed.is_admitted(scene, home) && (is_promised_room || !is_full)
+    !home.is_out_of_order()
+        && !home.is_broken
+        && observed.is_admitted(scene, home)
+        && (is_promised_room || !is_full)
 }
 
 /// Whether an update could continue only by stopping the last serving replica of a service that was

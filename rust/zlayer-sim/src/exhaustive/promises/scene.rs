@@ -5,7 +5,7 @@ use zlayer_core::record::NodeId;
 
 use crate::exhaustive::machine::{Admission, Machine, Worker};
 use crate::exhaustive::process::Process;
-use crate::exhaustive::release::MACHINE_GIB;
+use crate::exhaustive::release::{MACHINE_GIB, Program};
 use crate::exhaustive::shape::{Setting, Shape};
 use crate::exhaustive::status::Declared;
 use crate::exhaustive::step::Rival;
@@ -16,6 +16,9 @@ use crate::exhaustive::step::Rival;
 pub(crate) struct Requests {
     pub(crate) has_scaled_down: bool,
     pub(crate) has_rebalanced: bool,
+    pub(crate) has_lowered_quota: bool,
+    /// A secret has changed during the hold of this version, and no operator has ended the hold.
+    pub(crate) held_after: Option<u64>,
     /// The last step was `resume`.
     pub(crate) has_just_resumed: bool,
     /// A service in a private network has been resumed, which accepts failed requests.
@@ -96,6 +99,19 @@ impl<'a> Scene<'a> {
         self.declared.release.build < self.data_format
     }
 
+    /// Whether the declared version can't run, and only an operator replaces it.
+    pub(crate) fn holds_bad_version(self) -> bool {
+        let release = self.declared.release;
+        self.shape.has(Setting::Held)
+            && (matches!(release.program, Program::Crashing | Program::Flaky | Program::Slow)
+                || release.memory_gib > MACHINE_GIB)
+    }
+
+    /// Whether a cordon, a drain, a label or a lowered quota restricts placement.
+    pub(crate) fn is_restricted(self) -> bool {
+        self.requests.has_lowered_quota || !self.machines.iter().all(Machine::takes_new_slots)
+    }
+
     /// Whether a machine has room for one more replica of the declared version.
     pub(super) fn has_room(self, machine: &Machine) -> bool {
         machine.used_gib() + self.declared.release.memory_gib <= MACHINE_GIB
@@ -105,9 +121,10 @@ impl<'a> Scene<'a> {
     /// Whether a slot on `home` could start on another machine now, as far as the leader can know.
     pub(super) fn has_room_elsewhere(self, home: &Machine) -> bool {
         !self.shape.is_node_bound()
+            && !self.requests.has_lowered_quota
             && self.machines.iter().any(|other| {
                 other.node != home.node
-                    && other.admission == Admission::Open
+                    && other.takes_new_slots()
                     && (other.is_working() || other.worker == Worker::Stalling)
                     && self.has_room(other)
             })

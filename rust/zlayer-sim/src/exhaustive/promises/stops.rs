@@ -1,17 +1,19 @@
 //! Promises about stopping replicas, checked after each log entry.
 
 use zlayer_core::rollout::Preparation;
+use zlayer_core::workload::needs::Address;
 use zlayer_scheduler::scheduling::Successor;
 
 use super::network::check_client_can_follow;
 use super::observations::{Gap, Observations};
 use super::rest::could_serve;
 use super::scene::Scene;
+use crate::Ms;
 use crate::exhaustive::breach::{Breach, Checked, require};
-use crate::exhaustive::machine::{Admission, Machine};
+use crate::exhaustive::machine::Machine;
 use crate::exhaustive::process::{Order, Phase, Process};
 use crate::exhaustive::release::MACHINE_GIB;
-use crate::exhaustive::shape::Setting;
+use crate::exhaustive::shape::{HEALTHY_WITHIN_MS, Setting};
 
 /// Check the stop of a healthy replica; return the gap that it leaves in its slot.
 pub(crate) fn check_stop(
@@ -36,12 +38,16 @@ pub(crate) fn check_stop(
 }
 
 fn classify_stop(
-    scene: Scene<'_>,
+    mut scene: Scene<'_>,
     observations: &Observations,
     machine: &Machine,
     process: &Process,
 ) -> Checked<Option<Gap>> {
     let shape = scene.shape;
+    // During a hold, a replica that moves keeps its version.
+    if scene.holds_bad_version() && machine.admission.is_drain() {
+        scene.declared.release = process.release;
+    }
     if scene.slot_serves(process.slot) {
         return Ok(None);
     }
@@ -95,7 +101,7 @@ fn reason_to_stop_first(scene: Scene<'_>, machine: &Machine, process: &Process) 
     let has_room_elsewhere = scene.has_room_elsewhere(machine);
     let is_outdated = process.version != scene.declared.version;
     let is_to_move = machine.admission.is_drain() || scene.requests.has_rebalanced && !is_outdated;
-    if is_to_move && shape.moves_stop_first() && has_room_elsewhere {
+    if is_to_move && (shape.moves_stop_first() || shape.has(Setting::Quota)) && has_room_elsewhere {
         return Some(Gap::Move);
     }
     // Another slot may need the free machine more, and a machine that has had a fault may be
@@ -122,7 +128,7 @@ fn check_last_stop(
     let is_prepared =
         process.release.build == scene.declared.release.build || process.successor == Some(ready);
     // Only the worker that runs a replica can prepare its successor.
-    let moves = machine.admission != Admission::Open && scene.has_room_elsewhere(machine);
+    let moves = !machine.takes_new_slots() && scene.has_room_elsewhere(machine);
     require(is_prepared || moves, "stops the last replica before its successor is prepared")
 }
 
@@ -145,6 +151,33 @@ pub(crate) fn is_replaced(scene: Scene<'_>, machine: &Machine, process: &Process
     let keeps_another = others().any(|(host, _)| host.is_out_of_contact());
     scene.seemingly_serving().any(|other| other.slot == process.slot)
         || is_given_away && (scene.shape.stops_first() || keeps_another)
+}
+
+/// Check that no dependant still has the address of a replica that stops beside its successor,
+/// unless the dependant has had `update.healthy_within` to restart.
+pub(crate) fn check_dependants_have_followed(
+    scene: Scene<'_>,
+    machine: &Machine,
+    process: &Process,
+    now: Ms,
+) -> Checked {
+    let is_its_address = |address: &Address| {
+        address.host == machine.address && address.ports.values().next() == process.port.as_ref()
+    };
+    let mut addresses = scene.machines.iter().flat_map(|host| host.dependants.values().flatten());
+    let successor = scene.serving().find(|other| other.slot == process.slot);
+    let is_early = successor.is_some_and(|other| other.healthy_for_ms(now) < HEALTHY_WITHIN_MS);
+    require(
+        !(is_early && addresses.any(is_its_address)),
+        "a replica stops before its dependant has the successor's address",
+    )
+}
+
+/// Check that no replica runs a version that a changed secret has made of a held one.
+pub(crate) fn check_hold_is_kept(scene: Scene<'_>) -> Checked {
+    let Some(held) = scene.requests.held_after else { return Ok(()) };
+    let is_kept = scene.replicas_on_machines().all(|(_, process)| process.version <= held);
+    require(is_kept, "a changed secret starts a held version again")
 }
 
 /// Check the stops that a worker is about to carry out.
