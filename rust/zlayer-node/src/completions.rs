@@ -1,14 +1,14 @@
-//! The queue of answers to commands and requests, for another event loop to drain.
+//! The answers to commands and requests, for another event loop to drain or a thread to wait for.
 
 use std::collections::{HashMap, VecDeque};
 use std::iter::once;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use zlayer_core::command::Outcome;
 use zlayer_raft::ProposeError;
 
 use crate::requests::{AdminError, AdminResponse, ValueAnswer};
-use crate::response_slot::ResponseSlot;
 use crate::wake_fd::WakeFd;
 
 /// The answer to one [`crate::ServerNode::submit`] or [`crate::ServerNode::admin_request`].
@@ -18,6 +18,28 @@ pub struct Completion {
     pub ticket: u64,
     /// The answer, or the failure.
     pub result: Result<AdminResponse, AdminError>,
+}
+
+/// Receives the completion of one request. The waiting thread is woken directly, without an event
+/// loop in between.
+#[derive(Debug, Default)]
+pub struct ResponseSlot {
+    completion: Mutex<Option<Completion>>,
+    filled: Condvar,
+}
+
+impl ResponseSlot {
+    fn fill(&self, completion: Completion) {
+        *self.completion.lock().unwrap_or_else(PoisonError::into_inner) = Some(completion);
+        self.filled.notify_one();
+    }
+
+    /// Wait for the completion and take it; `None` if it has not arrived within `limit`.
+    pub fn wait(&self, limit: Duration) -> Option<Completion> {
+        let slot = self.completion.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.filled.wait_timeout_while(slot, limit, |slot| slot.is_none());
+        waited.unwrap_or_else(PoisonError::into_inner).0.take()
+    }
 }
 
 /// Counts requests in progress, and queues their answers.
@@ -210,8 +232,6 @@ impl Drop for PendingWrites {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
-
-    use std::time::Duration;
 
     use super::*;
 
