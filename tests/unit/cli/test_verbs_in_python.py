@@ -11,6 +11,7 @@ from typing import Any
 
 import zlayer_native as zl
 from zlayer_native.blocking.generated.administration import Administration
+from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.cli import command_tree
 from zlayer_native.cli.verb_table import VERBS
 
@@ -85,7 +86,7 @@ def test_every_verb_has_its_method_or_a_reason():
     assert len(commands) > 90
     assert commands >= {*OTHERS, *WITHOUT_METHOD}
     connection = zl.connect("127.0.0.1:1", token="never-sent")
-    blocking = Administration(connection, loop=None)
+    blocking = Administration(connection, EventLoopThread(""))
 
     def parameters(root: object, command: str) -> list[str] | None:
         path = method_of(command).split(".")

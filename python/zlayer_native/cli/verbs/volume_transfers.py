@@ -223,10 +223,10 @@ def move(
             return
         service, slot = item["service"], item["slot"]
         if failure := complete(failed_start(backend_of(api), service, slot, done["node_id"])):
-            back = f"zlayerd volume move {name} --to {item['node_id']} --project {done['project']}"
+            node_id, project = item["node_id"], done["project"]
+            back = f"`zlayerd volume move {name} --to {node_id} --project {project}` moves it back"
             output.note(
-                f"warning: {service}.{slot} fails on node {done['node']}: {failure};"
-                f" `{back}` moves it back"
+                f"warning: {service}.{slot} fails on node {done['node']}: {failure}; {back}"
             )
             raise typer.Exit(exits.DEGRADED)
 

@@ -106,7 +106,7 @@ def _require_shared_ca(folder: Path, servers: int) -> None:
             " `zlayerd init --save-keys FILE` on one of them, and `zlayerd init --keys FILE` on"
             " the others, each with its -c or --data-dir. A member of a Raft cluster that has lost"
             " its data can't return under its id: remove it on another server (`zlayerd raft"
-            " remove`, or `cluster.raft.remove` in Python), and add it with an unused id"
+            " remove ID`, or `cluster.raft.remove` in Python), and add it with an unused id"
         )
 
 
