@@ -67,11 +67,13 @@ def test_current_names_and_a_worker_load_no_old_ones():
         "from zlayer_native.node.worker import agent\n"
         "from zlayer_native.node.daemon import worker\n"
         "assert 'zlayer_native.node.worker.worker' not in sys.modules\n"
-        "zl.Worker, zl.Cluster, zl.Raft, zl.blocking.KV, hasattr(zl, 'no_such_name')\n"
-        "print([n for n in sys.modules if n.startswith('zlayer') and n.endswith('.compat')])"
+        "for names in ('zl.Worker, zl.Raft, zl.blocking.KV, hasattr(zl, \"no\")', 'zl.Cluster'):\n"
+        "  eval(names)\n"
+        "  print([n for n in sys.modules if n.startswith('zlayer') and n.endswith('.compat')])"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == "[]"
+    # `Cluster` shares its administration with `connect()`, which also talks to older servers.
+    assert done.stdout.splitlines() == ["[]", "['zlayer_native.client.http.compat']"]
 
 
 def test_a_mode_is_placed_below_a_data_directory():

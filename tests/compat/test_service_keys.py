@@ -20,8 +20,9 @@ from zlayer_native.model.services import declaration_of, to_spec
 from zlayer_native.model.services.declaration import Service
 
 LEVELS = ROOT / "rust/zlayer-core/src/feature_level"
-#: Keys that the server which takes the request acts on. They reach no spec, so they have no level.
-OF_THE_REQUEST = {".pull"}
+#: Keys that the client, or the server which takes the request, acts on. They reach no spec, so they
+#: have no level.
+OF_THE_REQUEST = {".pull", ".image_build"}
 
 
 def keys(annotation: Any, above: str = "") -> Iterator[str]:

@@ -216,3 +216,19 @@ def test_a_forked_child_cannot_read_a_mirror_that_nothing_updates(cluster: Tempo
                 os._exit(2)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
         assert conf.get("forked/a") is None
+
+
+def test_a_projects_token_reaches_only_its_own_prefixes(cluster: TemporaryCluster):
+    with blocking.connect(
+        cluster.env["ZLAYER_ADDR"], token_file=cluster.env["ZLAYER_TOKEN_FILE"]
+    ) as admin:
+        admin.projects.create("lab")
+        admin.values.put_many({"lab/a": "1", "label": "kept"})
+        token = admin.api_tokens.create("ada", scope="operate", project="lab")
+        with blocking.connect(cluster.env["ZLAYER_ADDR"], token=token.secret) as member:
+            for call in (member.values.snapshot, member.values.delete_prefix):
+                for prefix in ("", "lab"):
+                    with pytest.raises(zl.ApiError, match="must begin with lab/"):
+                        call(prefix)
+            assert member.values.delete_prefix("lab/") == 1
+        assert contents(admin.values, "lab") == {"label": b"kept"}

@@ -59,6 +59,7 @@ TEAM_ROUTES = [
     ("GET", "/api/v1/discovery/traefik", Scope.MONITOR),
     ("GET", "/api/v1/discovery/servers", Scope.MONITOR),
 ]
+PREFIX_ROUTES = [("GET", "/api/v1/value-snapshot"), ("DELETE", "/api/v1/values")]
 BODIES = {
     f"{NODES}/1000/drain": {"draining": True},
     "/api/v1/cluster/drain-preview": {"nodes": [1000]},
@@ -120,7 +121,7 @@ def test_every_route_is_in_the_table(api: Api) -> None:
     # Tested in test_sign_in.
     known |= {("POST", "/api/v1/sign-in"), ("POST", "/api/v1/sign-in/codes")}
     known |= {("GET", "/api/v1/whoami")}
-    known |= {("POST", "/api/v1/values")}  # Tested below.
+    known |= {("POST", "/api/v1/values"), *PREFIX_ROUTES}  # Tested below.
     known |= {("WebSocket", path) for path, _ in SOCKETS}
     routes = {
         (method, route.path)
@@ -137,6 +138,13 @@ async def test_a_team_route_requires_exactly_its_scope(
     for scope in Scope:
         response = await api.call(method, path.format(name="a", volume="a.0.b") + "?none=1", scope)
         assert response.status_code == (400 if scope >= least else 403), response.text
+
+
+@pytest.mark.parametrize(("method", "path"), PREFIX_ROUTES)
+async def test_a_prefix_requires_the_operate_scope(api: Api, method: str, path: str) -> None:
+    for scope in Scope:
+        response = await api.call(method, f"{path}?prefix=a&none=1", scope)
+        assert response.status_code == (400 if scope >= Scope.OPERATE else 403), response.text
 
 
 async def test_a_transaction_requires_the_operate_scope(api: Api) -> None:

@@ -205,7 +205,8 @@ class Lock(ProcessBound):
         if held is None:
             return
         try:
-            if self._lost is None and self.is_lost:
+            # A forked child may leave the block too, and releases nothing.
+            if self._lost is None and os.getpid() == self._process and self.is_lost:
                 self._lost = _LEASE_ENDED
                 self._lost = await asyncio.shield(held.ended) or _LEASE_ENDED
             self._renewed = None
