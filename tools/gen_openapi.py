@@ -34,8 +34,7 @@ _INFO = {
     "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
     "description": "The HTTP API of a server. Every GET route also supports HEAD. Responses may"
     " gain new fields: ignore those that you do not know. Unknown request parameters and fields"
-    " are rejected. Some text fields also take numbers or booleans in a request; those types are"
-    " marked `writeOnly`.",
+    " are rejected.",
 }
 _TOKEN = {
     "type": "http",

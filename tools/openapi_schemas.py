@@ -16,7 +16,6 @@ import typing
 from typing import Any
 
 import typing_extensions
-from openapi_coercions import add_coercions
 from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
@@ -26,7 +25,6 @@ typing.TypedDict = typing_extensions.TypedDict
 
 from zlayer_native.api.messages.compat import DEPRECATED  # noqa: E402
 from zlayer_native.api.messages.fields import Expected  # noqa: E402
-from zlayer_native.api.messages.parsing import Parameters  # noqa: E402
 from zlayer_native.node.config.display.docstrings import attributes  # noqa: E402
 
 _PREFIX = "#/components/schemas/"
@@ -57,10 +55,7 @@ class _Generator(GenerateJsonSchema):
         return _described(super().typed_dict_schema(schema), schema["cls"])
 
     def model_schema(self, schema: Any) -> JsonSchemaValue:
-        made = _described(super().model_schema(schema), schema["cls"])
-        if not issubclass(schema["cls"], Parameters):  # A query has only text.
-            add_coercions(made, schema["cls"])
-        return made
+        return _described(super().model_schema(schema), schema["cls"])
 
 
 def _described(schema: JsonSchemaValue, cls: type) -> JsonSchemaValue:

@@ -75,8 +75,7 @@ def _schema(api: Any, thing: str, schema: Any, sent: bool, seen: tuple[str, ...]
         return
     yield thing
     for choice in (*schema.get("anyOf", ()), *schema.get("oneOf", ()), *schema.get("allOf", ())):
-        if sent or not choice.get("writeOnly"):
-            yield from _schema(api, thing, choice, sent, seen)
+        yield from _schema(api, thing, choice, sent, seen)
     kinds = schema.get("type", [])
     for kind in [kinds] if isinstance(kinds, str) else kinds:
         yield f"{thing} :: takes {kind}" if sent else f"{thing} !! may be {kind}"

@@ -8,8 +8,6 @@ from __future__ import annotations
 import functools
 import json
 import re
-import runpy
-from pathlib import Path
 from typing import Any
 
 from jsonschema_rs import Draft202012Validator
@@ -21,7 +19,6 @@ from zlayer_native import ServiceState
 from zlayer_native.api.document import PATH
 from zlayer_native.api.messages.problem import ProblemResponse
 
-_COERCIONS = runpy.run_path(str(Path(__file__).parents[3] / "tools/openapi_coercions.py"))
 DOCUMENT: dict[str, Any] = json.loads(PATH.read_text())
 #: Parameters that may hold a slash, which the document can't say.
 _FREE = re.compile(r"\{(key|lock)\}$")
@@ -38,7 +35,7 @@ def _closed(schema: Any) -> Any:
     return more | {key: _closed(value) for key, value in schema.items()}
 
 
-_COMPONENTS = _closed(_COERCIONS["without_coercions"](DOCUMENT["components"]))
+_COMPONENTS = _closed(DOCUMENT["components"])
 
 
 @functools.cache
