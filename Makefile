@@ -31,7 +31,7 @@ RUST_MORE_PROGRAMS := descriptors load memory models peer_load servers
 SIM_MORE_TESTS := is_detected hundred_mixed ten_thousand wider_search
 PROTOS_BASELINE := proto/baseline.binpb
 unexport PYTHONDONTWRITEBYTECODE # Set in many images; each process of a test would compile its modules again.
-RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust benches/load -name tests -prune -o \( -name '*.rs' -o -name Cargo.toml \) -print)
+RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust -name tests -prune -o \( -name '*.rs' -o -name Cargo.toml \) -print)
 
 .PHONY: help
 help: ## List the targets

@@ -1,6 +1,6 @@
 """Generates `model/generated/` from the Rust types; `--check` fails if what is committed differs.
 
-A development build of the core has the JSON schemas (`rust/zlayer-node/src/schema.rs`), and
+A development build of the core has the JSON schemas (`rust/zlayer-server/src/schema.rs`), and
 datamodel-code-generator makes `TypedDict`s of them.
 """
 

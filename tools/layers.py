@@ -10,6 +10,9 @@ import subprocess
 import sys
 from typing import Any
 
+_BELOW_REQUESTS = {"zlayer-net", "zlayer-raft", "zlayer-scheduler", "zlayer-core", "zlayer-lease"}
+_BELOW_ENDS = {"zlayer-requests", "zlayer-wire", *_BELOW_REQUESTS}
+
 #: Which of our crates each one may use, besides zlayer-collections and zlayer-serde.
 ARROWS: dict[str, set[str]] = {
     "base2histogram": set(),
@@ -22,43 +25,63 @@ ARROWS: dict[str, set[str]] = {
     "zlayer-wal": set(),
     "zlayer-raft": {"zlayer-core", "zlayer-wal"},
     "zlayer-wire": {"zlayer-core"},
-    "zlayer-node": {
+    "zlayer-net": {"zlayer-wire", "zlayer-scheduler", "zlayer-core"},
+    "zlayer-requests": _BELOW_REQUESTS,
+    "zlayer-client": _BELOW_ENDS,
+    "zlayer-peers": {"zlayer-client", *_BELOW_ENDS},
+    "zlayer-server-sessions": _BELOW_ENDS,
+    "zlayer-server-admin": {"zlayer-server-sessions", "zlayer-peers", *_BELOW_ENDS},
+    "zlayer-server": {
+        "zlayer-server-admin",
+        "zlayer-server-sessions",
+        "zlayer-peers",
+        "zlayer-client",
+        *_BELOW_ENDS,
+    },
+    "zlayer-sim": {"zlayer-raft", "zlayer-scheduler", "zlayer-core", "zlayer-lease", "zlayer-wal"},
+    "zlayer-load": {
+        "zlayer-client",
+        "zlayer-net",
         "zlayer-raft",
         "zlayer-wire",
         "zlayer-scheduler",
         "zlayer-core",
-        "zlayer-lease",
     },
-    "zlayer-sim": {"zlayer-raft", "zlayer-scheduler", "zlayer-core", "zlayer-lease", "zlayer-wal"},
-    "zlayer-load": {"zlayer-node", "zlayer-wire", "zlayer-scheduler", "zlayer-core"},
     "zlayer-lease-bench": set(),
-    "zlayer-peer-load": {"zlayer-load", "zlayer-node", "zlayer-wire"},
-    "zlayer-py": {"zlayer-node", "zlayer-load", "zlayer-core", "zlayer-lease", "zlayer-raft"},
+    "zlayer-peer-load": {"zlayer-load", "zlayer-client", "zlayer-wire"},
+    "zlayer-py": {
+        "zlayer-server",
+        "zlayer-load",
+        "zlayer-client",
+        "zlayer-requests",
+        "zlayer-net",
+        "zlayer-core",
+        "zlayer-lease",
+        "zlayer-raft",
+    },
     "zlayer-guard": set(),
     "zlayer-protogen": set(),
+}
+
+#: The crates above zlayer-net.
+_NETWORKED = {
+    "zlayer-requests",
+    "zlayer-client",
+    "zlayer-peers",
+    "zlayer-server-sessions",
+    "zlayer-server-admin",
+    "zlayer-server",
+    "zlayer-load",
+    "zlayer-peer-load",
+    "zlayer-py",
 }
 
 #: Foreign crates that only the named crates may reach, directly or not.
 RESERVED: dict[str, set[str]] = {
     "pyo3": {"zlayer-py"},
-    "openraft": {
-        "zlayer-raft",
-        "zlayer-node",
-        "zlayer-sim",
-        "zlayer-load",
-        "zlayer-peer-load",
-        "zlayer-py",
-    },
-    "tokio": {
-        "zlayer-raft",
-        "zlayer-wire",
-        "zlayer-node",
-        "zlayer-sim",
-        "zlayer-load",
-        "zlayer-peer-load",
-        "zlayer-py",
-    },
-    "tonic": {"zlayer-wire", "zlayer-node", "zlayer-load", "zlayer-peer-load", "zlayer-py"},
+    "openraft": {"zlayer-raft", "zlayer-sim", *_NETWORKED},
+    "tokio": {"zlayer-raft", "zlayer-wire", "zlayer-net", "zlayer-sim", *_NETWORKED},
+    "tonic": {"zlayer-wire", "zlayer-net", *_NETWORKED},
 }
 
 

@@ -27,7 +27,7 @@ ROOT = Path(__file__).resolve().parents[2]
 #: Thousandths of a whole device.
 WHOLE = 1000
 
-#: Services, and replicas of each, as in `benches/load/src/placement.rs`.
+#: Services, and replicas of each, as in `rust/zlayer-load/src/placement.rs`.
 SHAPES = {"1x100000": (1, 100_000), "1000x100": (1_000, 100), "100000x1": (100_000, 1)}
 
 _REQUIREMENT = re.compile(

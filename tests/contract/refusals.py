@@ -8,7 +8,7 @@ from zlayer_native import errors
 from zlayer_native.node.enroll.retry import ClockSkew
 from zlayer_native.node.enroll.rpc_status import IdentityCopied, RateLimited, RpcStatus, status_for
 
-REFUSAL = Path(__file__).parents[2] / "rust" / "zlayer-node" / "src" / "refusal.rs"
+REFUSAL = Path(__file__).parents[2] / "rust" / "zlayer-net" / "src" / "refusal.rs"
 
 
 def statuses() -> list[RpcStatus]:

@@ -24,7 +24,7 @@ from zlayer_native.node.identity.validity import BACKDATE
 
 ROOT = Path(__file__).parents[2]
 DOC = ROOT / "docs" / "protocol.md"
-NODE = ROOT / "rust" / "zlayer-node" / "src"
+RUST = ROOT / "rust"
 
 #: Factors to milliseconds or bytes.
 UNITS = {
@@ -63,7 +63,7 @@ def amounts(name: str) -> dict[str, int]:
 
 def rust_default(file: str, kind: str) -> dict[str, int]:
     """The numbers of `impl Default for` a type."""
-    text = (NODE / file).read_text(encoding="utf-8")
+    text = (RUST / file).read_text(encoding="utf-8")
     body = text.partition(f"impl Default for {kind} {{")[2].partition("\n}")[0]
     found = {
         name: prod(int(factor) for factor in value.replace("_", "").split("*"))
@@ -74,7 +74,7 @@ def rust_default(file: str, kind: str) -> dict[str, int]:
 
 
 def rust_constant(file: str, name: str) -> int:
-    text = (NODE / file).read_text(encoding="utf-8")
+    text = (RUST / file).read_text(encoding="utf-8")
     found = re.search(rf"const {name}: u64 = ([\d_]+);", text)
     assert found, name
     return int(found[1].replace("_", ""))
@@ -116,7 +116,7 @@ def snake(name: str) -> str:
 
 def call_statuses() -> dict[str, tuple[str, str]]:
     """Reason to code and wait of calls on locks and values, in `call_refusal.rs`."""
-    text = (NODE / "call_refusal.rs").read_text(encoding="utf-8")
+    text = (RUST / "zlayer-client/src/call_refusal.rs").read_text(encoding="utf-8")
     refusals = text.partition("fn code_and_retry_delay(")[2].partition("\n}\n")[0]
     (other,) = re.findall(r"_ => \(Code::(\w+), None\)", refusals)
     # Those that calls meet without an arm of their own.
@@ -175,7 +175,9 @@ def test_a_reason_is_as_the_code_has_it(reason: str) -> None:
 
 
 def test_the_limits_are_those_of_the_code() -> None:
-    server = rust_default("options.rs", "ServerLimits") | {"message_bytes_max": REQUEST_BYTES_MAX}
+    server = rust_default("zlayer-requests/src/options.rs", "ServerLimits") | {
+        "message_bytes_max": REQUEST_BYTES_MAX
+    }
     policy = EnrollmentPolicy()
     options = dict(serve._OPTIONS)
     server["transaction_bytes_max"] = TRANSACTION_BYTES_MAX
@@ -204,10 +206,16 @@ def test_an_operators_limits_have_the_same_defaults() -> None:
 
 
 def test_a_clients_times_are_those_of_the_native_one() -> None:
-    timing = rust_default("session/options.rs", "Timing")
+    timing = rust_default("zlayer-client/src/session/options.rs", "Timing")
     session = {
-        "dial_min_ms": rust_constant("session/protocol/dialling.rs", "DIAL_MIN_MS"),
-        "beat_min_ms": rust_constant("session/protocol/primary.rs", "BEAT_MIN_MS"),
-        "abandoned_hello_ms": rust_constant("session/protocol/dialling.rs", "ABANDONED_HELLO_MS"),
+        "dial_min_ms": rust_constant(
+            "zlayer-client/src/session/protocol/dialling.rs", "DIAL_MIN_MS"
+        ),
+        "beat_min_ms": rust_constant(
+            "zlayer-client/src/session/protocol/primary.rs", "BEAT_MIN_MS"
+        ),
+        "abandoned_hello_ms": rust_constant(
+            "zlayer-client/src/session/protocol/dialling.rs", "ABANDONED_HELLO_MS"
+        ),
     }
     assert amounts("client times") == timing | session

@@ -9,8 +9,8 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tonic::client::Grpc;
 use tonic::{Request, Streaming};
+use zlayer_client::session::{H2Client, H2ConnectionTask, Identity, Trust, dial};
 use zlayer_load::driver::Turn;
-use zlayer_node::session::{H2Client, H2ConnectionTask, Identity, Trust, dial};
 use zlayer_wire::codec::SmallCodec;
 
 /// Time to live that is asked for. Chosen: longer than a run.

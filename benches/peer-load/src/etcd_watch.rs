@@ -10,11 +10,11 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tonic::client::Grpc;
 use tonic::{Request, Streaming};
+use zlayer_client::session::{H2Client, H2ConnectionTask, Identity, Trust, dial, parse_server};
 use zlayer_load::LoadError;
 use zlayer_load::driver::{
     Delivered, OpenPlan, Position, WatchReport, Watched, Watcher, drive, open_all, sent_ns, value,
 };
-use zlayer_node::session::{H2Client, H2ConnectionTask, Identity, Trust, dial, parse_server};
 use zlayer_wire::codec::SmallCodec;
 
 use crate::etcd_options::EtcdWatchOptions;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use zlayer_client::session::{Transport, Trust, parse_server};
 use zlayer_load::LoadError;
 use zlayer_load::driver::{
     Meter, OpenPlan, Process, Report, ReportTurn, Target, Turn, TurnPlan, drive_in_turn, open_all,
     settled_rss,
 };
-use zlayer_node::session::{Transport, Trust, parse_server};
 
 use crate::etcd_keepalive::EtcdTurn;
 use crate::peer_options::PeerOptions;

@@ -1,12 +1,12 @@
 //! Options of a load on another kind of server.
 
 use serde::Deserialize;
+use zlayer_client::session::{Trust, parse_server};
 use zlayer_load::fields::{
     count, default_connect_in_flight, default_connect_timeout_seconds, default_in_flight,
     default_seconds, default_warm_up_seconds, seconds,
 };
 use zlayer_load::{LoadError, OneOrMore};
-use zlayer_node::session::{Trust, parse_server};
 
 /// Options of another kind of server under the same load.
 #[derive(Deserialize)]

@@ -7,12 +7,11 @@ use serde_json::{Map, Value};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 use zlayer_core::command::{Outcome, Refusal};
+use zlayer_net::refusal::{self, RETRY_SOON_MS};
 use zlayer_raft::ProposeError;
+use zlayer_requests::{AdminError, AdminResponse};
 use zlayer_wire::Message;
 use zlayer_wire::v1::{TransactResult, transact_result};
-
-use crate::refusal::{self, RETRY_SOON_MS};
-use crate::requests::{AdminError, AdminResponse};
 
 /// Fields of refusals that are numbers. All others are texts.
 const NUMBERS: [&str; 6] = ["fence", "level", "limit", "needed", "node_id", "revision"];
@@ -30,7 +29,7 @@ fn code_and_retry_delay(refusal: &Refusal) -> (Code, Option<u64>) {
 }
 
 /// Return the status of a refusal.
-pub(crate) fn status_from_refusal(refused: &Refusal) -> Status {
+pub fn status_from_refusal(refused: &Refusal) -> Status {
     let (code, retry_after_ms) = code_and_retry_delay(refused);
     // A tagged enum is serialized as an object.
     let mut fields = match serde_json::to_value(refused) {
@@ -42,18 +41,19 @@ pub(crate) fn status_from_refusal(refused: &Refusal) -> Status {
         Value::String(text) => text,
         other => other.to_string(),
     };
-    let fields = fields.into_iter().map(|(field, value)| (field, text(value))).collect();
+    let fields: HashMap<_, _> =
+        fields.into_iter().map(|(field, value)| (field, text(value))).collect();
     let name = name.unwrap_or_else(|| "internal".into());
     refusal::status(&name, code, refused.to_string(), retry_after_ms, fields)
 }
 
 /// Return whether a status says that a grant is missing.
-pub(crate) fn is_not_granted(status: &Status) -> bool {
+pub fn is_not_granted(status: &Status) -> bool {
     status.metadata().get(refusal::KEY).is_some_and(|reason| reason == "not_granted")
 }
 
 /// Return the status of a call that failed.
-pub(crate) fn status_from_error(error: &AdminError) -> Status {
+pub fn status_from_error(error: &AdminError) -> Status {
     let (name, code) = match error {
         AdminError::Log(error) => match error {
             ProposeError::Overloaded | ProposeError::LogFull { .. } => {
@@ -123,7 +123,7 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
 
 /// Convert the revision of a transaction, or the status with which it failed, for the response of a
 /// batch.
-pub(crate) fn to_result(written: Result<u64, Status>) -> TransactResult {
+pub fn to_result(written: Result<u64, Status>) -> TransactResult {
     let result = match written {
         Ok(revision) => transact_result::Result::Revision(revision),
         Err(status) => transact_result::Result::Status(status.details().to_vec()),
@@ -160,7 +160,7 @@ mod tests {
     use zlayer_wire::v1::Reason;
 
     use super::*;
-    use crate::refusal::KEY;
+    use zlayer_net::refusal::KEY;
 
     #[test]
     fn refusals_round_trip_with_a_reason_from_the_proto_file() {

@@ -6,12 +6,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use zlayer_core::command::Outcome;
+use zlayer_net::wake_fd::WakeFd;
 use zlayer_raft::ProposeError;
+use zlayer_requests::{AdminError, AdminResponse, ValueAnswer};
 
-use crate::requests::{AdminError, AdminResponse, ValueAnswer};
-use crate::wake_fd::WakeFd;
-
-/// The answer to one [`crate::ServerNode::submit`] or [`crate::ServerNode::admin_request`].
+/// The answer to one `ServerNode::submit` or `ServerNode::admin_request`.
 #[derive(Debug)]
 pub struct Completion {
     /// The caller's number of the request.
@@ -44,7 +43,7 @@ impl ResponseSlot {
 
 /// Counts requests in progress, and queues their answers.
 #[derive(Debug)]
-pub(crate) struct Completions {
+pub struct Completions {
     commands_max: usize,
     /// Wakes the event loop that drains the queue.
     wake: Arc<WakeFd>,
@@ -61,7 +60,7 @@ struct Queue {
 
 /// A request in progress. Dropping it without a result answers it with "stopped".
 #[derive(Debug)]
-pub(crate) struct PendingCompletion {
+pub struct PendingCompletion {
     completions: Arc<Completions>,
     ticket: u64,
     /// Whether it counts against `commands_max`.
@@ -72,7 +71,7 @@ pub(crate) struct PendingCompletion {
 /// Writes in progress that are answered together, with one wake-up. Dropping it answers them with
 /// "stopped".
 #[derive(Debug)]
-pub(crate) struct PendingWrites {
+pub struct PendingWrites {
     completions: Arc<Completions>,
     tickets: Vec<u64>,
     results: Vec<Result<AdminResponse, AdminError>>,
@@ -87,7 +86,8 @@ fn overloaded(ticket: u64) -> Completion {
 }
 
 impl Completions {
-    pub(crate) fn new(commands_max: usize, wake: Arc<WakeFd>) -> Arc<Self> {
+    /// Create a queue for at most `commands_max` commands in flight, which signals `wake`.
+    pub fn new(commands_max: usize, wake: Arc<WakeFd>) -> Arc<Self> {
         Arc::new(Self { commands_max, wake, queue: Mutex::default() })
     }
 
@@ -97,12 +97,12 @@ impl Completions {
 
     /// Deliver the answer of `ticket` to the returned slot instead of the queue. Call this before
     /// the request begins.
-    pub(crate) fn expect(&self, ticket: u64) -> Arc<ResponseSlot> {
+    pub fn expect(&self, ticket: u64) -> Arc<ResponseSlot> {
         Arc::clone(self.queue().expected.entry(ticket).or_default())
     }
 
     /// Undo [`Completions::expect`], for a caller that has stopped waiting.
-    pub(crate) fn forget(&self, ticket: u64) {
+    pub fn forget(&self, ticket: u64) {
         self.queue().expected.remove(&ticket);
     }
 
@@ -130,7 +130,7 @@ impl Completions {
 
     /// Begin a request. `None` if too many are in progress; the request is then answered with
     /// "overloaded".
-    pub(crate) fn begin(self: &Arc<Self>, ticket: u64) -> Option<PendingCompletion> {
+    pub fn begin(self: &Arc<Self>, ticket: u64) -> Option<PendingCompletion> {
         let mut queue = self.queue();
         if queue.in_progress >= self.commands_max {
             self.deliver(queue, once(overloaded(ticket)));
@@ -142,10 +142,7 @@ impl Completions {
 
     /// Begin as many of these writes as there is room for, and return them. The others are answered
     /// with "overloaded".
-    pub(crate) fn begin_all<T>(
-        self: &Arc<Self>,
-        mut requests: Vec<(u64, T)>,
-    ) -> (PendingWrites, Vec<T>) {
+    pub fn begin_all<T>(self: &Arc<Self>, mut requests: Vec<(u64, T)>) -> (PendingWrites, Vec<T>) {
         let mut queue = self.queue();
         let capacity = self.commands_max.saturating_sub(queue.in_progress);
         let refused = requests.split_off(capacity.min(requests.len()));
@@ -157,7 +154,7 @@ impl Completions {
     }
 
     /// Begin a request that may wait indefinitely, and so does not count against `commands_max`.
-    pub(crate) fn begin_uncounted(self: &Arc<Self>, ticket: u64) -> PendingCompletion {
+    pub fn begin_uncounted(self: &Arc<Self>, ticket: u64) -> PendingCompletion {
         self.pending(ticket, false)
     }
 
@@ -166,7 +163,7 @@ impl Completions {
     }
 
     /// Take at most `max` answers, oldest first, and whether more wait.
-    pub(crate) fn take(&self, max: usize) -> (Vec<Completion>, bool) {
+    pub fn take(&self, max: usize) -> (Vec<Completion>, bool) {
         let mut queue = self.queue();
         let count = queue.done.len().min(max);
         let taken = queue.done.drain(..count).collect();
@@ -176,7 +173,7 @@ impl Completions {
 
 impl PendingCompletion {
     /// Queue the answer.
-    pub(crate) fn complete(mut self, result: Result<AdminResponse, AdminError>) {
+    pub fn complete(mut self, result: Result<AdminResponse, AdminError>) {
         self.result = Some(result);
     }
 }
@@ -199,7 +196,7 @@ impl PendingWrites {
     }
 
     /// Queue the answers, in the order of the requests. A write is answered with its revision.
-    pub(crate) fn complete(mut self, results: Vec<Result<AdminResponse, AdminError>>) {
+    pub fn complete(mut self, results: Vec<Result<AdminResponse, AdminError>>) {
         self.results = results;
         for result in &mut self.results {
             match *result {

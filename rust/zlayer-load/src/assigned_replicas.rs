@@ -1,7 +1,7 @@
 //! Replicas of one worker of the swarm: no process is started, but all that is assigned is reported as healthy.
 
+use zlayer_client::session::Control;
 use zlayer_collections::SortedSet;
-use zlayer_node::session::Control;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{Assignment, Inventory, ReplicaReport, WatchAssignmentsResponse};
 

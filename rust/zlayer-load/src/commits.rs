@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::Value;
-use zlayer_node::{ControlLog, ProposeError};
+use zlayer_raft::{ControlLog, ProposeError};
 
 use crate::clock::monotonic_ns;
 use crate::commit_report::{Acked, CommitReport, Ended};

@@ -10,7 +10,7 @@ use rcgen::KeyPair;
 use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc::UnboundedSender;
 use tonic::{Code, Status};
-use zlayer_node::session::{H2Client, Identity, Trust, dial};
+use zlayer_client::session::{H2Client, Identity, Trust, dial};
 use zlayer_wire::v1::enrollment_service_client::EnrollmentServiceClient;
 use zlayer_wire::v1::{NodeProfile, RegisterRequest};
 

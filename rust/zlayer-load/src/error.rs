@@ -1,6 +1,6 @@
 //! Errors of a load. A run with a failed part gives no figures, since they would not be comparable.
 
-use zlayer_node::NodeError;
+use zlayer_net::error::NodeError;
 
 /// Why a load could not be run.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! The load swarm: real mTLS workers against a real server process.
 //!
 //! ```text
-//!   swarm ── enroll (or keys) ── sessions of zlayer-node, paced ──┐
+//!   swarm ── enroll (or keys) ── sessions of a worker, paced ─────┐
 //!     └──────────────────────── report_turn ── turn_driver ───────┴─ report
 //!   commits ── a server in this process ── turn_driver ── commit_report
 //!   swarm/watches ── watch_driver ── deliveries ── watch_report

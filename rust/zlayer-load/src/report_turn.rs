@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::time::Duration;
 
-use zlayer_node::session::{Identity, Link, LinkEvent, Transport, Trust};
+use zlayer_client::session::{Identity, Link, LinkEvent, Transport, Trust};
 use zlayer_wire::v1::{Hello, ReportStatusRequest};
 
 use crate::turn_driver::Turn;

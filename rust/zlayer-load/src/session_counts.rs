@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use zlayer_client::session::{H2Client, Observer, SessionEvent, SessionStatus};
 use zlayer_core::assignment::UpdateError;
-use zlayer_node::session::{H2Client, Observer, SessionEvent, SessionStatus};
 use zlayer_wire::v1::WatchAssignmentsResponse;
 
 use crate::assigned_replicas::AssignedReplicas;

@@ -28,7 +28,7 @@ const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Bound sockets that listen, one for each address, before they are registered with a runtime. A
 /// forked child closes them.
-pub(crate) struct BoundListener {
+pub struct BoundListener {
     sockets: Vec<(ForkEntry, TcpListener)>,
     /// The address of the first socket.
     address: SocketAddr,
@@ -38,7 +38,7 @@ pub(crate) struct BoundListener {
 const NO_DESCRIPTORS: &str = "no_descriptors";
 
 /// Listening sockets that survive a shortage of descriptors.
-pub(crate) struct Listener {
+pub struct Listener {
     /// Each fork entry is dropped before its socket is.
     sockets: Vec<(ForkEntry, tokio::net::TcpListener)>,
     /// A spare descriptor. It is closed briefly when descriptors run out, so that a waiting
@@ -52,7 +52,7 @@ pub(crate) struct Listener {
 /// # Errors
 /// [`NodeError::Option`] for a name that can't be resolved, [`NodeError::Io`] when an address can't
 /// be bound.
-pub(crate) fn bind(listen: &str) -> Result<BoundListener, NodeError> {
+pub fn bind(listen: &str) -> Result<BoundListener, NodeError> {
     let addresses = listen
         .to_socket_addrs()
         .map_err(|error| NodeError::option("listen", format!("{listen}: {error}")))?;
@@ -102,14 +102,14 @@ fn is_absent(error: &io::Error) -> bool {
 ///
 /// # Errors
 /// The operating system's error.
-pub(crate) fn register(socket: TcpStream, runtime: &Handle) -> io::Result<tokio::net::TcpStream> {
+pub fn register(socket: TcpStream, runtime: &Handle) -> io::Result<tokio::net::TcpStream> {
     let _entered = runtime.enter();
     tokio::net::TcpStream::from_std(socket)
 }
 
 impl BoundListener {
     /// Return the address of the first listening socket.
-    pub(crate) fn local_addr(&self) -> SocketAddr {
+    pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 }
@@ -119,7 +119,7 @@ impl Listener {
     ///
     /// # Errors
     /// The operating system's error.
-    pub(crate) fn new(bound: BoundListener) -> io::Result<Self> {
+    pub fn new(bound: BoundListener) -> io::Result<Self> {
         let sockets = bound.sockets.into_iter().map(|(fork_entry, socket)| {
             tokio::net::TcpListener::from_std(socket).map(|socket| (fork_entry, socket))
         });
@@ -139,7 +139,7 @@ impl Listener {
     /// Return the next connection. Pauses while the system is short of descriptors or memory, and
     /// closes connections that would take one of the reserved descriptors; both are counted in
     /// `metrics`.
-    pub(crate) async fn accept(&mut self, metrics: &PortMetrics) -> (TcpStream, SocketAddr) {
+    pub async fn accept(&mut self, metrics: &PortMetrics) -> (TcpStream, SocketAddr) {
         loop {
             // Deregister the socket from this runtime: it will be served on another thread.
             let accepted = match poll_fn(|cx| self.poll_accept(cx)).await {
@@ -197,7 +197,7 @@ fn is_shortage(error: &io::Error) -> bool {
 ///
 /// # Errors
 /// The operating system's error.
-pub(crate) fn set_up(stream: &TcpStream, user_timeout: Duration) -> io::Result<()> {
+pub fn set_up(stream: &TcpStream, user_timeout: Duration) -> io::Result<()> {
     stream.set_nonblocking(true)?;
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
@@ -213,37 +213,6 @@ mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
     use super::*;
-
-    #[test]
-    fn a_dead_host_is_noticed_within_10_s() {
-        let listener = bind("127.0.0.1:0").unwrap();
-        let stream = TcpStream::connect(listener.local_addr()).unwrap();
-        let user_timeout =
-            Duration::from_millis(crate::ServerLimits::default().tcp_user_timeout_ms);
-        set_up(&stream, user_timeout).unwrap();
-        let socket = SockRef::from(&stream);
-        let probe_from = socket.tcp_keepalive_time().unwrap();
-        let probe_each = socket.tcp_keepalive_interval().unwrap();
-        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(user_timeout));
-        // The kernel checks the user timeout whenever a probe is due.
-        let mut noticed = probe_from + probe_each;
-        while noticed < user_timeout {
-            noticed += probe_each;
-        }
-        assert!(noticed + probe_each <= Duration::from_secs(10), "{noticed:?} + {probe_each:?}");
-        assert!(socket.keepalive().unwrap() && stream.nodelay().unwrap());
-    }
-
-    #[test]
-    fn a_worker_sends_six_keepalive_probes_before_giving_up() {
-        let listener = bind("127.0.0.1:0").unwrap();
-        let stream = TcpStream::connect(listener.local_addr()).unwrap();
-        let timeout_ms = crate::session::Timing::default().tcp_user_timeout_ms;
-        set_up(&stream, Duration::from_millis(timeout_ms)).unwrap();
-        let socket = SockRef::from(&stream);
-        let probing_secs = timeout_ms / 1_000 - socket.tcp_keepalive_time().unwrap().as_secs();
-        assert_eq!(probing_secs / socket.tcp_keepalive_interval().unwrap().as_secs(), 6);
-    }
 
     #[tokio::test]
     async fn all_local_addresses_of_a_name_are_bound() {

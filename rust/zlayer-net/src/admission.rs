@@ -11,14 +11,14 @@ use tokio::sync::oneshot;
 use zlayer_collections::SortedMap;
 
 /// Reason for an eviction: the connection's source has reached the limit per source.
-pub(crate) const SOURCE_LIMIT: &str = "source_limit";
+pub const SOURCE_LIMIT: &str = "source_limit";
 /// Reason for an eviction: the port has reached its limit, and the connection's source has the most
 /// connections.
 pub(crate) const PORT_LIMIT: &str = "port_limit";
 
 /// Return the address by which connections are counted. For IPv6 that is the /64 prefix, since one
 /// host may use any address in it.
-pub(crate) fn source_address(address: IpAddr) -> IpAddr {
+pub fn source_address(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {
             IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)))
@@ -29,7 +29,7 @@ pub(crate) fn source_address(address: IpAddr) -> IpAddr {
 
 /// Slots for connections of one kind, limited in total and per source.
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub struct Admission {
     total_max: usize,
     source_max: usize,
     open: Mutex<Admitted>,
@@ -45,7 +45,7 @@ struct Admitted {
 
 /// The slot of one connection; dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub struct Slot {
     admission: Arc<Admission>,
     source: IpAddr,
     id: u64,
@@ -54,12 +54,12 @@ pub(crate) struct Slot {
 
 impl Admission {
     /// Create slots for `total_max` connections in total, and for `source_max` per source.
-    pub(crate) fn new(total_max: usize, source_max: usize) -> Arc<Self> {
+    pub fn new(total_max: usize, source_max: usize) -> Arc<Self> {
         Arc::new(Self { total_max, source_max, open: Mutex::default() })
     }
 
     /// Admit a connection from `address`, evicting another one if necessary.
-    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Slot {
+    pub fn admit(self: &Arc<Self>, address: IpAddr) -> Slot {
         let source = source_address(address);
         let (close, closed) = oneshot::channel();
         let mut open = self.open();
@@ -79,7 +79,7 @@ impl Admission {
     }
 
     /// Return the number of admitted connections.
-    pub(crate) fn used(&self) -> usize {
+    pub fn used(&self) -> usize {
         self.open().total
     }
 
@@ -121,7 +121,7 @@ impl Admitted {
 
 impl Slot {
     /// Wait until the connection is evicted; return the reason.
-    pub(crate) async fn closed(&mut self) -> &'static str {
+    pub async fn closed(&mut self) -> &'static str {
         match (&mut self.closed).await {
             Ok(reason) => reason,
             // Only this slot's own drop discards the sender without a reason.

@@ -11,10 +11,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 /// Maximum number of items in one batch, on both ends of the wire.
-pub(crate) const ITEMS_MAX: usize = 128;
+pub const ITEMS_MAX: usize = 128;
 
 /// Maximum bytes of the items in one batch: a quarter of the smallest message size limit.
-pub(crate) const BYTES_MAX: usize = 64 * 1024;
+pub const BYTES_MAX: usize = 64 * 1024;
 
 /// Number of calls in flight above which further items are batched: one being written, one being
 /// committed, and one being read.
@@ -36,7 +36,7 @@ struct OpenBatch<T, A> {
 }
 
 /// Batches items of type `T`, each of which gets a response of type `A`.
-pub(crate) struct Batcher<T, A> {
+pub struct Batcher<T, A> {
     calls: Arc<Semaphore>,
     open: Mutex<Option<OpenBatch<T, A>>>,
     /// Number of the last connection whose server does not support batches.
@@ -45,7 +45,7 @@ pub(crate) struct Batcher<T, A> {
 
 /// The result of submitting an item.
 #[derive(Debug)]
-pub(crate) enum Batched<A> {
+pub enum Batched<A> {
     /// The item was not sent: the caller makes its own call, and holds the permit during it.
     Alone(Option<OwnedSemaphorePermit>),
     /// The item was sent in a batch, and this is its response.
@@ -71,7 +71,7 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
     /// `send` is used if the item begins a batch. It returns an answer for each item, in their
     /// order: `None` for one that was certainly not carried out. It runs on a task of its own, so
     /// that cancelling one caller does not cancel the others.
-    pub(crate) async fn submit<F>(
+    pub async fn submit<F>(
         &self,
         item: &T,
         bytes: usize,
@@ -85,7 +85,7 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
     }
 
     /// As [`Batcher::submit`], for an item that counts as several on the wire.
-    pub(crate) async fn submit_group<F>(
+    pub async fn submit_group<F>(
         &self,
         item: &T,
         (count, bytes): (usize, usize),
@@ -112,12 +112,12 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
 
     /// Stop batching on this connection, whose server is too old for batches. Such a server rejects
     /// a batch unread, and HTTP/2 closes a connection on which that happens often.
-    pub(crate) fn mark_unsupported(&self, connection: u64) {
+    pub fn mark_unsupported(&self, connection: u64) {
         self.unsupported.store(connection, Ordering::Relaxed);
     }
 
     /// Whether the server of this connection may support batches.
-    pub(crate) fn is_supported(&self, connection: u64) -> bool {
+    pub fn is_supported(&self, connection: u64) -> bool {
         self.unsupported.load(Ordering::Relaxed) != connection
     }
 

@@ -32,7 +32,7 @@ struct RoleVerifier {
 ///
 /// # Errors
 /// [`NodeError::Identity`] when the CA can't be used.
-pub(crate) fn for_workers(
+pub fn for_workers(
     cluster_id: &str,
     ca_pem: &str,
 ) -> Result<Arc<dyn ClientCertVerifier>, NodeError> {
@@ -45,7 +45,7 @@ pub(crate) fn for_workers(
 ///
 /// # Errors
 /// [`NodeError::Identity`] when the CA can't be used.
-pub(crate) fn for_servers(
+pub fn for_servers(
     cluster_id: &str,
     ca_pem: &str,
 ) -> Result<Arc<dyn ClientCertVerifier>, NodeError> {
@@ -67,7 +67,7 @@ fn for_role(
 
 /// Name the cause of a failed handshake: `identity` for a verified certificate of another role or
 /// cluster, else `tls`.
-pub(crate) fn cause(error: &io::Error) -> &'static str {
+pub fn cause(error: &io::Error) -> &'static str {
     let error = error.get_ref().and_then(|error| error.downcast_ref());
     match error {
         Some(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {

@@ -50,7 +50,8 @@ impl Clock {
         Self(Source::Manual(now_ms, now_ms.load(Ordering::SeqCst)))
     }
 
-    pub(crate) fn elapsed(&self) -> Duration {
+    /// Time since the clock's origin.
+    pub fn elapsed(&self) -> Duration {
         match self.0 {
             Source::Runtime(origin) => origin.elapsed(),
             Source::Other(read, origin) => read().saturating_sub(origin),
@@ -78,7 +79,7 @@ impl Clock {
 }
 
 /// Return the machine's time since it was booted, suspended or not.
-pub(crate) fn since_boot() -> Duration {
+pub fn since_boot() -> Duration {
     // It is never negative.
     clock_gettime(ClockId::Boottime).try_into().unwrap_or_default()
 }

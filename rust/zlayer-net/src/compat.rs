@@ -35,7 +35,7 @@ const WORKER_PATHS: [(&str, &str); 2] = [
 const PEER_PATHS: &str = "/zlayer.raft.v1.Peers/";
 
 /// What a worker reports of a server of the first release.
-pub(crate) const OLD_SERVER: &str =
+pub const OLD_SERVER: &str =
     "the server runs release 2d6d296, which can't serve later workers: upgrade the servers first";
 
 /// The message that both servers log when a server of the first release meets a later one.
@@ -47,11 +47,11 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Marks a request that came under a name of the first release.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct FirstRelease;
+pub struct FirstRelease;
 
 /// Rewrite the path of a call from a worker of the first release, and mark the request. Returns
 /// whether it was such a call.
-pub(crate) fn rename_call<B>(request: &mut Request<B>) -> bool {
+pub fn rename_call<B>(request: &mut Request<B>) -> bool {
     let path = request.uri().path();
     let Some((_, current_path)) = WORKER_PATHS.iter().find(|(first, _)| *first == path) else {
         return false;
@@ -63,7 +63,7 @@ pub(crate) fn rename_call<B>(request: &mut Request<B>) -> bool {
 
 /// Rewrite the status of a response, in its headers or its trailers, to one that the first release
 /// knows.
-pub(crate) fn rename_refusals(mut response: Response<Body>) -> Response<Body> {
+pub fn rename_refusals(mut response: Response<Body>) -> Response<Body> {
     if response.headers().contains_key(refusal::KEY) {
         rename_refusal(response.headers_mut());
         return response;
@@ -96,25 +96,25 @@ fn rename_refusal(headers: &mut HeaderMap) {
 }
 
 /// Return the only response that a watch of the first release gets: its workers run no replicas.
-pub(crate) fn no_assignments() -> WatchAssignmentsResponse {
+pub fn no_assignments() -> WatchAssignmentsResponse {
     let kind = Some(Kind::Snapshot(AssignmentSnapshot::default()));
     WatchAssignmentsResponse { kind, ..WatchAssignmentsResponse::default() }
 }
 
 /// Whether a status shows that the server runs the first release, which lacks a method that all
 /// later releases have.
-pub(crate) fn is_from_old_server(status: &Status) -> bool {
+pub fn is_from_old_server(status: &Status) -> bool {
     status.code() == Code::Unimplemented && status.message().is_empty()
 }
 
 /// The servers of the first release that this one has met, with the time of the last warning about
 /// each.
 #[derive(Debug, Default)]
-pub(crate) struct OldPeers(Mutex<HashMap<u64, Instant>>);
+pub struct OldPeers(Mutex<HashMap<u64, Instant>>);
 
 impl OldPeers {
     /// Refuse a call of a server of the first release, and warn of it; `None` for any other call.
-    pub(crate) fn refuse(&self, from: u64, path: &str) -> Option<Response<Body>> {
+    pub fn refuse(&self, from: u64, path: &str) -> Option<Response<Body>> {
         path.starts_with(PEER_PATHS).then(|| {
             self.warn(from);
             Status::unimplemented(MIXED_SERVERS).into_http()
@@ -122,7 +122,7 @@ impl OldPeers {
     }
 
     /// Log a warning if a server's response shows that it runs the first release.
-    pub(crate) fn check_response(&self, server: u64, status: &Status) {
+    pub fn check_response(&self, server: u64, status: &Status) {
         if is_from_old_server(status) {
             self.warn(server);
         }

@@ -22,7 +22,7 @@ pub(crate) fn is_reserved(descriptor: RawFd) -> bool {
 }
 
 /// Return `limit`, or the process's descriptor limit divided by `divisor` if that is less.
-pub(crate) fn cap_by_descriptor_share(limit: usize, divisor: u64) -> usize {
+pub fn cap_by_descriptor_share(limit: usize, divisor: u64) -> usize {
     let share = descriptors_max().map_or(usize::MAX, |max| (max / divisor) as usize);
     limit.min(share.max(SHARE_MIN))
 }

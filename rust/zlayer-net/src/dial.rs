@@ -23,7 +23,7 @@ const STAGGER_DELAY: Duration = Duration::from_millis(300);
 ///
 /// # Errors
 /// What was wrong with each name and each address, as one line.
-pub(crate) async fn dial_any<T, E: Display, F: Future<Output = Result<T, E>>>(
+pub async fn dial_any<T, E: Display, F: Future<Output = Result<T, E>>>(
     names: &[&str],
     open: impl Fn(SocketAddr) -> F,
 ) -> Result<T, String> {

@@ -31,12 +31,12 @@ pub enum NodeError {
 
 impl NodeError {
     /// Make an I/O error that names the operation.
-    pub(crate) fn io(what: impl Into<String>, source: io::Error) -> Self {
+    pub fn io(what: impl Into<String>, source: io::Error) -> Self {
         Self::Io { what: what.into(), source }
     }
 
     /// Make the error of an option that is out of its range.
-    pub(crate) fn option(field: &'static str, why: impl Into<String>) -> Self {
+    pub fn option(field: &'static str, why: impl Into<String>) -> Self {
         Self::Option { field, why: why.into() }
     }
 }

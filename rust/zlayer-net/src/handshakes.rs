@@ -24,22 +24,22 @@ const DESCRIPTORS_SHARE: u64 = 8;
 
 /// Limits of the handshakes on one port.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct HandshakeLimits {
+pub struct HandshakeLimits {
     /// Maximum number of connections without a complete TLS hello. The same limit applies
     /// separately to those that have sent one.
-    pub(crate) total_max: usize,
+    pub total_max: usize,
     /// The same limit per source.
-    pub(crate) source_max: usize,
+    pub source_max: usize,
     /// Timeout from accept to the first byte.
-    pub(crate) first_byte: Duration,
+    pub first_byte: Duration,
     /// Timeout from accept to the end of the handshake.
-    pub(crate) whole: Duration,
+    pub whole: Duration,
 }
 
 /// The unfinished handshakes of one port, in two classes: connections that have sent a whole hello
 /// with a name of this cluster do not compete with those that have sent nothing.
 #[derive(Debug)]
-pub(crate) struct Handshakes {
+pub struct Handshakes {
     limits: HandshakeLimits,
     opening: Arc<Admission>,
     greeted: Arc<Admission>,
@@ -47,7 +47,7 @@ pub(crate) struct Handshakes {
 
 /// One unfinished handshake. Dropping it frees its admission slot.
 #[derive(Debug)]
-pub(crate) struct Handshake {
+pub struct Handshake {
     slot: Slot,
     greeted: Arc<Admission>,
     address: IpAddr,
@@ -57,7 +57,7 @@ pub(crate) struct Handshake {
 
 /// Why a handshake was not finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HandshakeError {
+pub enum HandshakeError {
     /// The connection was evicted; holds the name of the limit.
     Limit(&'static str),
     /// A deadline has passed; holds its name.
@@ -68,7 +68,7 @@ pub(crate) enum HandshakeError {
 
 impl HandshakeError {
     /// The short name of the cause.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Limit(name) | Self::Late(name) | Self::Failed(name) => name,
         }
@@ -76,7 +76,8 @@ impl HandshakeError {
 }
 
 impl Handshakes {
-    pub(crate) fn new(limits: HandshakeLimits) -> Self {
+    /// Create the slots, with the total capped by the limit on descriptors.
+    pub fn new(limits: HandshakeLimits) -> Self {
         let total_max = descriptors::cap_by_descriptor_share(limits.total_max, DESCRIPTORS_SHARE);
         // If a low descriptor limit shrinks the total, one source must still leave slots for
         // others.
@@ -90,7 +91,7 @@ impl Handshakes {
     }
 
     /// Admit a newly accepted connection, evicting another one if necessary.
-    pub(crate) fn admit(&self, address: IpAddr) -> Handshake {
+    pub fn admit(&self, address: IpAddr) -> Handshake {
         let now = Instant::now();
         Handshake {
             slot: self.opening.admit(address),
@@ -102,7 +103,7 @@ impl Handshakes {
     }
 
     /// Return the number of unfinished handshakes.
-    pub(crate) fn used(&self) -> usize {
+    pub fn used(&self) -> usize {
         self.opening.used() + self.greeted.used()
     }
 }
@@ -112,7 +113,7 @@ impl Handshake {
     ///
     /// # Errors
     /// [`HandshakeError`], of every kind.
-    pub(crate) async fn first_byte(&mut self, socket: &TcpStream) -> Result<(), HandshakeError> {
+    pub async fn first_byte(&mut self, socket: &TcpStream) -> Result<(), HandshakeError> {
         tokio::select! {
             biased;
             readable = timeout_at(self.first_byte, socket.readable()) => match readable {
@@ -129,7 +130,7 @@ impl Handshake {
     ///
     /// # Errors
     /// [`HandshakeError`], of every kind.
-    pub(crate) async fn step<T>(
+    pub async fn step<T>(
         &mut self,
         step: impl Future<Output = Result<T, &'static str>>,
     ) -> Result<T, HandshakeError> {
@@ -145,13 +146,13 @@ impl Handshake {
 
     /// Move to the class of connections that have sent a complete hello with a name of this
     /// cluster.
-    pub(crate) fn mark_hello_received(&mut self) {
+    pub fn mark_hello_received(&mut self) {
         self.slot = self.greeted.admit(self.address);
     }
 
     /// Close a socket so that the peer gets the alert that was written: a close with unread bytes
     /// would be a reset.
-    pub(crate) async fn linger(&mut self, socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+    pub async fn linger(&mut self, socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
         tokio::select! {
             _ = timeout(LINGER, drain(socket)) => {}
             _ = self.slot.closed() => {}

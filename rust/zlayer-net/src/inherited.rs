@@ -26,10 +26,11 @@ pub fn inherited_sockets() -> Vec<RawFd> {
 
 /// Registers a socket until it is dropped, which must be before the socket is closed: the number
 /// may be reused then.
-pub(crate) struct ForkEntry(Option<&'static AtomicI32>);
+pub struct ForkEntry(Option<&'static AtomicI32>);
 
 impl ForkEntry {
-    pub(crate) fn new(socket: RawFd) -> Self {
+    /// Register a socket until the entry is dropped.
+    pub fn new(socket: RawFd) -> Self {
         let take = |slot: &&AtomicI32| {
             slot.compare_exchange(FREE, socket, Ordering::AcqRel, Ordering::Relaxed).is_ok()
         };

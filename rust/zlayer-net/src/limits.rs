@@ -11,7 +11,7 @@ use crate::admission::source_address;
 
 /// Counts open connections, and limits them in total and per source address.
 #[derive(Debug)]
-pub(crate) struct ConnectionLimit {
+pub struct ConnectionLimit {
     total_max: usize,
     source_max: usize,
     used: Mutex<Used>,
@@ -25,20 +25,20 @@ struct Used {
 
 /// One admitted connection; dropping it frees its place.
 #[derive(Debug)]
-pub(crate) struct Permit {
+pub struct Permit {
     limit: Arc<ConnectionLimit>,
     source: IpAddr,
 }
 
 impl ConnectionLimit {
     /// A limit of `total_max` connections in total, and `source_max` per source address.
-    pub(crate) fn new(total_max: usize, source_max: usize) -> Arc<Self> {
+    pub fn new(total_max: usize, source_max: usize) -> Arc<Self> {
         Arc::new(Self { total_max, source_max, used: Mutex::default() })
     }
 
     /// Admit a connection from `address`. Returns `None` if the total limit or the limit of its
     /// source is reached.
-    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Permit> {
+    pub fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Permit> {
         let source = source_address(address);
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         if used.total >= self.total_max {
@@ -54,13 +54,13 @@ impl ConnectionLimit {
     }
 
     /// Return the number of admitted connections from the source of `address`.
-    pub(crate) fn used_by(&self, address: IpAddr) -> usize {
+    pub fn used_by(&self, address: IpAddr) -> usize {
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.by_source.get(&source_address(address)).copied().unwrap_or(0)
     }
 
     /// Return the number of admitted connections.
-    pub(crate) fn used(&self) -> usize {
+    pub fn used(&self) -> usize {
         self.used.lock().unwrap_or_else(PoisonError::into_inner).total
     }
 }
@@ -80,25 +80,19 @@ impl Drop for Permit {
 
 /// A token bucket in thousandths of a token. A rate of 0 sets no limit.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TokenBucket {
+pub struct TokenBucket {
     milli_tokens: u64,
     filled: MonoMs,
 }
 
 impl TokenBucket {
     /// A bucket with `burst` tokens.
-    pub(crate) fn full(now: MonoMs, burst: u32) -> Self {
+    pub fn full(now: MonoMs, burst: u32) -> Self {
         Self { milli_tokens: u64::from(burst) * 1000, filled: now }
     }
 
     /// Take `count` tokens; false when there are fewer, and none is taken then.
-    pub(crate) fn take_many(
-        &mut self,
-        now: MonoMs,
-        count: u32,
-        per_second: u32,
-        burst: u32,
-    ) -> bool {
+    pub fn take_many(&mut self, now: MonoMs, count: u32, per_second: u32, burst: u32) -> bool {
         if per_second == 0 {
             return true;
         }
@@ -118,7 +112,7 @@ impl TokenBucket {
 /// A rate that threads share without a lock: the virtual scheduling algorithm (ITU-T I.371). A rate
 /// of 0 sets no limit.
 #[derive(Debug, Default)]
-pub(crate) struct SharedRate {
+pub struct SharedRate {
     /// The theoretical arrival time, in microseconds: when the tokens taken so far would have been
     /// earned at an even rate.
     due_us: AtomicU64,
@@ -126,7 +120,7 @@ pub(crate) struct SharedRate {
 
 impl SharedRate {
     /// Take one token; false when the burst of `burst` is used up.
-    pub(crate) fn take(&self, now: MonoMs, per_second: u32, burst: u32) -> bool {
+    pub fn take(&self, now: MonoMs, per_second: u32, burst: u32) -> bool {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return true };
         let now_us = now.0.saturating_mul(1_000);
         let latest_us = now_us.saturating_add(step_us.saturating_mul(u64::from(burst)));
@@ -140,14 +134,14 @@ impl SharedRate {
     }
 
     /// Refund `count` tokens. This does not enlarge the burst.
-    pub(crate) fn refund(&self, count: usize, per_second: u32) {
+    pub fn refund(&self, count: usize, per_second: u32) {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return };
         let earlier = |due_us: u64| Some(due_us.saturating_sub(step_us * count as u64));
         let _ = self.due_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
     }
 
     /// Return the milliseconds until no more than `used` of the burst are in use.
-    pub(crate) fn wait_ms(&self, now: MonoMs, per_second: u32, used: u32) -> u64 {
+    pub fn wait_ms(&self, now: MonoMs, per_second: u32, used: u32) -> u64 {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return 0 };
         let due_us = self.due_us.load(Ordering::Relaxed);
         MonoMs(due_us.saturating_sub(step_us * u64::from(used)) / 1_000).since(now)
@@ -157,7 +151,7 @@ impl SharedRate {
 /// Limits the rate of new connections, in total and per source address. The burst is one second's
 /// worth.
 #[derive(Debug)]
-pub(crate) struct RateLimits {
+pub struct RateLimits {
     per_second: u32,
     per_second_per_source: u32,
     buckets: Mutex<Buckets>,
@@ -174,7 +168,8 @@ struct Buckets {
 const SOURCES_MAX: usize = 4096;
 
 impl RateLimits {
-    pub(crate) fn new(now: MonoMs, per_second: u32, per_second_per_source: u32) -> Self {
+    /// Create the limits, with full buckets.
+    pub fn new(now: MonoMs, per_second: u32, per_second_per_source: u32) -> Self {
         let buckets =
             Buckets { all: TokenBucket::full(now, per_second), by_source: HashMap::new() };
         Self { per_second, per_second_per_source, buckets: Mutex::new(buckets) }
@@ -182,7 +177,7 @@ impl RateLimits {
 
     /// Admit a connection from `address`. Returns false if it exceeds the total rate or the rate of
     /// its source.
-    pub(crate) fn admit(&self, now: MonoMs, address: IpAddr) -> bool {
+    pub fn admit(&self, now: MonoMs, address: IpAddr) -> bool {
         let source = source_address(address);
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
         let rate = self.per_second_per_source;

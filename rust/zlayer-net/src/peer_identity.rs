@@ -16,42 +16,50 @@ use crate::tls;
 
 /// Identity of a worker, a client or a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct WorkerIdentity {
+pub struct WorkerIdentity {
     /// Id in the certificate's URI; for a replica, that of its node.
-    pub(crate) node_id: NodeId,
+    pub node_id: NodeId,
     /// Fence of the replica, if the certificate is a replica's. It has none of its node's rights.
-    pub(crate) replica: Option<u64>,
+    pub replica: Option<u64>,
     /// End of the certificate's validity.
-    pub(crate) not_after: UnixMs,
+    pub not_after: UnixMs,
 }
 
 /// Identity of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ServerIdentity {
+pub struct ServerIdentity {
     /// Id in the certificate's URI.
-    pub(crate) node_id: NodeId,
+    pub node_id: NodeId,
     /// End of the certificate's validity.
-    pub(crate) not_after: UnixMs,
+    pub not_after: UnixMs,
 }
 
 /// Why a verified certificate does not fit the expected role. The texts go to the server's log and
 /// metrics only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PeerIdentityError {
+pub enum PeerIdentityError {
+    /// The peer presented no certificate.
     #[error("no client certificate")]
     Missing,
+    /// The certificate can't be parsed.
     #[error("the certificate can't be parsed")]
     Malformed,
+    /// The key is not on the curve P-256.
     #[error("the key is not on the curve P-256")]
     Key,
+    /// The extended key usage does not match the role.
     #[error("the extended key usage does not match its role")]
     Usage,
+    /// The subject alternative names do not match the role.
     #[error("the subject alternative names do not match its role")]
     Names,
+    /// The URI belongs to another trust domain.
     #[error("the URI belongs to another trust domain")]
     TrustDomain,
+    /// The URI has the wrong role.
     #[error("the URI has the wrong role")]
     Role,
+    /// The URI's id is out of range.
     #[error("the URI's id is not a number within 1..=i64::MAX")]
     Id,
 }
@@ -60,7 +68,7 @@ pub(crate) enum PeerIdentityError {
 ///
 /// # Errors
 /// [`PeerIdentityError`] when the leaf is not exactly what the cluster issues to workers.
-pub(crate) fn worker_identity(
+pub fn worker_identity(
     chain: Option<&[CertificateDer<'_>]>,
     cluster_id: &str,
 ) -> Result<WorkerIdentity, PeerIdentityError> {
@@ -75,7 +83,7 @@ pub(crate) fn worker_identity(
 /// # Errors
 /// [`PeerIdentityError`] when the leaf is not exactly what the cluster issues to workers or to
 /// replicas.
-pub(crate) fn caller_identity(
+pub fn caller_identity(
     chain: Option<&[CertificateDer<'_>]>,
     cluster_id: &str,
 ) -> Result<WorkerIdentity, PeerIdentityError> {
@@ -94,7 +102,7 @@ pub(crate) fn caller_identity(
 ///
 /// # Errors
 /// [`PeerIdentityError`] when the leaf is not exactly what the cluster issues to servers.
-pub(crate) fn server_identity(
+pub fn server_identity(
     chain: Option<&[CertificateDer<'_>]>,
     cluster_id: &str,
 ) -> Result<ServerIdentity, PeerIdentityError> {

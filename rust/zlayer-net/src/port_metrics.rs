@@ -8,10 +8,11 @@ use crate::handshakes::HandshakeError;
 
 /// Monotonic counters by reason, for rare events. Heartbeats never take their lock.
 #[derive(Debug, Default)]
-pub(crate) struct ByReason(Mutex<SortedMap<&'static str, u64>>);
+pub struct ByReason(Mutex<SortedMap<&'static str, u64>>);
 
 impl ByReason {
-    pub(crate) fn add(&self, reason: &'static str) {
+    /// Count one occurrence of `reason`.
+    pub fn add(&self, reason: &'static str) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(reason).or_default() += 1;
     }
 
@@ -21,7 +22,7 @@ impl ByReason {
     }
 
     /// Add the sum under `name`, and each count with its reason as a suffix.
-    pub(crate) fn read_into(&self, name: &str, counters: &mut SortedMap<String, u64>) {
+    pub fn read_into(&self, name: &str, counters: &mut SortedMap<String, u64>) {
         let by_reason = self.read();
         counters.insert(name.to_owned(), by_reason.values().sum());
         counters.extend(by_reason.into_iter().map(|(reason, n)| (format!("{name}_{reason}"), n)));
@@ -30,16 +31,16 @@ impl ByReason {
 
 /// The rejections of one port.
 #[derive(Debug, Default)]
-pub(crate) struct PortMetrics {
+pub struct PortMetrics {
     /// Connections closed because of a limit, by limit.
-    pub(crate) refused_connections: ByReason,
+    pub refused_connections: ByReason,
     /// Handshakes that failed or took too long, by cause.
-    pub(crate) handshakes_failed: ByReason,
+    pub handshakes_failed: ByReason,
 }
 
 impl PortMetrics {
     /// Count a handshake that was not finished.
-    pub(crate) fn record_failure(&self, error: HandshakeError) {
+    pub fn record_failure(&self, error: HandshakeError) {
         match error {
             HandshakeError::Limit(reason) => self.refused_connections.add(reason),
             HandshakeError::Late(reason) | HandshakeError::Failed(reason) => {
@@ -49,7 +50,7 @@ impl PortMetrics {
     }
 
     /// Add every counter under its metric name, which begins with `prefix`.
-    pub(crate) fn read_into(&self, prefix: &str, counters: &mut SortedMap<String, u64>) {
+    pub fn read_into(&self, prefix: &str, counters: &mut SortedMap<String, u64>) {
         self.refused_connections.read_into(&format!("{prefix}refused_connections_total"), counters);
         self.handshakes_failed.read_into(&format!("{prefix}handshakes_failed_total"), counters);
     }
@@ -57,14 +58,14 @@ impl PortMetrics {
 
 /// A port's rejections because of a limit, counted between two log lines.
 #[derive(Debug, Default)]
-pub(crate) struct RejectionLog {
+pub struct RejectionLog {
     logged: SortedMap<&'static str, u64>,
 }
 
 impl RejectionLog {
     /// Return the counts by reason since the last call, as text; `None` if no connection was
     /// rejected.
-    pub(crate) fn summarize_new_rejections(&mut self, metrics: &PortMetrics) -> Option<String> {
+    pub fn summarize_new_rejections(&mut self, metrics: &PortMetrics) -> Option<String> {
         let counts = metrics.refused_connections.read();
         let before = |reason| self.logged.get(reason).copied().unwrap_or(0);
         let since: Vec<_> = counts

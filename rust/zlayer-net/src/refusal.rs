@@ -23,7 +23,7 @@ pub const RETRY_AFTER_KEY: &str = "zlayer-retry-after-ms";
 pub const DOMAIN: &str = "zlayer.cluster.v1";
 
 /// Delay before retrying after a transient failure, in milliseconds: about one election.
-pub(crate) const RETRY_SOON_MS: u64 = 1_000;
+pub const RETRY_SOON_MS: u64 = 1_000;
 
 /// Why a session was refused or ended by the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -187,7 +187,7 @@ impl SessionRefusal {
     }
 
     /// Return the refusal with a text of its own, which names what was wrong.
-    pub(crate) fn with_text(self, text: impl Into<Cow<'static, str>>) -> Refused {
+    pub fn with_text(self, text: impl Into<Cow<'static, str>>) -> Refused {
         Refused { why: self, text: text.into() }
     }
 
@@ -197,20 +197,21 @@ impl SessionRefusal {
     }
 
     /// Return the reason with this name, the inverse of [`SessionRefusal::name`].
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str) -> Option<Self> {
         ALL.into_iter().find(|refusal| refusal.name() == name)
     }
 
     /// Return the reason with this number, the inverse of `self as u8`.
-    pub(crate) fn from_u8(number: u8) -> Option<Self> {
+    pub fn from_u8(number: u8) -> Option<Self> {
         ALL.get(usize::from(number).checked_sub(1)?).copied()
     }
 }
 
 /// A refusal with the text for the worker.
 #[derive(Debug)]
-pub(crate) struct Refused {
-    pub(crate) why: SessionRefusal,
+pub struct Refused {
+    /// The reason for the refusal.
+    pub why: SessionRefusal,
     text: Cow<'static, str>,
 }
 
@@ -222,7 +223,7 @@ impl From<SessionRefusal> for Refused {
 
 impl Refused {
     /// Return the status that the worker gets.
-    pub(crate) fn status(self) -> Status {
+    pub fn status(self) -> Status {
         let why = self.why;
         let text = self.text.into_owned();
         status(why.name(), why.code(), text, why.retry_after_ms(), HashMap::new())
@@ -231,12 +232,12 @@ impl Refused {
 
 /// Build a status with its reason in both the metadata and the details, as the protocol requires.
 /// `fields` go into the details, for programs to read.
-pub(crate) fn status(
+pub fn status(
     name: &str,
     code: Code,
     text: String,
     retry_after_ms: Option<u64>,
-    fields: HashMap<String, String>,
+    fields: impl Into<HashMap<String, String>>,
 ) -> Status {
     let mut metadata = MetadataMap::new();
     // Names are ASCII.

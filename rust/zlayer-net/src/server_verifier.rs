@@ -12,14 +12,14 @@ use crate::tls;
 
 /// Verifies the certificates of servers.
 #[derive(Debug)]
-pub(crate) struct ServerVerifier(Arc<WebPkiServerVerifier>);
+pub struct ServerVerifier(Arc<WebPkiServerVerifier>);
 
 impl ServerVerifier {
     /// Trust this CA.
     ///
     /// # Errors
     /// [`NodeError::Identity`] when the CA can't be used.
-    pub(crate) fn new(ca_pem: &str) -> Result<Self, NodeError> {
+    pub fn new(ca_pem: &str) -> Result<Self, NodeError> {
         WebPkiServerVerifier::builder_with_provider(tls::roots(ca_pem)?, tls::provider())
             .build()
             .map(Self)

@@ -31,7 +31,7 @@ use crate::task::boxed;
 use crate::tls::STREAM_ALPN;
 
 /// Timeout for a worker to open a stream, and for a server to accept it.
-pub(crate) const OPEN_LIMIT: Duration = Duration::from_secs(10);
+pub const OPEN_LIMIT: Duration = Duration::from_secs(10);
 
 /// Bytes that are copied at once in each direction: at this size, system calls cost little.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -44,18 +44,22 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Which caller a connection is for.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ticket {
+pub struct Ticket {
     /// The caller's server.
-    pub(crate) server: NodeId,
+    pub server: NodeId,
     /// The id of the stream at that server.
-    pub(crate) id: u64,
+    pub id: u64,
     /// The worker. A server trusts this field only from another server; a worker is identified by
     /// its certificate.
-    pub(crate) node: NodeId,
+    pub node: NodeId,
 }
 
 impl Ticket {
-    pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
+    /// Read a ticket from the start of a connection.
+    ///
+    /// # Errors
+    /// The connection failed or ended early.
+    pub async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
         let server = from.read_u64().await?;
         let id = from.read_u64().await?;
         Ok(Self { server, id, node: from.read_u64().await? })
@@ -63,7 +67,10 @@ impl Ticket {
 
     /// Dial a server, show it this ticket, and carry bytes between it and `near` until both
     /// directions have ended.
-    pub(crate) async fn deliver(self, to: &Source, near: impl Duplex) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The server can't be reached, or either end failed.
+    pub async fn deliver(self, to: &Source, near: impl Duplex) -> io::Result<()> {
         let names: Vec<&str> = to.addresses.iter().map(String::as_str).collect();
         let dialling = dial_any(&names, |address| Box::pin(dial(to, address)));
         let mut far = timeout(OPEN_LIMIT, dialling).await?.map_err(io::Error::other)?;
@@ -74,19 +81,19 @@ impl Ticket {
 }
 
 /// Either end of a stream's connection.
-pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 
 /// The thread that carries a process's streams. It is started for the first one, and ends them when
 /// this is dropped.
 #[derive(Default)]
-pub(crate) struct Carrier(OnceLock<io::Result<Runtime>>);
+pub struct Carrier(OnceLock<io::Result<Runtime>>);
 
 impl Carrier {
     /// Run a stream. If it fails or can't start, its connections are closed, which both ends
     /// notice.
-    pub(crate) fn spawn(&self, stream: impl Future<Output = io::Result<()>> + Send + 'static) {
+    pub fn spawn(&self, stream: impl Future<Output = io::Result<()>> + Send + 'static) {
         let start = || {
             // glibc raises its thresholds to the size of the largest freed block. Without this, the
             // buffers of each chunk would be returned to the kernel, here and in Python, and a
@@ -116,20 +123,29 @@ impl Drop for Carrier {
 
 /// Create a socket pair: one end is copied to and from the connection, and the embedding program
 /// gets the other.
-pub(crate) fn pair() -> io::Result<(UnixStream, OwnedFd)> {
+///
+/// # Errors
+/// The operating system's error.
+pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (carried, local_end) = UnixStream::pair()?;
     carried.set_nonblocking(true)?;
     Ok((carried, local_end.into()))
 }
 
 /// Copy bytes both ways until both directions have ended, or one fails.
-pub(crate) async fn carry(mut near: impl Duplex, mut far: impl Duplex) -> io::Result<()> {
+///
+/// # Errors
+/// Either end failed.
+pub async fn carry(mut near: impl Duplex, mut far: impl Duplex) -> io::Result<()> {
     tokio::io::copy_bidirectional_with_sizes(&mut near, &mut far, CHUNK_BYTES, CHUNK_BYTES).await?;
     Ok(())
 }
 
 /// Let a connection wait for a reader that stalls, however long, but not for a host that is gone.
-pub(crate) fn allow_stalls(socket: &TcpStream) -> io::Result<()> {
+///
+/// # Errors
+/// The operating system's error.
+pub fn allow_stalls(socket: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(socket);
     let probes = TcpKeepalive::new().with_retries(3);
     socket.set_tcp_user_timeout(None)?;

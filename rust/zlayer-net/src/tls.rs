@@ -14,28 +14,28 @@ use rustls::{RootCertStore, ServerConfig};
 use crate::error::NodeError;
 
 /// ALPN name of a connection that transfers an artifact.
-pub(crate) const ARTIFACT_ALPN: &[u8] = b"zlayer-artifact/1";
+pub const ARTIFACT_ALPN: &[u8] = b"zlayer-artifact/1";
 
 /// ALPN name of a connection that carries a stream.
-pub(crate) const STREAM_ALPN: &[u8] = b"zlayer-stream/1";
+pub const STREAM_ALPN: &[u8] = b"zlayer-stream/1";
 
 /// ALPN name of the compact transport of sessions.
-pub(crate) const COMPACT_ALPN: &[u8] = b"zlayer-session/2";
+pub const COMPACT_ALPN: &[u8] = b"zlayer-session/2";
 
 /// ALPN name of the compact transport for workers of release a44bb0f0, whose calls are HTTP/2
 /// inside frames.
-pub(crate) const FIRST_COMPACT_ALPN: &[u8] = b"zlayer-session/1";
+pub const FIRST_COMPACT_ALPN: &[u8] = b"zlayer-session/1";
 
 /// The compact transport without a session, for clients.
-pub(crate) const CALLS_ALPN: &[u8] = b"zlayer-calls/1";
+pub const CALLS_ALPN: &[u8] = b"zlayer-calls/1";
 
 /// Return the TLS server name for workers' sessions.
-pub(crate) fn server_name(cluster_id: &str) -> String {
+pub fn server_name(cluster_id: &str) -> String {
     format!("server.{cluster_id}.zlayer.internal")
 }
 
 /// Return the TLS server name for enrolment.
-pub(crate) fn join_name(cluster_id: &str) -> String {
+pub fn join_name(cluster_id: &str) -> String {
     format!("join.{cluster_id}.zlayer.internal")
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn join_name(cluster_id: &str) -> String {
 ///
 /// AES-128-GCM comes first: its key schedule is the smallest and a heartbeat is one short record
 /// each way.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     provider.cipher_suites = vec![
         ring::cipher_suite::TLS13_AES_128_GCM_SHA256,
@@ -57,10 +57,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 ///
 /// # Errors
 /// [`NodeError::Identity`] when there is none or one is damaged.
-pub(crate) fn certificates(
-    label: &str,
-    pem: &str,
-) -> Result<Vec<CertificateDer<'static>>, NodeError> {
+pub fn certificates(label: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, NodeError> {
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|error| NodeError::Identity(format!("{label}: {error}")))?;
@@ -74,7 +71,7 @@ pub(crate) fn certificates(
 ///
 /// # Errors
 /// [`NodeError::Identity`] when there is none.
-pub(crate) fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, NodeError> {
+pub fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, NodeError> {
     PrivateKeyDer::from_pem_slice(pem.as_bytes())
         .map_err(|_| NodeError::Identity("no private key in the PEM text".into()))
 }
@@ -96,7 +93,7 @@ pub(crate) fn roots(ca_pem: &str) -> Result<Arc<RootCertStore>, NodeError> {
 ///
 /// # Errors
 /// [`NodeError::Identity`] when certificate and key don't fit each other or the cluster.
-pub(crate) fn server_config(
+pub fn server_config(
     cluster_id: &str,
     certificate_pem: &str,
     key_pem: &str,

@@ -25,7 +25,7 @@ use crate::wire_tasks::{
 use crate::wire_volumes::{disk_volume_from_wire, disk_volumes_to_wire};
 
 /// Read an assignment. The allocation's node is not sent, because it is always the receiving node.
-pub(crate) fn assignment_from_wire(wire: v1::Assignment) -> Assignment {
+pub fn assignment_from_wire(wire: v1::Assignment) -> Assignment {
     let devices = wire.devices.into_iter();
     Assignment {
         fence: wire.fence,
@@ -51,7 +51,8 @@ pub(crate) fn assignment_from_wire(wire: v1::Assignment) -> Assignment {
     }
 }
 
-pub(crate) fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
+/// Convert an assignment to its protobuf message.
+pub fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
     let devices = assignment.grant.devices.iter();
     v1::Assignment {
         fence: assignment.fence,
@@ -75,7 +76,7 @@ pub(crate) fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
 }
 
 /// Read an inventory. An invalid port number means no ports.
-pub(crate) fn inventory_from_wire(wire: &v1::Inventory) -> Inventory {
+pub fn inventory_from_wire(wire: &v1::Inventory) -> Inventory {
     let devices = wire.devices.iter();
     Inventory {
         os: wire.os.clone(),
@@ -110,7 +111,8 @@ fn network_from_wire(wire: &v1::NodeNetwork) -> Option<NodeNetwork> {
         .filter(NodeNetwork::has_valid_key)
 }
 
-pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
+/// Convert an inventory to its protobuf message.
+pub fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
     let devices = inventory.devices.iter();
     v1::Inventory {
         os: inventory.os.clone(),
@@ -146,7 +148,7 @@ const HEALTHY_MAX: usize = 32_768;
 
 /// Read a worker's report; texts are truncated, and replicas in a state that is not known are taken
 /// as starting.
-pub(crate) fn report_from_wire(wire: &v1::ReplicaReport) -> NodeReport {
+pub fn report_from_wire(wire: &v1::ReplicaReport) -> NodeReport {
     let replicas = wire.replicas.iter().map(|replica| ReplicaStatus {
         fence: replica.fence,
         state: match replica.state() {
@@ -262,7 +264,7 @@ fn truncate(text: &str, bytes_max: usize) -> &str {
 }
 
 /// Write a report. Details are shortened where the report would be too large for a server.
-pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
+pub fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
     let deletions = report.deferred_deletions.iter().take(DEFERRED_DELETIONS_MAX);
     let network = report.network.as_ref().map(|network| v1::NetworkReport {
         newest_fence: network.newest_fence,
@@ -347,7 +349,7 @@ fn death_to_wire(GuardDeath { count, pid, replicas }: GuardDeath) -> v1::GuardDe
 
 /// Expand the short form, a list of healthy fences, into full replica statuses, for a server that
 /// may not support it.
-pub(crate) fn in_long_form(mut report: v1::ReplicaReport) -> v1::ReplicaReport {
+pub fn in_long_form(mut report: v1::ReplicaReport) -> v1::ReplicaReport {
     let state = v1::ReplicaState::Healthy.into();
     let status = |fence| v1::ReplicaStatus { fence, state, ..v1::ReplicaStatus::default() };
     report.replicas.extend(report.healthy.drain(..).map(status));

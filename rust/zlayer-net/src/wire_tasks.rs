@@ -10,7 +10,7 @@ use zlayer_wire::{Message, v1};
 
 /// Maximum bytes of the outcomes in a report: about 1,500 ranges. The others follow once these are
 /// recorded.
-pub(crate) const OUTCOMES_BYTES: usize = 32 << 10;
+pub const OUTCOMES_BYTES: usize = 32 << 10;
 
 /// Maximum bytes of the left files in a report. With the replicas and outcomes, the report fits
 /// into a message.

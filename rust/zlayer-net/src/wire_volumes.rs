@@ -7,7 +7,7 @@ use zlayer_wire::{Message, v1};
 const FRAMING_BYTES: usize = 4;
 
 /// Write the identities of a slot's volumes.
-pub(crate) fn identities_to_wire(volumes: &SlotVolumes) -> Vec<v1::AssignedVolume> {
+pub fn identities_to_wire(volumes: &SlotVolumes) -> Vec<v1::AssignedVolume> {
     let identities = volumes.identities.iter().map(|(name, identity)| v1::AssignedVolume {
         name: name.clone(),
         id: identity.id,

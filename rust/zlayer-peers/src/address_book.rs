@@ -7,8 +7,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use zlayer_collections::SortedMap;
-
-use crate::admission::source_address;
+use zlayer_net::admission::source_address;
 
 /// Maximum number of hosts kept per server; the oldest is forgotten first. Enough for several
 /// interfaces, before and after a move.
@@ -26,7 +25,7 @@ struct ServerAddresses {
 
 /// Further addresses of the other servers, by id.
 #[derive(Debug, Default)]
-pub(crate) struct AddressBook(Mutex<SortedMap<u64, ServerAddresses>>);
+pub struct AddressBook(Mutex<SortedMap<u64, ServerAddresses>>);
 
 impl AddressBook {
     fn known(&self) -> MutexGuard<'_, SortedMap<u64, ServerAddresses>> {
@@ -34,12 +33,12 @@ impl AddressBook {
     }
 
     /// Record a server's configured address.
-    pub(crate) fn configure(&self, id: u64, addr: String) {
+    pub fn configure(&self, id: u64, addr: String) {
         self.known().entry(id).or_default().configured = Some(addr);
     }
 
     /// Record the address that the server itself has announced. Returns whether it is new.
-    pub(crate) fn announce(&self, id: u64, addr: &str) -> bool {
+    pub fn announce(&self, id: u64, addr: &str) -> bool {
         let mut known = self.known();
         let announced = &mut known.entry(id).or_default().announced;
         let is_new = announced.as_deref() != Some(addr);

@@ -16,17 +16,17 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use zlayer_client::session::{H2Client, WholeRequests};
+use zlayer_net::accept;
+use zlayer_net::batcher::Batcher;
+use zlayer_net::dial::dial_any;
+use zlayer_net::peer_identity;
+use zlayer_net::task::boxed;
 use zlayer_raft::{Target, TransportError};
 use zlayer_wire::raft::peer_service_client::PeerServiceClient;
 
 use super::address_book::AddressBook;
 use super::credentials::{Credential, Credentials};
-use crate::accept;
-use crate::batcher::Batcher;
-use crate::dial::dial_any;
-use crate::peer_identity;
-use crate::session::{H2Client, WholeRequests};
-use crate::task::boxed;
 
 /// Timeout from the first packet until HTTP/2 is running: enough for a handshake on a busy machine.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);

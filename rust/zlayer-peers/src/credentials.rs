@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
-
-use crate::client_verifier;
-use crate::error::NodeError;
-use crate::peer_identity;
-use crate::session::{Identity, Trust};
-use crate::tls;
+use zlayer_client::session::{Identity, Trust};
+use zlayer_net::client_verifier;
+use zlayer_net::error::NodeError;
+use zlayer_net::peer_identity;
+use zlayer_net::tls;
 
 /// One identity, for both directions.
 pub(crate) struct Credential {

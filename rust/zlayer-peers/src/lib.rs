@@ -36,15 +36,15 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use zlayer_net::accept;
+use zlayer_net::error::NodeError;
+use zlayer_net::port_metrics::PortMetrics;
+use zlayer_net::task::boxed;
+use zlayer_requests::options::ServerOptions;
 
-pub(crate) use service::{BatchAnswers, RequestHandler, ResponseStream};
-pub(crate) use transport::{COMMAND_LIMIT, PeerTransport};
+pub use service::{BatchAnswers, RequestHandler, ResponseStream};
+pub use transport::{COMMAND_LIMIT, PeerTransport};
 
-use crate::accept;
-use crate::error::NodeError;
-use crate::options::ServerOptions;
-use crate::port_metrics::PortMetrics;
-use crate::task::boxed;
 use credentials::Credentials;
 use listen::{PeerListener, TransferHandler};
 use threads::{Threads, start_threads};
@@ -61,7 +61,7 @@ const CONNECTIONS_PER_NODE: usize = 4;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The port, the connections and their threads. Dropping it closes them.
-pub(crate) struct PeerNet {
+pub struct PeerNet {
     runtimes: Mutex<Option<[Runtime; 2]>>,
     threads: Threads,
     transport: Arc<PeerTransport>,
@@ -82,7 +82,7 @@ impl PeerNet {
     ///
     /// # Errors
     /// [`NodeError`] when the address or the identity can't be used.
-    pub(crate) fn start(options: &ServerOptions, listen: &str) -> Result<Self, NodeError> {
+    pub fn start(options: &ServerOptions, listen: &str) -> Result<Self, NodeError> {
         let credentials = Arc::new(Credentials::new(
             &options.cluster_id,
             &options.certificate_pem,
@@ -141,39 +141,39 @@ impl PeerNet {
     }
 
     /// Set the handler of requests. Only the first call counts.
-    pub(crate) fn serve(&self, handler: Arc<dyn RequestHandler>) {
+    pub fn serve(&self, handler: Arc<dyn RequestHandler>) {
         let _ = self.handler.set(handler);
     }
 
     /// Set the handler of connections that transfer an artifact or carry a stream. Only the first
     /// call counts.
-    pub(crate) fn serve_transfers(&self, handler: TransferHandler) {
+    pub fn serve_transfers(&self, handler: TransferHandler) {
         let _ = self.transfers.set(handler);
     }
 
     /// Return the client side.
-    pub(crate) fn transport(&self) -> Arc<PeerTransport> {
+    pub fn transport(&self) -> Arc<PeerTransport> {
         Arc::clone(&self.transport)
     }
 
     /// Return the address that the port is bound to.
-    pub(crate) fn local_addr(&self) -> SocketAddr {
+    pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
     /// Return the counters of the port's rejections.
-    pub(crate) fn metrics(&self) -> Arc<PortMetrics> {
+    pub fn metrics(&self) -> Arc<PortMetrics> {
         Arc::clone(&self.metrics)
     }
 
     /// Return the threads that serve the port.
-    pub(crate) fn threads(&self) -> &Threads {
+    pub fn threads(&self) -> &Threads {
         &self.threads
     }
 
     /// Return the task that accepts connections, for its supervisor; `None` from the second call
     /// on.
-    pub(crate) fn take_accepting(&self) -> Option<JoinHandle<io::Result<()>>> {
+    pub fn take_accepting(&self) -> Option<JoinHandle<io::Result<()>>> {
         self.accepting.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
@@ -181,7 +181,7 @@ impl PeerNet {
     ///
     /// # Errors
     /// [`NodeError::Identity`]; nothing has changed then.
-    pub(crate) fn set_identity(
+    pub fn set_identity(
         &self,
         certificate_pem: &str,
         key_pem: &str,
@@ -191,7 +191,7 @@ impl PeerNet {
     }
 
     /// Close the port and every connection.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.closing.cancel();
         // Wait for the port to close, or the next start could not bind it. The channel disconnects
         // when it has closed.

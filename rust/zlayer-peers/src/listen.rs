@@ -12,6 +12,16 @@ use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
+use zlayer_net::accept::{self, BoundListener, Listener};
+use zlayer_net::client_verifier;
+use zlayer_net::clock::Clock;
+use zlayer_net::compat::OldPeers;
+use zlayer_net::handshakes::{Handshake, HandshakeError};
+use zlayer_net::limits::ConnectionLimit;
+use zlayer_net::peer_identity::{self, ServerIdentity};
+use zlayer_net::port_metrics::PortMetrics;
+use zlayer_net::task::boxed;
+use zlayer_net::tls;
 
 use super::address_book::AddressBook;
 use super::api_handover;
@@ -21,16 +31,6 @@ use super::peer_handshakes::PeerHandshakes;
 use super::public_health;
 use super::service::{HyperService, RequestHandler};
 use super::threads::Threads;
-use crate::accept::{self, BoundListener, Listener};
-use crate::client_verifier;
-use crate::clock::Clock;
-use crate::compat::OldPeers;
-use crate::handshakes::{Handshake, HandshakeError};
-use crate::limits::ConnectionLimit;
-use crate::peer_identity::{self, ServerIdentity};
-use crate::port_metrics::PortMetrics;
-use crate::task::boxed;
-use crate::tls;
 
 /// Concurrent requests on one connection.
 const STREAMS_MAX: u32 = 1_024;

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zlayer_net::handshakes::{Handshake, HandshakeLimits, Handshakes};
+
 use super::address_book::AddressBook;
-use crate::handshakes::{Handshake, HandshakeLimits, Handshakes};
 
 /// Limits for unknown hosts. A silent connection costs a few KiB.
 const STRANGERS: HandshakeLimits = HandshakeLimits {
@@ -49,7 +50,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::handshakes::HandshakeError;
+    use zlayer_net::handshakes::HandshakeError;
 
     /// Return the error that has ended a pending handshake, if any.
     fn ended(handshake: &mut Handshake) -> Option<HandshakeError> {

@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status, Streaming};
+use zlayer_net::compat::OldPeers;
 use zlayer_raft::AppendRequests;
 use zlayer_wire::raft::peer_service_server::{PeerService, PeerServiceServer};
 use zlayer_wire::raft::{
@@ -23,19 +24,18 @@ use zlayer_wire::raft::{
 };
 
 use super::channel::MESSAGE_BYTES_MAX;
-use crate::compat::OldPeers;
 
 /// The path of the health endpoint that nodes probe in mode `static`.
 pub(super) const HEALTH_PATH: &str = "/health";
 
 /// A stream of responses.
-pub(crate) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// A future of the responses to a batch of commands.
-pub(crate) type BatchAnswers = Pin<Box<dyn Future<Output = Result<Vec<Bytes>, Status>> + Send>>;
+pub type BatchAnswers = Pin<Box<dyn Future<Output = Result<Vec<Bytes>, Status>> + Send>>;
 
 /// Handles the requests of other servers. `from` is the id in the caller's certificate.
-pub(crate) trait RequestHandler: Send + Sync + 'static {
+pub trait RequestHandler: Send + Sync + 'static {
     /// Answer one request of the consensus engine.
     fn call(
         &self,

@@ -1,18 +1,17 @@
 //! The threads that connections between servers are served on.
 
 use tokio::runtime::{Builder, Handle, Runtime};
-
-use crate::error::NodeError;
+use zlayer_net::error::NodeError;
 
 /// Handles of the threads.
 #[derive(Debug, Clone)]
-pub(crate) struct Threads {
+pub struct Threads {
     /// The thread of the consensus engine and of the connections that it waits for. Nothing on it
     /// may take long.
-    pub(crate) raft: Handle,
+    pub raft: Handle,
     /// The threads for everything else. There are two, as one may wait for the planner or be busy
     /// with a snapshot.
-    pub(crate) others: Handle,
+    pub others: Handle,
 }
 
 /// Start a runtime with `count` worker threads.

@@ -21,6 +21,10 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codegen::Service as _;
 use tonic::{Code, Response, Status};
+use zlayer_client::session::H2Client;
+use zlayer_net::artifacts::link::Source;
+use zlayer_net::batcher::Batched;
+use zlayer_net::compat::OldPeers;
 use zlayer_raft::{
     AppendAnswers, AppendRequests as Entries, Lane, RequestKind, Target, Transport, TransportError,
     TransportFuture,
@@ -33,13 +37,9 @@ use super::channel::PeerChannel;
 use super::credentials::Credentials;
 use super::service::HEALTH_PATH;
 use super::threads::Threads;
-use crate::artifacts::link::Source;
-use crate::batcher::Batched;
-use crate::compat::OldPeers;
-use crate::session::H2Client;
 
 /// Time limit for the leader's answer to a command. The control log's own timeout is shorter.
-pub(crate) const COMMAND_LIMIT: Duration = Duration::from_secs(12);
+pub const COMMAND_LIMIT: Duration = Duration::from_secs(12);
 
 /// Maximum size of a health document, in bytes: more than the ids of a thousand nodes need.
 const HEALTH_BYTES_MAX: usize = 64 << 10;
@@ -62,7 +62,7 @@ enum ChannelKind {
 type Addressed = (String, Arc<PeerChannel>);
 
 /// Sends requests to the other servers.
-pub(crate) struct PeerTransport {
+pub struct PeerTransport {
     threads: Threads,
     credentials: Arc<Credentials>,
     addresses: Arc<AddressBook>,
@@ -78,12 +78,12 @@ impl PeerTransport {
     }
 
     /// Further addresses of the other servers.
-    pub(crate) fn addresses(&self) -> &Arc<AddressBook> {
+    pub fn addresses(&self) -> &Arc<AddressBook> {
         &self.addresses
     }
 
     /// Return how to dial a server for the transfer of an artifact.
-    pub(crate) fn artifact_source(&self, target: &Target) -> Source {
+    pub fn artifact_source(&self, target: &Target) -> Source {
         let credential = self.credentials.load();
         Source {
             label: format!("server {}", target.id),
@@ -128,11 +128,7 @@ impl PeerTransport {
     /// # Errors
     /// [`TransportError::Unreachable`] when it was certainly not carried out, any other when that
     /// is unknown.
-    pub(crate) async fn forward(
-        &self,
-        target: &Target,
-        request: Bytes,
-    ) -> Result<Bytes, TransportError> {
+    pub async fn forward(&self, target: &Target, request: Bytes) -> Result<Bytes, TransportError> {
         let mut client = self.sessions(target).await?;
         let answer = client.forward(ForwardRequest { body: request }).await;
         // Detect old servers here: every server, whatever its role, requests the others' clocks
@@ -145,7 +141,7 @@ impl PeerTransport {
     ///
     /// # Errors
     /// As [`PeerTransport::forward`].
-    pub(crate) async fn forward_command(
+    pub async fn forward_command(
         &self,
         target: &Target,
         command: Bytes,
@@ -166,7 +162,7 @@ impl PeerTransport {
     ///
     /// # Errors
     /// The node is unreachable, or its response is invalid.
-    pub(crate) async fn health(&self, target: &Target) -> Result<Bytes, TransportError> {
+    pub async fn health(&self, target: &Target) -> Result<Bytes, TransportError> {
         let channel = self.channel(target, ChannelKind::Probes);
         let broken = |reason: String| TransportError::Broken(reason);
         let mut requests = channel.requests().await?;
@@ -185,7 +181,7 @@ impl PeerTransport {
     }
 
     /// Drop the connection for a node's health: the next probe dials a new one at once.
-    pub(crate) fn drop_health_connection(&self, id: u64) {
+    pub fn drop_health_connection(&self, id: u64) {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         channels.remove(&(id, ChannelKind::Probes));
     }
@@ -194,7 +190,7 @@ impl PeerTransport {
     ///
     /// # Errors
     /// [`TransportError::Unreachable`] when there is no connection.
-    pub(crate) async fn sessions(
+    pub async fn sessions(
         &self,
         target: &Target,
     ) -> Result<PeerServiceClient<H2Client>, TransportError> {

@@ -4,7 +4,9 @@ use std::path::Path;
 
 use pyo3::prelude::*;
 use zlayer_core::record::ServerRecord;
-use zlayer_node::{BackupTrust, BackupWork, backup, recover};
+use zlayer_raft::{backup, recover};
+use zlayer_requests::answers::backup::BackupWork;
+use zlayer_requests::answers::members::BackupTrust;
 
 use crate::errors::CoreError;
 

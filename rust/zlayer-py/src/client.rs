@@ -2,8 +2,9 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
+use zlayer_client::client::{ClientRequest, ClusterClient as Client, Watched};
+use zlayer_client::locks::LockRequest;
 use zlayer_core::command::HeldLock;
-use zlayer_node::{ClientRequest, ClusterClient as Client, LockRequest, Watched};
 
 use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::CoreError;

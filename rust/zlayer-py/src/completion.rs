@@ -2,8 +2,9 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
+use zlayer_client::completions::Completion;
 use zlayer_core::command::Outcome;
-use zlayer_node::{AdminError, AdminResponse, Completion};
+use zlayer_requests::{AdminError, AdminResponse};
 
 use crate::errors::{CoreError, request_error};
 use crate::values;

@@ -7,8 +7,9 @@ use pyo3::exceptions::PyValueError;
 use pyo3::types::PyString;
 use pyo3::{PyTypeInfo, import_exception, prelude::*};
 use zlayer_lease::lease;
-use zlayer_node::{AdminError, MembershipError, ProposeError};
+use zlayer_raft::{MembershipError, ProposeError};
 use zlayer_raft::{StandaloneError, WalError};
+use zlayer_requests::AdminError;
 
 use crate::host_call;
 

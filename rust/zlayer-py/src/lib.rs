@@ -84,7 +84,7 @@ mod _native {
     #[cfg(feature = "as-in-tests")]
     #[pyo3::pyfunction]
     fn bridge_schemas() -> String {
-        let mut schemas = zlayer_node::schema::Schemas::of_node();
+        let mut schemas = zlayer_server::schema::Schemas::of_core();
         schemas
             .module("load", "Loads of commits, for benchmarks.")
             .takes::<zlayer_load::CommitLoad>();

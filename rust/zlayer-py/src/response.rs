@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use zlayer_node::ResponseSlot;
+use zlayer_client::completions::ResponseSlot;
 
 use crate::completion::{CompletionTuple, completion_tuple};
 

@@ -5,13 +5,13 @@ use std::os::fd::IntoRawFd;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
+use zlayer_client::locks::LockRequest;
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::HeldLock;
 use zlayer_core::state::EventsQuery;
-use zlayer_node::{
-    LockRequest, NodesQuery, ServerNode as Node, ServerOptions, TokensQuery, Within,
-    admin_request_from_json, command_from_json,
-};
+use zlayer_requests::options::ServerOptions;
+use zlayer_requests::{NodesQuery, TokensQuery, admin_request_from_json, command_from_json};
+use zlayer_server::{ServerNode as Node, Within};
 
 use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::{CoreError, LoadError};

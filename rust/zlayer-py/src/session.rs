@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use zlayer_node::session::{self, Resources, Running};
+use zlayer_client::session::{self, Resources, Running};
 
 use crate::client::ClusterClient;
 use crate::errors::CoreError;
@@ -134,7 +134,7 @@ impl WorkerSession {
 
     fn client(&self) -> PyResult<ClusterClient> {
         self.owner.check()?;
-        let client = zlayer_node::ClusterClient::of_worker(&self.session)
+        let client = zlayer_client::client::ClusterClient::of_worker(&self.session)
             .map_err(|error| CoreError::new_err(error.to_string()))?;
         Ok(ClusterClient { owner: OwnerProcess::current(), client })
     }
@@ -170,7 +170,7 @@ impl WorkerSession {
 
 /// An artifact transfer in progress.
 #[pyclass(frozen, module = "zlayer_native._native")]
-pub(crate) struct ArtifactFetch(zlayer_node::ArtifactFetch);
+pub(crate) struct ArtifactFetch(zlayer_net::artifacts::ArtifactFetch);
 
 #[pymethods]
 impl ArtifactFetch {
@@ -190,7 +190,7 @@ impl ArtifactFetch {
 /// Return the descriptors that a forked child must close.
 #[pyfunction]
 pub(crate) fn inherited_sockets() -> Vec<i32> {
-    zlayer_node::inherited_sockets()
+    zlayer_net::inherited::inherited_sockets()
 }
 
 /// Converts a timeout in seconds.

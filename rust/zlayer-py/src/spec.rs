@@ -31,7 +31,7 @@ pub(crate) fn guard_fields(
             "this worker's version does not support this declaration: upgrade the worker ({error})"
         ))
     })?;
-    let fields = zlayer_node::guard_spec(&spec, &ports, run, version).map_err(|feature| {
+    let fields = zlayer_client::guard_spec(&spec, &ports, run, version).map_err(|feature| {
         CoreError::new_err(format!(
             "the worker's guard process is too old for {feature}: see the worker's log"
         ))

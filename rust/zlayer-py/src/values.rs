@@ -8,7 +8,7 @@ use pyo3::types::{PyBool, PyBytes, PyList, PyTuple};
 use zlayer_core::command::{Condition, HeldLock, Write};
 use zlayer_core::record::Value;
 use zlayer_core::state::ValueListing;
-use zlayer_node::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
+use zlayer_requests::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
 
 /// Key, value, revision, and the revision that created the key.
 pub(crate) type ValueTuple<'py> = (String, Bound<'py, PyBytes>, u64, u64);

@@ -288,7 +288,7 @@ const FIRST_NEW_FIELDS: FeatureLevel = 4;
 impl AdminRequest {
     /// Return the refusal for a request that a leader at feature level `level` does not support,
     /// either entirely or in one of its fields.
-    pub(crate) fn too_new_for(&self, level: FeatureLevel) -> Refusal {
+    pub fn too_new_for(&self, level: FeatureLevel) -> Refusal {
         if matches!(self, Self::PreviewDrain(_)) {
             // Clients of 0.4.0 expect this code.
             let why = "needs version 0.4.0 on the leader: upgrade the servers".into();
@@ -302,10 +302,10 @@ impl AdminRequest {
 
 /// The response type of a request.
 #[cfg(feature = "schema")]
-pub(crate) struct ResponseType {
+pub struct ResponseType {
     /// Name of the request's variant.
-    pub(crate) request: &'static str,
-    pub(crate) schema: fn(&mut schemars::SchemaGenerator) -> schemars::Schema,
+    pub request: &'static str,
+    pub schema: fn(&mut schemars::SchemaGenerator) -> schemars::Schema,
     /// What is applied to the response within a project; `None` if the request is rejected there.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test compares it with the schema"))]
     pub(crate) localizer: Option<crate::answers::names::Localizer>,

@@ -6,7 +6,8 @@ use super::policy::Effect;
 
 /// Whether mode `static` has a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum InStaticMode {
+pub enum InStaticMode {
+    /// The command works as in the other modes.
     Supported,
     /// The feature with this name needs consensus.
     NeedsConsensus(&'static str),
@@ -15,7 +16,7 @@ pub(crate) enum InStaticMode {
 }
 
 /// Return whether a command may be retried, and whether mode `static` has it.
-pub(crate) fn classify_command(command: &Command) -> (Effect, InStaticMode) {
+pub fn classify_command(command: &Command) -> (Effect, InStaticMode) {
     use InStaticMode::{Configured, NeedsConsensus, Supported};
     match command {
         // A repeated command is recognised by its key hash and gets the first outcome, or sets the

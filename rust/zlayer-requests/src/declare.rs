@@ -38,7 +38,7 @@ macro_rules! admin_requests {
         since: $since:literal,
         scope: $scope:ident $(($($narrowed:expr),+))?;
     )*) => {
-        /// A request to [`crate::server::ServerNode::admin_request`]. As JSON:
+        /// A request to `ServerNode::admin_request`. As JSON:
         /// `{"remove": {"id": 3}}`.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -52,8 +52,9 @@ macro_rules! admin_requests {
 
         /// One handler for each request. A handler runs on the server that the request's route
         /// names.
-        pub(crate) trait Handlers: Sync {
+        pub trait Handlers: Sync {
             $(
+                /// Handle the request of the same name.
                 fn $handler(
                     &self, $($argument: $payload)? $($($field: $field_type),*)?
                 ) -> impl Future<Output = Handled<$response>> + Send;
@@ -63,7 +64,7 @@ macro_rules! admin_requests {
         #[allow(unused_variables, reason = "a declaration uses only some fields of its request")]
         impl AdminRequest {
             /// Return how the request is routed and retried.
-            pub(crate) fn policy(&self) -> Policy {
+            pub fn policy(&self) -> Policy {
                 match self {
                     $(Self::$variant $(($argument))? $({ $($field),* })? => Policy {
                         route: Route::$route $(($target))?,
@@ -75,7 +76,7 @@ macro_rules! admin_requests {
             }
 
             /// Return what happens to the request when its caller is within a project.
-            pub(crate) fn in_project(&mut self) -> InProject<'_> {
+            pub fn in_project(&mut self) -> InProject<'_> {
                 match self {
                     $(Self::$variant $(($argument))? $({ $($field),* })? => {
                         admin_requests!(@scope $response, $scope $(($($narrowed),+))?)
@@ -84,7 +85,10 @@ macro_rules! admin_requests {
             }
 
             /// Call the request's handler.
-            pub(crate) async fn dispatch(
+            ///
+            /// # Errors
+            /// The handler's error.
+            pub async fn dispatch(
                 self,
                 handlers: &impl Handlers,
             ) -> Result<AdminResponse, AdminError> {
@@ -98,7 +102,7 @@ macro_rules! admin_requests {
 
         /// The response type of each request.
         #[cfg(feature = "schema")]
-        pub(crate) const RESPONSE_TYPES: &[ResponseType] = &[
+        pub const RESPONSE_TYPES: &[ResponseType] = &[
             $(ResponseType {
                 request: stringify!($variant),
                 schema: schemars::SchemaGenerator::subschema_for::<$response>,

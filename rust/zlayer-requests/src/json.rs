@@ -24,7 +24,10 @@ pub fn command_from_json(json: &[u8]) -> serde_json::Result<Command> {
 }
 
 /// Deserialize a command, which may be a field of another JSON document.
-pub(crate) fn deserialize_command<'de, D: Deserializer<'de>>(json: D) -> Result<Command, D::Error> {
+///
+/// # Errors
+/// The command is malformed, or nested too deeply.
+pub fn deserialize_command<'de, D: Deserializer<'de>>(json: D) -> Result<Command, D::Error> {
     transcode_command(json, DEPTH_MAX)
 }
 

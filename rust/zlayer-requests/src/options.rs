@@ -8,11 +8,10 @@ use zlayer_core::feature_level::{FeatureLevel, LevelRange};
 use zlayer_core::names::labels::is_dns_label;
 use zlayer_core::record::Labels;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
+use zlayer_net::error::NodeError;
+use zlayer_net::handshakes::HandshakeLimits;
 
-use crate::error::NodeError;
-use crate::handshakes::HandshakeLimits;
-
-/// Options of a [`crate::ServerNode`].
+/// Options of a `ServerNode`.
 #[derive(Clone, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -74,7 +73,7 @@ fn feature_level_max() -> FeatureLevel {
 
 impl ServerOptions {
     /// The feature levels that the server supports.
-    pub(crate) fn levels(&self) -> LevelRange {
+    pub fn levels(&self) -> LevelRange {
         LevelRange { max: self.feature_level_max, ..LevelRange::OWN }
     }
 }
@@ -231,7 +230,7 @@ impl RaftOptions {
     }
 
     /// Whether the server with this id forms the cluster.
-    pub(crate) fn forms(&self, node_id: u64) -> bool {
+    pub fn forms(&self, node_id: u64) -> bool {
         self.members.iter().map(|member| member.id).min() == Some(node_id)
     }
 }
@@ -353,7 +352,8 @@ impl Default for ServerLimits {
 }
 
 impl ServerLimits {
-    pub(crate) fn handshakes(&self) -> HandshakeLimits {
+    /// The limits on TLS handshakes.
+    pub fn handshakes(&self) -> HandshakeLimits {
         HandshakeLimits {
             total_max: self.handshakes_max,
             source_max: self.handshakes_per_source_max,
@@ -362,7 +362,8 @@ impl ServerLimits {
         }
     }
 
-    pub(crate) fn first_request_timeout(&self) -> Duration {
+    /// How long a new connection may take to send its first request.
+    pub fn first_request_timeout(&self) -> Duration {
         Duration::from_millis(self.first_request_timeout_ms)
     }
 }

@@ -5,18 +5,21 @@ use zlayer_core::record::NodeId;
 
 /// Everything that forwarding needs to know about a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Policy {
-    pub(crate) route: Route,
-    pub(crate) effect: Effect,
-    pub(crate) limit: TimeLimit,
+pub struct Policy {
+    /// Which server handles the request.
+    pub route: Route,
+    /// What the request changes, which decides whether it may be retried.
+    pub effect: Effect,
+    /// How long to wait for another server's response.
+    pub limit: TimeLimit,
     /// Feature level of the first release that knows the request. It is rejected while the leader
     /// is older.
-    pub(crate) since: FeatureLevel,
+    pub since: FeatureLevel,
 }
 
 /// The server that handles a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Route {
+pub enum Route {
     /// The server that the caller talks to. The request is never forwarded, and is not accepted
     /// from other servers.
     Local,
@@ -36,7 +39,7 @@ pub(crate) enum Route {
 
 /// What a request changes. That decides whether it is retried when its response is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// It writes nothing to the log, and is retried.
     Read,
     /// As `Read`, but servers send it periodically and no user waits for it.
@@ -53,7 +56,7 @@ pub(crate) enum Effect {
 
 impl Effect {
     /// Whether the request may be sent again when it is unknown whether it was handled.
-    pub(crate) const fn may_retry(self) -> bool {
+    pub const fn may_retry(self) -> bool {
         match self {
             Self::Read | Self::Background | Self::Idempotent => true,
             Self::Once | Self::Queued | Self::EndsLeadership => false,
@@ -61,7 +64,7 @@ impl Effect {
     }
 
     /// Whether the request changes the cluster.
-    pub(crate) const fn is_write(self) -> bool {
+    pub const fn is_write(self) -> bool {
         match self {
             Self::Read | Self::Background => false,
             Self::Idempotent | Self::Once | Self::Queued | Self::EndsLeadership => true,
@@ -72,7 +75,7 @@ impl Effect {
 /// How long a server waits for another server's response. `server::control_request` has the
 /// durations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TimeLimit {
+pub enum TimeLimit {
     /// For a message that its sender repeats anyway.
     Notice,
     /// For a request that needs at most one commit.

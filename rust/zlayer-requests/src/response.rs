@@ -5,10 +5,10 @@ use std::marker::PhantomData;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zlayer_core::command::{Outcome, Refusal};
+use zlayer_net::artifacts::ArtifactError;
 use zlayer_raft::{MembershipError, ProposeError};
 
 use super::values::ValueAnswer;
-use crate::artifacts::ArtifactError;
 
 /// The response to a command or an admin request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub enum AdminResponse {
 impl AdminResponse {
     /// Serialise a type of `crate::answers`. That can't fail, because keys are strings and numbers
     /// are finite.
-    pub(crate) fn document(answer: &impl Serialize) -> Self {
+    pub fn document(answer: &impl Serialize) -> Self {
         Self::Document(serde_json::to_value(answer).unwrap_or_default())
     }
 }
@@ -44,15 +44,15 @@ impl From<Outcome> for AdminResponse {
 }
 
 /// What the handler of a request with the response type `T` returns.
-pub(crate) type Handled<T> = Result<Reply<T>, AdminError>;
+pub type Handled<T> = Result<Reply<T>, AdminError>;
 
 /// A `T` as JSON, or a refusal. The type parameter ties a handler to the response type in its
 /// request's declaration.
-pub(crate) struct Reply<T>(AdminResponse, PhantomData<fn(T)>);
+pub struct Reply<T>(AdminResponse, PhantomData<fn(T)>);
 
 impl<T> Reply<T> {
     /// Reply with a document.
-    pub(crate) fn new(document: &T) -> Self
+    pub fn new(document: &T) -> Self
     where
         T: Serialize,
     {
@@ -60,27 +60,28 @@ impl<T> Reply<T> {
     }
 
     /// Reject the request. Nothing was changed.
-    pub(crate) const fn refused(refusal: Refusal) -> Self {
+    pub const fn refused(refusal: Refusal) -> Self {
         Self(AdminResponse::Outcome(Outcome::Refused { refusal }), PhantomData)
     }
 
     /// Restore the type that [`Reply::untyped`] removed, after the reply has passed through code
     /// that is not generic.
-    pub(crate) const fn retyped(response: AdminResponse) -> Self {
+    pub const fn retyped(response: AdminResponse) -> Self {
         Self(response, PhantomData)
     }
 
     /// Return the response as it is sent.
-    pub(crate) fn untyped(self) -> AdminResponse {
+    pub fn untyped(self) -> AdminResponse {
         self.0
     }
 }
 
 /// The response type of a request that returns no document. It is sent as [`Outcome::Done`].
-pub(crate) enum Done {}
+pub enum Done {}
 
 impl Reply<Done> {
-    pub(crate) const DONE: Self = Self(AdminResponse::Outcome(Outcome::Done), PhantomData);
+    /// The response of a request that succeeded and returns nothing.
+    pub const DONE: Self = Self(AdminResponse::Outcome(Outcome::Done), PhantomData);
 }
 
 #[cfg(feature = "schema")]
@@ -101,7 +102,10 @@ impl schemars::JsonSchema for Done {
 
 /// Return the refusal of a command that was expected to write. Any other outcome is an error, and
 /// never a success.
-pub(crate) fn refusal_of(outcome: Outcome) -> Result<Refusal, AdminError> {
+///
+/// # Errors
+/// The outcome is not a refusal.
+pub fn refusal_of(outcome: Outcome) -> Result<Refusal, AdminError> {
     if let Outcome::Refused { refusal } = outcome {
         return Ok(refusal);
     }

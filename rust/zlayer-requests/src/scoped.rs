@@ -11,7 +11,7 @@ use zlayer_core::names::qualified::qualify;
 use crate::answers::names::Localizer;
 
 /// What happens to a request whose caller is within a project.
-pub(crate) enum InProject<'a> {
+pub enum InProject<'a> {
     /// The request is about the whole cluster.
     Rejected,
     /// Neither the request nor its response names a service or job.
@@ -21,7 +21,7 @@ pub(crate) enum InProject<'a> {
 }
 
 /// The fields of a request that limit it to a project.
-pub(crate) enum Narrowing<'a> {
+pub enum Narrowing<'a> {
     /// The name of a service, job or application.
     Name(&'a mut String),
     /// An optional filter by project.
@@ -39,7 +39,7 @@ impl InProject<'_> {
     ///
     /// # Errors
     /// The request is about the whole cluster.
-    pub(crate) fn apply(self, project: &str) -> Result<Localizer, Refusal> {
+    pub fn apply(self, project: &str) -> Result<Localizer, Refusal> {
         match self {
             Self::Rejected => {
                 let why = format!("this request is about the whole cluster, not about {project}");

@@ -25,22 +25,23 @@ pub struct ServiceSelection {
 
 impl ServiceSelection {
     /// Select the services of a project, or of the cluster.
-    pub(crate) fn within(project: Option<String>) -> Self {
+    pub fn within(project: Option<String>) -> Self {
         Self { all: project.is_none(), projects: project.into_iter().collect(), ..Self::default() }
     }
 
     /// Select services by their qualified names. An invalid name selects nothing.
-    pub(crate) fn named(names: impl IntoIterator<Item = impl Into<Arc<str>>>) -> Self {
+    pub fn named(names: impl IntoIterator<Item = impl Into<Arc<str>>>) -> Self {
         let names = names.into_iter().map(Into::into).filter(|name: &Arc<str>| is_qualified(name));
         Self { names: names.collect(), ..Self::default() }
     }
 
-    pub(crate) fn contains(&self, name: &str) -> bool {
+    /// Whether the service with this qualified name is selected.
+    pub fn contains(&self, name: &str) -> bool {
         self.all || self.names.contains(name) || self.projects.contains(project_of(name))
     }
 
     /// Whether this selection includes all services of another.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         self.all
             || !other.all
                 && other.projects.is_subset(&self.projects)
@@ -48,7 +49,7 @@ impl ServiceSelection {
     }
 
     /// Add the services of another selection.
-    pub(crate) fn add(&mut self, other: &Self) {
+    pub fn add(&mut self, other: &Self) {
         self.projects.extend(other.projects.iter().cloned());
         self.names.extend(other.names.iter().cloned());
         if self.all || other.all || self.names.len() > UNION_NAMES_MAX {

@@ -36,7 +36,7 @@ pub struct ServiceQuery {
 /// The reports of a server's workers, for the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct WorkerReportsRequest {
+pub struct WorkerReportsRequest {
     /// The newest report of each node.
     pub reports: Vec<(NodeId, NodeReport)>,
 }

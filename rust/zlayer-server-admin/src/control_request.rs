@@ -8,21 +8,20 @@ use serde::{Deserialize, Serialize};
 use zlayer_core::command::Command;
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
 use zlayer_core::state::desired_key_of;
+use zlayer_peers::COMMAND_LIMIT;
 use zlayer_raft::{MembershipError, ProposeError, pack_command, unpack_command};
-use zlayer_scheduler::scheduling::{ApplicationRequest, ServiceRequest, Submission};
-
-use crate::options::MemberOptions;
-use crate::peers::COMMAND_LIMIT;
-use crate::requests::{
+use zlayer_requests::options::MemberOptions;
+use zlayer_requests::{
     AdminError, AdminRequest, AdminResponse, Effect, Policy, Route, TimeLimit,
     WorkerReportsRequest, classify_command,
 };
+use zlayer_scheduler::scheduling::{ApplicationRequest, ServiceRequest, Submission};
 
 /// Time limit for long requests. A new server may have to receive the whole log first.
 const ADMIN_LIMIT: Duration = Duration::from_secs(70);
 
 /// Time limit for announcing this server's address, and for similar notices.
-pub(super) const ANNOUNCE_LIMIT: Duration = Duration::from_secs(2);
+pub const ANNOUNCE_LIMIT: Duration = Duration::from_secs(2);
 
 /// Prefix of a request in `MessagePack`: a map with the single key `command`. No JSON starts with
 /// these bytes.
@@ -35,9 +34,9 @@ const PACKED_DEPTH_MAX: usize = 16;
 /// A request from a server's embedding program, or from another server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ControlRequest {
+pub enum ControlRequest {
     /// Propose a command.
-    Command(#[serde(deserialize_with = "crate::requests::deserialize_command")] Command),
+    Command(#[serde(deserialize_with = "zlayer_requests::deserialize_command")] Command),
     /// Handle an admin request. Its name on the wire is `asked`, as in earlier releases.
     #[serde(rename = "asked")]
     Admin(AdminRequest),
@@ -57,7 +56,7 @@ pub(crate) enum ControlRequest {
 
 impl ControlRequest {
     /// Return how the request is routed and retried.
-    pub(crate) fn policy(&self) -> Policy {
+    pub fn policy(&self) -> Policy {
         let policy = |route, effect, limit| Policy { route, effect, limit, since: 1 };
         match self {
             Self::Admin(request) => request.policy(),
@@ -76,7 +75,10 @@ impl ControlRequest {
 
     /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of
     /// values use `MessagePack`, which avoids base64.
-    pub(super) fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
+    ///
+    /// # Errors
+    /// The request can't be serialized.
+    pub fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
         if knows_packed
             && let Self::Command(
                 command @ (Command::Put { .. } | Command::Transact { .. } | Command::Batch { .. }),
@@ -89,7 +91,10 @@ impl ControlRequest {
     }
 
     /// Decode either format of [`ControlRequest::encode`].
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
+    ///
+    /// # Errors
+    /// The bytes are not a request.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.strip_prefix(PACKED_COMMAND) {
             Some(packed) => unpack_command(packed, PACKED_DEPTH_MAX).map(Self::Command),
             None => zlayer_serde::from_json(bytes).map_err(|error| error.to_string()),
@@ -97,7 +102,7 @@ impl ControlRequest {
     }
 
     /// Time limit for another server's response.
-    pub(super) fn limit(&self) -> Duration {
+    pub fn limit(&self) -> Duration {
         match self.policy().limit {
             TimeLimit::Notice => ANNOUNCE_LIMIT,
             TimeLimit::Short => COMMAND_LIMIT,
@@ -107,7 +112,7 @@ impl ControlRequest {
 
     /// Return a copy of an apply request with `delay` added to its age; `None` for other requests,
     /// or if the delay is under a millisecond.
-    pub(super) fn aged_by(&self, delay: Duration) -> Option<Box<Self>> {
+    pub fn aged_by(&self, delay: Duration) -> Option<Box<Self>> {
         let delay_ms = u64::try_from(delay.as_millis()).ok().filter(|delay_ms| *delay_ms > 0)?;
         let aged = |apply: Submission| {
             Some(Submission { age_ms: apply.age_ms.saturating_add(delay_ms), ..apply })
@@ -130,7 +135,7 @@ impl ControlRequest {
 /// # Errors
 /// The reason why the outcome is unknown. That includes the other server stopping: if its error
 /// were passed on, the caller would conclude that this server has stopped.
-pub(super) fn decode_response(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
+pub fn decode_response(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
     match zlayer_serde::from_json(bytes) {
         Ok(Err(
             error @ (AdminError::Log(ProposeError::Stopped { .. })

@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::time::{Instant, timeout};
 use zlayer_core::record::NodeId;
+use zlayer_net::artifacts::link::Accepted;
+use zlayer_net::streams::{Carrier, OPEN_LIMIT, Ticket, allow_stalls, carry, pair};
+use zlayer_net::tls::STREAM_ALPN;
 
 use super::artifacts::serve::Caller;
 use super::artifacts::state::Artifacts;
-use crate::artifacts::link::Accepted;
-use crate::streams::{Carrier, OPEN_LIMIT, Ticket, allow_stalls, carry, pair};
-use crate::tls::STREAM_ALPN;
 
 /// A caller whose worker has not opened the stream yet.
 struct WaitingCaller {
@@ -24,7 +24,7 @@ struct WaitingCaller {
 }
 
 /// The streams of one server.
-pub(crate) struct Streams {
+pub struct Streams {
     own_id: NodeId,
     /// Used to connect to the other servers.
     artifacts: Arc<Artifacts>,
@@ -33,7 +33,8 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
-    pub(crate) fn new(own_id: NodeId, artifacts: Arc<Artifacts>) -> Self {
+    /// Create an empty table of streams.
+    pub fn new(own_id: NodeId, artifacts: Arc<Artifacts>) -> Self {
         Self { own_id, artifacts, waiting: Mutex::default(), carrier: Carrier::default() }
     }
 
@@ -42,7 +43,10 @@ impl Streams {
     }
 
     /// Register a caller for the stream `id` from a node, and return the caller's socket.
-    pub(crate) fn expect(&self, node: NodeId, id: u64) -> io::Result<OwnedFd> {
+    ///
+    /// # Errors
+    /// The socket can't be created.
+    pub fn expect(&self, node: NodeId, id: u64) -> io::Result<OwnedFd> {
         let (socket, caller_end) = pair()?;
         let mut waiting = self.waiting();
         waiting.retain(|_, caller| caller.since.elapsed() < OPEN_LIMIT);
@@ -52,7 +56,7 @@ impl Streams {
 
     /// Take over a connection that carries a stream or an artifact. `permit` is held until the
     /// stream ends. Does not block.
-    pub(crate) fn serve(
+    pub fn serve(
         self: &Arc<Self>,
         mut accepted: Accepted,
         caller: Caller,

@@ -8,7 +8,7 @@ use zlayer_scheduler::verdict::BackupReport;
 
 /// The latest report of each server that has a schedule, including this one.
 #[derive(Debug, Default)]
-pub(crate) struct BackupReports(Mutex<SortedMap<NodeId, BackupReport>>);
+pub struct BackupReports(Mutex<SortedMap<NodeId, BackupReport>>);
 
 impl BackupReports {
     fn lock(&self) -> MutexGuard<'_, SortedMap<NodeId, BackupReport>> {
@@ -16,7 +16,7 @@ impl BackupReports {
     }
 
     /// Record a server's report; `None` if the server has no schedule.
-    pub(crate) fn record(&self, id: NodeId, report: Option<BackupReport>) {
+    pub fn record(&self, id: NodeId, report: Option<BackupReport>) {
         match report {
             Some(report) => self.lock().insert(id, report),
             None => self.lock().remove(&id),
@@ -24,7 +24,7 @@ impl BackupReports {
     }
 
     /// Return a server's latest report.
-    pub(crate) fn get(&self, id: NodeId) -> Option<BackupReport> {
+    pub fn get(&self, id: NodeId) -> Option<BackupReport> {
         self.lock().get(&id).cloned()
     }
 }

@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep_until};
 
 /// The time from which the periods of all checks are counted. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct CheckClock(Arc<Mutex<Instant>>);
+pub struct CheckClock(Arc<Mutex<Instant>>);
 
 /// A periodic timer whose first tick is immediate.
 #[derive(Debug)]
-pub(crate) struct CheckTimer {
+pub struct CheckTimer {
     clock: CheckClock,
     period: Duration,
     due: Instant,
@@ -25,12 +25,12 @@ impl CheckClock {
 
     /// Count periods from this tick on. Call this regularly, because a late tick delays all later
     /// ticks.
-    pub(crate) fn align(&self, tick: Instant) {
+    pub fn align(&self, tick: Instant) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = tick;
     }
 
     /// Return the end of the present period: later than now, and at most `period` away.
-    pub(crate) fn next(&self, period: Duration) -> Instant {
+    pub fn next(&self, period: Duration) -> Instant {
         let origin = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let passed = now.saturating_duration_since(origin).as_nanos() % period.as_nanos().max(1);
@@ -38,14 +38,14 @@ impl CheckClock {
     }
 
     /// Make a timer with this period.
-    pub(crate) fn every(&self, period: Duration) -> CheckTimer {
+    pub fn every(&self, period: Duration) -> CheckTimer {
         CheckTimer { clock: self.clone(), period, due: Instant::now() }
     }
 }
 
 impl CheckTimer {
     /// Wait for the next tick. Missed ticks are merged into one.
-    pub(crate) async fn tick(&mut self) {
+    pub async fn tick(&mut self) {
         sleep_until(self.due).await;
         self.due = self.clock.next(self.period);
     }

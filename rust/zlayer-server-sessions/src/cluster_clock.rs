@@ -16,13 +16,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::{MonoMs, UnixMs};
-
-use crate::answers::status::{ClusterTime, ServerClock};
-use crate::clock::Clock;
+use zlayer_net::clock::Clock;
+use zlayer_requests::answers::status::{ClusterTime, ServerClock};
 
 /// Largest difference of two clocks that agree, milliseconds. It is well below the time by which
 /// certificates are backdated.
-pub(crate) const TOLERANCE_MS: u64 = 5_000;
+pub const TOLERANCE_MS: u64 = 5_000;
 
 /// Time for which a majority must agree on another time before the cluster's time steps to it,
 /// milliseconds. A clock that jumps and immediately jumps back then has no effect.
@@ -30,7 +29,7 @@ const HOLD_MS: u64 = 2_000;
 
 /// Age at which a reading of another server's clock is no longer used, in milliseconds: three
 /// samples.
-pub(crate) const FRESH_MS: u64 = 15_000;
+pub const FRESH_MS: u64 = 15_000;
 
 /// Time after the start, in milliseconds, at which the server stops waiting for a majority to agree
 /// and uses the lower median of the known clocks.
@@ -48,7 +47,7 @@ const LATEST_MS: u64 = 1 << 53;
 
 /// A change that operators should know of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClockChange {
+pub enum ClockChange {
     /// The cluster's time has made a step, milliseconds.
     Stepped(i64),
     /// A server's clock is wrong by this many milliseconds.
@@ -84,7 +83,7 @@ struct Inner {
 
 /// The cluster's time.
 #[derive(Debug)]
-pub(crate) struct ClusterClock {
+pub struct ClusterClock {
     own_id: NodeId,
     clock: Clock,
     inner: Mutex<Inner>,
@@ -92,7 +91,7 @@ pub(crate) struct ClusterClock {
 
 impl ClusterClock {
     /// Make the clock of the server `own_id`.
-    pub(crate) fn new(own_id: NodeId, clock: Clock) -> Self {
+    pub fn new(own_id: NodeId, clock: Clock) -> Self {
         Self { own_id, clock, inner: Mutex::default() }
     }
 
@@ -106,12 +105,12 @@ impl ClusterClock {
     }
 
     /// Record the newest timestamp in the log, after opening it.
-    pub(crate) fn record_log_timestamp(&self, stamp: UnixMs) {
+    pub fn record_log_timestamp(&self, stamp: UnixMs) {
         self.inner().stamp = stamp;
     }
 
     /// Return the cluster's time.
-    pub(crate) fn now(&self) -> UnixMs {
+    pub fn now(&self) -> UnixMs {
         let now = self.clock.now();
         let inner = self.inner();
         // Every heartbeat calls this, so the wall clock is read only until a majority has agreed.
@@ -119,32 +118,26 @@ impl ClusterClock {
     }
 
     /// Whether a majority has agreed on the time since the start.
-    pub(crate) fn is_decided(&self) -> bool {
+    pub fn is_decided(&self) -> bool {
         self.inner().offset.is_some()
     }
 
     /// Whether a majority agrees on the time just now, and nobody's clock is wrong.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub fn is_settled(&self) -> bool {
         let inner = self.inner();
         inner.is_agreed && inner.wrong.is_empty() && inner.candidate.is_none()
     }
 
     /// Record a reading of another server's wall clock, taken between `sent` and `received` on this
     /// server's monotonic clock.
-    pub(crate) fn record_reading(
-        &self,
-        server: NodeId,
-        wall: UnixMs,
-        sent: MonoMs,
-        received: MonoMs,
-    ) {
+    pub fn record_reading(&self, server: NodeId, wall: UnixMs, sent: MonoMs, received: MonoMs) {
         let rtt_ms = received.since(sent);
         let reading = Reading::new(wall, sent.plus(rtt_ms / 2), rtt_ms);
         self.inner().readings.insert(server, reading);
     }
 
     /// Compare the clocks of these voters, and follow what a majority of them agrees on.
-    pub(crate) fn evaluate(&self, voters: &SortedSet<NodeId>) -> Vec<ClockChange> {
+    pub fn evaluate(&self, voters: &SortedSet<NodeId>) -> Vec<ClockChange> {
         let now = self.clock.now();
         let mut inner = self.inner();
         inner.readings.insert(self.own_id, Reading::new(Clock::unix(), now, 0));
@@ -152,7 +145,7 @@ impl ClusterClock {
     }
 
     /// The cluster's time and the servers' differences from it, for display.
-    pub(crate) fn document(&self) -> ClusterTime {
+    pub fn document(&self) -> ClusterTime {
         let now = self.clock.now();
         let wall = Clock::unix();
         let inner = self.inner();
@@ -168,13 +161,13 @@ impl ClusterClock {
     }
 
     /// Whether a server's clock was found to be wrong.
-    pub(crate) fn is_wrong(&self, id: NodeId) -> bool {
+    pub fn is_wrong(&self, id: NodeId) -> bool {
         self.inner().wrong.contains(&id)
     }
 
     /// Largest difference of a server's clock from the cluster's time, milliseconds, and how many
     /// clocks are wrong.
-    pub(crate) fn skew(&self) -> (u64, u64) {
+    pub fn skew(&self) -> (u64, u64) {
         let now = self.clock.now();
         let inner = self.inner();
         let Some(offset) = inner.reference() else { return (0, 0) };

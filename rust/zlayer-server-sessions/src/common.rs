@@ -9,40 +9,47 @@ use tokio_util::sync::CancellationToken;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::reach::ServerReach;
+use zlayer_net::clock::Clock;
+use zlayer_net::wake_fd::WakeFd;
 use zlayer_raft::{ControlLog, StateView};
+use zlayer_requests::options::{ServerLimits, ServerOptions};
 
 use super::backup_reports::BackupReports;
 use super::check_clock::CheckClock;
 use super::disks::Disks;
 use super::software::SoftwareTable;
-use crate::clock::Clock;
 use crate::cluster_clock::ClusterClock;
-use crate::options::{ServerLimits, ServerOptions};
-use crate::wake_fd::WakeFd;
 
 /// Constants and handles that all parts of a server share. Each part has its own clone, which saves
 /// heartbeats a pointer dereference.
 #[derive(Clone)]
-pub(crate) struct Common {
-    pub(crate) cluster_id: String,
-    pub(crate) node_id: NodeId,
-    pub(crate) clock: Clock,
+pub struct Common {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// This server's id.
+    pub node_id: NodeId,
+    /// The monotonic clock, for leases and timeouts.
+    pub clock: Clock,
     /// The cluster's time, for stamps, tokens and certificates.
-    pub(crate) cluster_clock: Arc<ClusterClock>,
+    pub cluster_clock: Arc<ClusterClock>,
     /// The disk usage of this server and of the other servers.
-    pub(crate) disks: Arc<Disks>,
-    pub(crate) backups: Arc<BackupReports>,
+    pub disks: Arc<Disks>,
+    /// The latest backup report of each server.
+    pub backups: Arc<BackupReports>,
     /// The clock that periodic checks are aligned to.
-    pub(crate) checks: CheckClock,
-    pub(crate) limits: ServerLimits,
+    pub checks: CheckClock,
+    /// The configured limits.
+    pub limits: ServerLimits,
     /// The software version of this server, and the version that each other server last reported.
-    pub(crate) servers_software: Arc<SoftwareTable>,
-    pub(crate) log: Arc<dyn ControlLog>,
-    pub(crate) state: Arc<StateView>,
+    pub servers_software: Arc<SoftwareTable>,
+    /// The log to which commands are proposed.
+    pub log: Arc<dyn ControlLog>,
+    /// The control state, as far as this server has applied the log.
+    pub state: Arc<StateView>,
     /// Wakes the embedding event loop.
-    pub(crate) wake: Arc<WakeFd>,
+    pub wake: Arc<WakeFd>,
     /// Cancelled when the server stops: nothing is accepted or proposed from then on.
-    pub(crate) stopping: CancellationToken,
+    pub stopping: CancellationToken,
     failure: Arc<Failure>,
     reach: Arc<Mutex<ServerReach>>,
 }
@@ -58,7 +65,8 @@ struct Failure {
 }
 
 impl Common {
-    pub(crate) fn new(
+    /// Create the state of a server that is starting.
+    pub fn new(
         options: &ServerOptions,
         cluster_clock: Arc<ClusterClock>,
         log: Arc<dyn ControlLog>,
@@ -88,7 +96,7 @@ impl Common {
     }
 
     /// Stop the server permanently. If this is called more than once, the first reason is retained.
-    pub(crate) fn fail(&self, reason: String) {
+    pub fn fail(&self, reason: String) {
         tracing::error!(why = %reason, "the server can't continue");
         let _ = self.failure.reason.set(reason);
         self.stopping.cancel();
@@ -96,7 +104,7 @@ impl Common {
     }
 
     /// Stop the server permanently because it was removed from the cluster.
-    pub(crate) fn fail_removed(&self) {
+    pub fn fail_removed(&self) {
         self.failure.removed.store(true, Ordering::Release);
         self.fail(format!(
             "server {} was removed from cluster {}, for good: ids are not used again; to join once more, move its data \
@@ -106,12 +114,12 @@ impl Common {
     }
 
     /// Whether the server stopped because it was removed from the cluster.
-    pub(crate) fn was_removed(&self) -> bool {
+    pub fn was_removed(&self) -> bool {
         self.failure.removed.load(Ordering::Acquire)
     }
 
     /// Stop the server permanently because another machine runs with its id.
-    pub(crate) fn fail_copied(&self) {
+    pub fn fail_copied(&self) {
         self.failure.copied.store(true, Ordering::Release);
         self.fail(format!(
             "another machine is server {}, and has run for longer: one of the two has a copy of the other's data folder. \
@@ -121,17 +129,17 @@ impl Common {
     }
 
     /// Whether the server stopped because another machine runs with its id.
-    pub(crate) fn was_copied(&self) -> bool {
+    pub fn was_copied(&self) -> bool {
         self.failure.copied.load(Ordering::Acquire)
     }
 
     /// Lock the record of which servers can reach each other.
-    pub(crate) fn reach(&self) -> MutexGuard<'_, ServerReach> {
+    pub fn reach(&self) -> MutexGuard<'_, ServerReach> {
         self.reach.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Why the server stopped on its own, if it did.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub fn failure(&self) -> Option<String> {
         self.failure.reason.get().cloned()
     }
 }

@@ -9,7 +9,7 @@ use zlayer_scheduler::verdict::Disk;
 
 /// This server's disk usage, and the usage that each other server last reported.
 #[derive(Debug)]
-pub(crate) struct Disks {
+pub struct Disks {
     own_id: NodeId,
     folder: PathBuf,
     others: Mutex<SortedMap<NodeId, Disk>>,
@@ -26,7 +26,7 @@ impl Disks {
     }
 
     /// Record the disk usage that another server has reported.
-    pub(crate) fn record(&self, id: NodeId, disk: Option<Disk>) {
+    pub fn record(&self, id: NodeId, disk: Option<Disk>) {
         match disk {
             Some(disk) => self.others().insert(id, disk),
             None => self.others().remove(&id),
@@ -34,7 +34,7 @@ impl Disks {
     }
 
     /// Return a server's disk usage; `None` if it is not known.
-    pub(crate) fn get(&self, id: NodeId) -> Option<Disk> {
+    pub fn get(&self, id: NodeId) -> Option<Disk> {
         if id != self.own_id {
             return self.others().get(&id).copied();
         }

@@ -9,13 +9,13 @@ use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::{Leadership, PeerHealth, Role};
+use zlayer_requests::answers::members::{MemberSight, PeerListsView};
 
 use super::common::Common;
-use crate::answers::members::{MemberSight, PeerListsView};
 
 /// How a cluster finds its leader and replicates its decisions. The default methods implement
 /// [`CommonLog`].
-pub(crate) trait Mode: Send + Sync {
+pub trait Mode: Send + Sync {
     /// Whether all servers share one log, so that each of them learns of every commit.
     fn has_common_log(&self) -> bool {
         true
@@ -82,27 +82,32 @@ pub(crate) trait Mode: Send + Sync {
 }
 
 /// The mode of a single server, and of several servers that use Raft.
-pub(crate) struct CommonLog;
+pub struct CommonLog;
 
 impl Mode for CommonLog {}
 
 /// A cluster in mode `static`, as one of its nodes sees it.
-pub(crate) struct Probed {
-    pub(crate) leader: NodeId,
+pub struct Probed {
+    /// The node that this node considers the leader.
+    pub leader: NodeId,
     /// The nodes that others consider the leader, if they disagree with this node.
-    pub(crate) other_leaders: Vec<NodeId>,
+    pub other_leaders: Vec<NodeId>,
     /// Every configured node, including this node.
-    pub(crate) nodes: Vec<ProbedNode>,
+    pub nodes: Vec<ProbedNode>,
     /// The other nodes, in the same order.
-    pub(crate) peers: Vec<PeerHealth>,
+    pub peers: Vec<PeerHealth>,
     /// How the nodes' peer lists differ, if they do.
-    pub(crate) lists: Option<PeerListsView>,
+    pub lists: Option<PeerListsView>,
 }
 
-pub(crate) struct ProbedNode {
-    pub(crate) id: NodeId,
-    pub(crate) api_addr: String,
+/// One configured node in mode `static`.
+pub struct ProbedNode {
+    /// The node's id.
+    pub id: NodeId,
+    /// The address at which the node is probed.
+    pub api_addr: String,
     /// Whether the node passed its last probe.
-    pub(crate) is_healthy: bool,
-    pub(crate) sight: Option<MemberSight>,
+    pub is_healthy: bool,
+    /// The node's own view of the cluster, if it is known.
+    pub sight: Option<MemberSight>,
 }

@@ -10,11 +10,11 @@ const VERSION_BYTES_MAX: usize = 64;
 
 /// A build of zlayer-native.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Software {
+pub struct Software {
     /// Empty if it is not known.
-    pub(crate) version: String,
+    pub version: String,
     /// Empty if it is not known.
-    pub(crate) commit: String,
+    pub commit: String,
 }
 
 impl Software {
@@ -29,21 +29,21 @@ impl Software {
 
 /// The software that each node runs, by node id.
 #[derive(Debug, Default)]
-pub(crate) struct SoftwareTable(Mutex<SortedMap<NodeId, Software>>);
+pub struct SoftwareTable(Mutex<SortedMap<NodeId, Software>>);
 
 impl SoftwareTable {
     /// Lock the table.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, SortedMap<NodeId, Software>> {
+    pub fn lock(&self) -> MutexGuard<'_, SortedMap<NodeId, Software>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Return the software of a node. Its fields are empty if it is not known.
-    pub(crate) fn get(&self, id: NodeId) -> Software {
+    pub fn get(&self, id: NodeId) -> Software {
         self.lock().get(&id).cloned().unwrap_or_default()
     }
 
     /// Record the software that a node runs.
-    pub(crate) fn record(&self, id: NodeId, version: &str, commit: &str) {
+    pub fn record(&self, id: NodeId, version: &str, commit: &str) {
         self.lock().insert(id, Software { version: version.to_owned(), commit: commit.to_owned() });
     }
 }

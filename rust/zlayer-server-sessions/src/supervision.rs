@@ -6,13 +6,13 @@ use std::fmt::Display;
 
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
+use zlayer_net::task::boxed;
 
 use super::common::Common;
-use crate::task::boxed;
 
 /// Run a task on `runtime`; if it panics, stop the server permanently with a reason that has the
 /// task's `name`.
-pub(crate) fn supervise(
+pub fn supervise(
     runtime: &Handle,
     common: &Common,
     name: &'static str,
@@ -26,7 +26,7 @@ pub(crate) fn supervise(
 }
 
 /// Stop the server permanently if an already running task fails or panics.
-pub(crate) fn watch(
+pub fn watch(
     runtime: &Handle,
     common: &Common,
     name: &'static str,
@@ -48,7 +48,7 @@ pub(crate) fn watch(
 }
 
 /// Return the message of a panic.
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {
+pub fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let literal = panic.downcast_ref::<&str>().copied();
     literal.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }

@@ -8,6 +8,12 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 use tokio::time::{Instant, sleep};
+use zlayer_net::accept::{BoundListener, Listener};
+use zlayer_net::port_metrics::RejectionLog;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_net::task::boxed;
+use zlayer_peers::PeerNet;
+use zlayer_server_sessions::session::service::control_plane;
 
 use super::coordination::service::coordination;
 use super::lead::ticker::Ticker;
@@ -15,13 +21,7 @@ use super::port::connection_service::PortServices;
 use super::port::serve::serve;
 use super::port::shards::Shards;
 use super::relay::forward::Forwarder;
-use super::session::service::control_plane;
 use super::shared::Shared;
-use crate::accept::{BoundListener, Listener};
-use crate::peers::PeerNet;
-use crate::port_metrics::RejectionLog;
-use crate::refusal::SessionRefusal;
-use crate::task::boxed;
 
 /// Time for the final statuses to reach the workers at shutdown: twice the time that a connection
 /// takes to close.

@@ -16,36 +16,18 @@
 //!  embedding program ── ServerNode ── admin: requests, views, metrics
 //! ```
 //!
-//! Each folder uses only the folders to its right, and has its state in its `state.rs`. `shared`
-//! combines those states.
-//!
-//! ```text
-//! lead > port > coordination > relay > admin > streams > artifacts > dns > services > static_cluster > session > leases > mode > common
-//! ```
+//! Each folder uses only those to its right: `lead` > `port` > `coordination` > `relay`. All of them
+//! build on `zlayer-server-admin` and `zlayer-server-sessions`, and `shared` combines the states.
 
-mod admin;
-mod artifacts;
-mod backup_reports;
-mod check_clock;
-mod common;
 mod control;
-mod control_request;
 mod coordination;
-mod disks;
-mod dns;
 mod lead;
-mod leases;
-mod mode;
 mod port;
 mod relay;
-mod services;
-mod session;
+#[cfg(feature = "schema")]
+pub mod schema;
 mod shared;
-mod software;
 mod start;
-mod static_cluster;
-mod streams;
-mod supervision;
 #[cfg(test)]
 mod tests;
 mod within;
@@ -57,27 +39,29 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use zlayer_client::completions::{Completion, ResponseSlot};
+use zlayer_client::locks::{CLOSE_PATIENCE, HoldClock, LockRequest};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::EventsQuery;
 use zlayer_core::state::ValueListing;
+use zlayer_net::client_verifier;
+use zlayer_net::clock::Clock;
+use zlayer_net::error::NodeError;
+use zlayer_net::task::boxed;
+use zlayer_net::tls;
 use zlayer_raft::ControlLog;
+use zlayer_requests::answers::material::MaterialOrder;
+use zlayer_requests::options::ServerOptions;
+use zlayer_requests::{AdminRequest, AdminResponse, NodesQuery, TokensQuery};
+use zlayer_requests::{StoredValue, ValueWrite};
+use zlayer_server_admin::admin::state::Admin;
+use zlayer_server_admin::admin::{
+    api_token_views, ca_views, members, project_views, token_views, value_watch, views,
+};
+use zlayer_server_admin::control_request::ControlRequest;
 
-use crate::answers::material::MaterialOrder;
-use crate::client_verifier;
-use crate::clock::Clock;
-use crate::completions::{Completion, ResponseSlot};
-use crate::error::NodeError;
-use crate::locks::{CLOSE_PATIENCE, HoldClock, LockRequest};
-use crate::options::ServerOptions;
-use crate::requests::{AdminRequest, AdminResponse, NodesQuery, TokensQuery};
-use crate::requests::{StoredValue, ValueWrite};
-use crate::task::boxed;
-use crate::tls;
-use admin::state::Admin;
-use admin::{api_token_views, ca_views, members, token_views, value_watch, views};
-use control_request::ControlRequest;
 use coordination::lock_calls;
 use shared::Shared;
 use start::{RunningControl, ServerParts, Started, start};
@@ -354,7 +338,7 @@ impl ServerNode {
 
     /// All projects, or the one with this name: `{"items": […]}`.
     pub fn projects_json(&self, name: Option<&str>) -> Vec<u8> {
-        admin::project_views::projects(self.admin(), name)
+        project_views::projects(self.admin(), name)
     }
 
     /// Whether there is such a project.

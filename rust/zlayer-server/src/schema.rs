@@ -3,26 +3,25 @@
 //!
 //! Only top-level requests and responses are listed here; the types of their fields are included
 //! automatically. Admin requests and their responses come from their declarations in
-//! `requests/admin.rs`, and need no entry.
+//! `zlayer-requests`, and need no entry.
 
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
+use zlayer_client::client::{ClientOptions, ClientRequest, Watched};
+use zlayer_client::locks::LockRequest;
+use zlayer_client::session;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::Inventory;
 use zlayer_core::record::ca_rotation::CaWaiting;
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::state::EventsQuery;
-use zlayer_scheduler::scheduling::NodeReport;
-
-use crate::answers::{
+use zlayer_requests::answers::{
     claims, client, coordination, logs, material, members, nodes, secrets, service_watch, services,
     status,
 };
-use crate::client::{ClientOptions, ClientRequest, Watched};
-use crate::locks::LockRequest;
-use crate::options::ServerOptions;
-use crate::{requests, session};
+use zlayer_requests::options::ServerOptions;
+use zlayer_scheduler::scheduling::NodeReport;
 
 /// Schemas of types, grouped by the Python module that gets them.
 #[derive(Debug)]
@@ -36,11 +35,11 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// Return the schemas of this crate's requests and answers.
+    /// Return the schemas of the core's requests and answers.
     ///
     /// A type goes into the first module that needs it. An idle worker loads only the modules
     /// `inventory`, `spec` and `session`.
-    pub fn of_node() -> Self {
+    pub fn of_core() -> Self {
         let settings = SchemaSettings::draft2020_12();
         let mut schemas = Self {
             read: settings.clone().for_deserialize().into_generator(),
@@ -73,11 +72,11 @@ impl Schemas {
         schemas
             .module("services", "Requests about services, and their answers.")
             .takes::<ServiceVerb>()
-            .takes::<requests::ServiceRequest>()
-            .takes::<requests::ServicesQuery>()
-            .takes::<requests::ServiceQuery>()
-            .takes::<requests::LogsQuery>()
-            .takes::<requests::TablePosition>()
+            .takes::<zlayer_requests::ServiceRequest>()
+            .takes::<zlayer_requests::ServicesQuery>()
+            .takes::<zlayer_requests::ServiceQuery>()
+            .takes::<zlayer_requests::LogsQuery>()
+            .takes::<zlayer_requests::TablePosition>()
             .gives::<services::ServiceChanged>()
             .gives::<services::ServicesPage>()
             .gives::<services::ServiceDetails>()
@@ -88,35 +87,35 @@ impl Schemas {
             .gives::<logs::LogsPart>();
         schemas
             .module("jobs", "Requests about jobs, and their answers.")
-            .takes::<requests::JobsQuery>()
-            .takes::<requests::JobQuery>()
-            .gives::<crate::answers::jobs::JobsPage>()
-            .gives::<crate::answers::jobs::JobDetails>()
-            .gives::<crate::answers::jobs::JobView>();
+            .takes::<zlayer_requests::JobsQuery>()
+            .takes::<zlayer_requests::JobQuery>()
+            .gives::<zlayer_requests::answers::jobs::JobsPage>()
+            .gives::<zlayer_requests::answers::jobs::JobDetails>()
+            .gives::<zlayer_requests::answers::jobs::JobView>();
         schemas
             .module("applications", "Requests about applications, and their answers.")
             .takes::<zlayer_scheduler::scheduling::ApplicationRequest>()
-            .takes::<requests::ApplicationsQuery>()
-            .takes::<requests::ApplicationQuery>()
-            .takes::<requests::SourcesQuery>()
-            .gives::<crate::answers::applications::ApplicationsPage>()
-            .gives::<crate::answers::applications::ApplicationView>()
-            .gives::<crate::answers::applications::ApplicationChanged>()
-            .gives::<crate::answers::applications::SourcesPage>();
+            .takes::<zlayer_requests::ApplicationsQuery>()
+            .takes::<zlayer_requests::ApplicationQuery>()
+            .takes::<zlayer_requests::SourcesQuery>()
+            .gives::<zlayer_requests::answers::applications::ApplicationsPage>()
+            .gives::<zlayer_requests::answers::applications::ApplicationView>()
+            .gives::<zlayer_requests::answers::applications::ApplicationChanged>()
+            .gives::<zlayer_requests::answers::applications::SourcesPage>();
         schemas
             .module("commands", "Commands of the control log, and their outcomes.")
             .takes::<Command>()
             .gives::<Outcome>();
         schemas
             .module("queue", "Requests about the queue and about usage, and their answers.")
-            .takes::<requests::QueueQuery>()
-            .takes::<requests::AccountingQuery>()
-            .gives::<crate::answers::queue::QueueView>()
-            .gives::<crate::answers::queue::UsageReport>();
+            .takes::<zlayer_requests::QueueQuery>()
+            .takes::<zlayer_requests::AccountingQuery>()
+            .gives::<zlayer_requests::answers::queue::QueueView>()
+            .gives::<zlayer_requests::answers::queue::UsageReport>();
         schemas
             .module("cluster_load", "The load of the cluster and of its nodes.")
-            .gives::<crate::answers::load::ClusterLoad>()
-            .gives::<crate::answers::load::NodeLoads>();
+            .gives::<zlayer_requests::answers::load::ClusterLoad>()
+            .gives::<zlayer_requests::answers::load::NodeLoads>();
         schemas.add_server_schemas();
         schemas
     }
@@ -124,8 +123,8 @@ impl Schemas {
     fn add_server_schemas(&mut self) {
         self.module("server_options", "Start options of a server.").takes::<ServerOptions>();
         self.module("views", "What a server shows of the control state and of itself.")
-            .takes::<requests::NodesQuery>()
-            .takes::<requests::TokensQuery>()
+            .takes::<zlayer_requests::NodesQuery>()
+            .takes::<zlayer_requests::TokensQuery>()
             .takes::<EventsQuery>()
             .gives::<nodes::NodesPage>()
             .gives::<nodes::ObservedView>()
@@ -135,9 +134,9 @@ impl Schemas {
             .gives::<secrets::TokenNodesPage>()
             .gives::<secrets::ApiTokensPage>()
             .gives::<secrets::CaView>()
-            .gives::<crate::answers::projects::ProjectViews>()
-            .gives::<crate::answers::projects::OwnedWork>()
-            .gives::<crate::answers::projects::Access>()
+            .gives::<zlayer_requests::answers::projects::ProjectViews>()
+            .gives::<zlayer_requests::answers::projects::OwnedWork>()
+            .gives::<zlayer_requests::answers::projects::Access>()
             .gives::<material::SecretsPage>()
             .gives::<material::MaterialRequest>()
             .gives::<claims::VolumeList>()
@@ -147,11 +146,11 @@ impl Schemas {
             .gives::<coordination::LocksPage>()
             .gives::<status::StatusView>();
         self.module("admin", "Administrative requests to the servers, and their answers.")
-            .takes::<requests::AdminRequest>()
+            .takes::<zlayer_requests::AdminRequest>()
             .gives::<members::BackupTrust>()
-            .gives::<crate::BackupWork>()
+            .gives::<zlayer_requests::answers::backup::BackupWork>()
             .takes::<zlayer_core::record::secret::SecretRecord>();
-        for response in requests::RESPONSE_TYPES {
+        for response in zlayer_requests::RESPONSE_TYPES {
             self.responses.push((response.request, (response.schema)(&mut self.written)));
         }
         self.module("client", "Options, requests and watches of a client, and their answers.")

@@ -4,20 +4,20 @@
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use zlayer_requests::options::ServerOptions;
+use zlayer_server_admin::admin::state::Admin;
+use zlayer_server_admin::artifacts::state::Artifacts;
+use zlayer_server_admin::services::state::Services;
+use zlayer_server_admin::static_cluster::cluster::StaticCluster;
+use zlayer_server_admin::streams::Streams;
+use zlayer_server_sessions::common::Common;
+use zlayer_server_sessions::leases::engine::SharedLiveness;
+use zlayer_server_sessions::leases::state::Leases;
+use zlayer_server_sessions::mode::{CommonLog, Mode};
+use zlayer_server_sessions::session::metrics::Metrics;
+use zlayer_server_sessions::session::state::Sessions;
 
-use super::admin::state::Admin;
-use super::artifacts::state::Artifacts;
-use super::common::Common;
-use super::leases::engine::SharedLiveness;
-use super::leases::state::Leases;
-use super::mode::{CommonLog, Mode};
 use super::port::state::Port;
-use super::services::state::Services;
-use super::session::metrics::Metrics;
-use super::session::state::Sessions;
-use super::static_cluster::cluster::StaticCluster;
-use super::streams::Streams;
-use crate::options::ServerOptions;
 
 /// The parts of a server's state.
 pub(super) struct Shared {

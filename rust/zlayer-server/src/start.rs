@@ -9,26 +9,42 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
+use zlayer_client::completions::Completions;
+use zlayer_client::locks::{HoldClock, LockClient};
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::state::State;
+use zlayer_net::clock::Clock;
+use zlayer_net::error::NodeError;
+use zlayer_net::tls;
+use zlayer_net::wake_fd::WakeFd;
+use zlayer_net::{accept, client_verifier};
+use zlayer_peers::PeerNet;
 use zlayer_raft::{
     ControlLog, Environment, LogOptions, Replicated, ReplicatedLimits, ReplicatedOptions,
     SingleVoter, Timers,
 };
+use zlayer_requests::options::{MemberOptions, RaftOptions, ServerOptions};
+use zlayer_server_admin::admin::members;
+use zlayer_server_admin::artifacts::serve::Caller;
+use zlayer_server_admin::dns::DnsPort;
+use zlayer_server_admin::services::scheduler::Scheduler;
+use zlayer_server_admin::static_cluster;
+use zlayer_server_admin::static_cluster::cluster::StaticCluster;
+use zlayer_server_admin::static_cluster::copying::OnAdopted;
+use zlayer_server_sessions::cluster_clock::ClusterClock;
+use zlayer_server_sessions::common::Common;
+use zlayer_server_sessions::leases::engine::SharedLiveness;
+use zlayer_server_sessions::session::metrics::Metrics;
+use zlayer_server_sessions::supervision::{self, panic_text};
 
-use super::admin::members;
-use super::artifacts::serve::Caller;
-use super::common::Common;
 use super::control::ControlThread;
 use super::coordination::lock_calls::ServerLocks;
-use super::dns::DnsPort;
 use super::lead::clock_sync::ClockSync;
 use super::lead::level_sync::LevelSync;
 use super::lead::membership_sync::MembershipSync;
 use super::lead::node_retention::NodeRetention;
 use super::lead::own_membership::OwnMembership;
 use super::lead::ticker::Ticker;
-use super::leases::engine::SharedLiveness;
 use super::port::shards::Shards;
 use super::relay::address_watch::AddressWatch;
 use super::relay::claim_relay::ClaimRelay;
@@ -39,23 +55,7 @@ use super::relay::peer_rpc::PeerRpc;
 use super::relay::report_relay::ReportRelay;
 use super::relay::software_relay::SoftwareRelay;
 use super::relay::static_rpc::StaticRpc;
-use super::services::scheduler::Scheduler;
-use super::session::metrics::Metrics;
 use super::shared::Shared;
-use super::static_cluster;
-use super::static_cluster::cluster::StaticCluster;
-use super::static_cluster::copying::OnAdopted;
-use super::supervision::{self, panic_text};
-use crate::clock::Clock;
-use crate::cluster_clock::ClusterClock;
-use crate::completions::Completions;
-use crate::error::NodeError;
-use crate::locks::{HoldClock, LockClient};
-use crate::options::{MemberOptions, RaftOptions, ServerOptions};
-use crate::peers::PeerNet;
-use crate::tls;
-use crate::wake_fd::WakeFd;
-use crate::{accept, client_verifier};
 
 /// Log size in bytes at which a snapshot is taken. Replaying that much takes about a second.
 const SNAPSHOT_BYTES: u64 = 16 * 1024 * 1024;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,24 +18,24 @@ use zlayer_core::record::{
 };
 use zlayer_core::state::{EVENTS_KEPT_MIN, TRANSITIONS_MAX};
 use zlayer_core::time::UnixMs;
+use zlayer_net::client_verifier;
+use zlayer_net::clock::Clock;
+use zlayer_net::peer_identity::WorkerIdentity;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_net::tls;
+use zlayer_net::wake_fd::WakeFd;
 use zlayer_raft::{LogOptions, SingleVoter};
+use zlayer_requests::options::ServerOptions;
+use zlayer_server_sessions::cluster_clock::ClusterClock;
+use zlayer_server_sessions::common::Common;
+use zlayer_server_sessions::leases::engine::{EngineEffect, SharedLiveness};
+use zlayer_server_sessions::leases::open_error::SessionOpenError;
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::metrics::Metrics;
+use zlayer_server_sessions::supervision::supervise;
 
-use super::common::Common;
 use super::lead::ticker::Ticker;
-use super::leases::engine::{EngineEffect, SharedLiveness};
-use super::leases::open_error::SessionOpenError;
-use super::session::connection::Connection;
-use super::session::metrics::Metrics;
 use super::shared::Shared;
-use super::supervision::supervise;
-use crate::client_verifier;
-use crate::clock::Clock;
-use crate::cluster_clock::ClusterClock;
-use crate::options::ServerOptions;
-use crate::peer_identity::WorkerIdentity;
-use crate::refusal::SessionRefusal;
-use crate::tls;
-use crate::wake_fd::WakeFd;
 
 const CLUSTER: &str = "zl-test";
 
@@ -304,7 +305,10 @@ async fn an_engine_panic_stops_the_server_and_names_the_engine() {
     let shared = Arc::clone(&fixture.shared);
     let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), effects).run());
     assert_eq!(shared.common.failure(), None);
-    shared.sessions.leases.engine.poison();
+    // The engine's lock is held while the records are read.
+    let records = std::iter::from_fn(|| panic!("on purpose"));
+    let loading = AssertUnwindSafe(|| shared.sessions.leases.engine.begin_leadership(records));
+    assert!(catch_unwind(loading).is_err());
     until("the server stops", || shared.common.failure().is_some()).await;
     assert_eq!(shared.common.failure().as_deref(), Some("the liveness engine panicked"));
     ticking.await.unwrap();

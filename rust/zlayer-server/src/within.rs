@@ -8,15 +8,15 @@ use zlayer_core::names::qualified::DEFAULT;
 use zlayer_core::project::Member;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::EventsQuery;
+use zlayer_net::artifacts::error::{ArtifactError, Reason};
+use zlayer_net::task::boxed;
+use zlayer_requests::artifacts::{ArtifactRequest, ArtifactVerb};
+use zlayer_requests::{AdminError, AdminRequest, AdminResponse, JobQuery, NodesQuery};
+use zlayer_server_admin::admin::{project_views, secret_views, views};
+use zlayer_server_admin::control_request::ControlRequest;
 
-use super::admin::{project_views, secret_views, views};
-use super::control_request::ControlRequest;
 use super::relay::forward::Forwarder;
 use super::start::ServerParts;
-use crate::artifacts::error::{ArtifactError, Reason};
-use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
-use crate::requests::{AdminError, AdminRequest, AdminResponse, JobQuery, NodesQuery};
-use crate::task::boxed;
 
 /// A server as seen from one scope. Within a project, names are local, and nothing of other
 /// projects is visible.

@@ -12,7 +12,7 @@
 //! A *world* is one simulation run. It has one thread, one event queue, whole milliseconds and no
 //! real clock, so equal [`Settings`] produce equal traces. The liveness engine and the control
 //! state are the core's own. The server around them, the worker's session and the kernels are small
-//! models of `zlayer-node`; every server process has a different monotonic clock. [`World`] does
+//! models of `zlayer-server`; every server process has a different monotonic clock. [`World`] does
 //! not model TLS and HTTP/2 beyond the cost of a handshake, rate limits, clock drift, the disk
 //! (which `zlayer-wal` tests), or more than one server.
 //!

@@ -1,4 +1,4 @@
-//! A small model of the worker's session in `zlayer-node/src/session/protocol`. It has a single
+//! A small model of the worker's session in `zlayer-client/src/session/protocol`. It has a single
 //! server in its list, no watch and no resources.
 //!
 //! At most two links exist: the *primary* carries the session, the *candidate* is to replace it.

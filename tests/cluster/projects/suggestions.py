@@ -35,8 +35,8 @@ def core_rows() -> list[Row]:
 
 def rust_texts() -> Iterator[tuple[str, str]]:
     """The strings of the core and the server, without those of tests and of the advice itself."""
-    for crate in ("zlayer-core", "zlayer-scheduler", "zlayer-node"):
-        for file in sorted((ROOT / "rust" / crate / "src").rglob("*.rs")):
+    for crate in ("core", "scheduler", "net", "requests", "client", "peers", "server*"):
+        for file in sorted(ROOT.glob(f"rust/zlayer-{crate}/src/**/*.rs")):
             place = str(file.relative_to(ROOT / "rust"))
             if not re.search("test|/advice/", place) and "zlayerd" in (source := file.read_text()):
                 for text in _RUST_STRING.findall(source.partition("#[cfg(test)]\nmod tests {")[0]):

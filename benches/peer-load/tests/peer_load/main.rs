@@ -3,12 +3,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // A test fails by panicking.
 
 #[allow(dead_code)] // The tests of zlayer-load use the rest.
-#[path = "../../../load/tests/load/cluster.rs"]
+#[path = "../../../../rust/zlayer-load/tests/load/cluster.rs"]
 mod cluster;
 mod etcd;
 mod peers;
 #[allow(dead_code)] // The tests of zlayer-load use the rest.
-#[path = "../../../load/tests/load/pki.rs"]
+#[path = "../../../../rust/zlayer-load/tests/load/pki.rs"]
 mod pki;
 mod program;
 mod puts;

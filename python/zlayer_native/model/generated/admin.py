@@ -971,7 +971,4 @@ AdminRequest: TypeAlias = (
     | AdminRequestKeepCode
     | AdminRequestTakeCode
 )
-"""
-A request to [`crate::server::ServerNode::admin_request`]. As JSON: `{"remove": {"id":
-3}}`.
-"""
+"""A request to `ServerNode::admin_request`. As JSON: `{"remove": {"id": 3}}`."""

@@ -201,7 +201,7 @@ class StaticOptions(TypedDict):
 
 
 class ServerOptions(TypedDict):
-    """Options of a [`crate::ServerNode`]."""
+    """Options of a `ServerNode`."""
 
     cluster_id: str
     """

@@ -30,7 +30,7 @@ _log = get_logger("zlayer_native.cluster.bootstrap")
 
 
 def raft_options(cluster: WorkerTierServer | Raft, api_addr: str | None) -> RaftOptions:
-    """Return `zlayer_node::RaftOptions` as a dict.
+    """Return `zlayer_requests::options::RaftOptions` as a dict.
 
     Args:
         cluster: a `cluster` block with `peers`, one of which is this server.

@@ -119,7 +119,7 @@ def core_options(
     *,
     listen: str,
 ) -> ServerOptions:
-    """Return the `zlayer_node::ServerOptions` that all modes share, as a dict.
+    """Return the `zlayer_requests::options::ServerOptions` that all modes share, as a dict.
 
     Args:
         config: the whole configuration.

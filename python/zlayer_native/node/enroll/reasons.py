@@ -1,7 +1,7 @@
 """Stable reason codes for refused calls and sessions, sent in the gRPC trailer `zlayer-reason`.
 
 They match the enum `zlayer.cluster.v1.Reason`. `join.<cluster>` is served by `rpc_status`,
-`server.<cluster>` by `zlayer_node::refusal`. A name never changes and is never used again for
+`server.<cluster>` by `zlayer_net::refusal`. A name never changes and is never used again for
 something else.
 """
 

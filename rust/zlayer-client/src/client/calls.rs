@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Code, Response, Status};
+use zlayer_net::batcher::Batcher;
 use zlayer_raft::ProposeError;
+use zlayer_requests::{AdminError, AdminResponse};
 use zlayer_wire::v1::{ListServersRequest, TransactRequest};
 
-use crate::batcher::Batcher;
 use crate::call_refusal;
-use crate::requests::{AdminError, AdminResponse};
 use crate::session::channel::{Channel, Client, ConnectionNumber};
 
 /// Time for which a call is retried. It covers several elections, as on a server.
@@ -226,5 +226,5 @@ pub(super) fn unless_unimplemented<T>(
 
 /// Whether the status came from a server. A status from a broken connection has no reason.
 pub(super) fn is_from_server(status: &Status) -> bool {
-    status.metadata().contains_key(crate::refusal::KEY)
+    status.metadata().contains_key(zlayer_net::refusal::KEY)
 }

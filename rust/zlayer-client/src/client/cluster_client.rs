@@ -12,6 +12,11 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use zlayer_core::command::HeldLock;
+use zlayer_net::clock::Clock;
+use zlayer_net::error::NodeError;
+use zlayer_net::task::boxed;
+use zlayer_net::wake_fd::WakeFd;
+use zlayer_requests::{AdminResponse, ValueWrite};
 
 use super::calls::Calls;
 use super::connector::Connector;
@@ -19,15 +24,10 @@ use super::remote_locks::RemoteLocks;
 use super::requests::ClientRequest;
 use super::transactions;
 use super::watches::{Watched, Watches};
-use crate::clock::Clock;
 use crate::completions::{Completion, Completions, ResponseSlot};
-use crate::error::NodeError;
 use crate::locks::{CLOSE_PATIENCE, HoldClock, LockClient, LockRequest};
-use crate::requests::{AdminResponse, ValueWrite};
 use crate::session::channel::{Channel, channel_slot};
 use crate::session::{Identity, Jitter, Servers, Trust, WorkerSession, check_caller, parse_server};
-use crate::task::boxed;
-use crate::wake_fd::WakeFd;
 
 /// Maximum number of pending requests, as on a server.
 const REQUESTS_MAX: usize = 4_096;
@@ -278,14 +278,14 @@ impl ClusterClient {
         self.watches.close(watch);
     }
 
-    /// Acquire a lock, and hold it, as [`crate::ServerNode::acquire_lock`] does.
+    /// Acquire a lock, and hold it, as `ServerNode::acquire_lock` does.
     pub fn acquire_lock(&self, ticket: u64, ended: u64, request: LockRequest) {
         if let Some(holding) = self.lock_client.hold(&self.completions, ticket, ended, request) {
             self.spawn(holding);
         }
     }
 
-    /// Withdraw an acquisition, as [`crate::ServerNode::cancel_acquire`] does.
+    /// Withdraw an acquisition, as `ServerNode::cancel_acquire` does.
     pub fn cancel_acquire(&self, ticket: u64) {
         self.lock_client.cancel(ticket);
     }
@@ -303,7 +303,7 @@ impl ClusterClient {
         self.spawn(async move { pending.complete(releasing.await) });
     }
 
-    /// Release all locks, as [`crate::ServerNode::close_locks`] does.
+    /// Release all locks, as `ServerNode::close_locks` does.
     pub fn close_locks(&self) -> bool {
         self.lock_client.close(CLOSE_PATIENCE)
     }

@@ -12,7 +12,7 @@ use crate::session::channel::ChannelSlot;
 use crate::session::{
     H2Client, H2ConnectionTask, Identity, Jitter, Servers, Trust, dial_for_calls,
 };
-use crate::task::boxed;
+use zlayer_net::task::boxed;
 use zlayer_wire::v1::{ListServersRequest, ListServersResponse};
 
 /// Time limit of one dial.

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use zlayer_core::record::Value as Bytes;
-use zlayer_wire::v1::{self, service_item::Now};
-
-use crate::answers::client::{EventDocument, EventsNews, NodeDocument};
-use crate::answers::names::Qualified;
-use crate::answers::service_watch::{
+use zlayer_requests::answers::client::{EventDocument, EventsNews, NodeDocument};
+use zlayer_requests::answers::names::Qualified;
+use zlayer_requests::answers::service_watch::{
     Item, ItemChange, ReplicaSummary, ServiceSummary, ServicesNews,
 };
-use crate::requests::{AdminResponse, ChangedValue, StoredValue, ValueAnswer};
+use zlayer_requests::{AdminResponse, ChangedValue, StoredValue, ValueAnswer};
+use zlayer_wire::v1::{self, service_item::Now};
 
 /// Convert a value.
 pub(super) fn stored_value(value: v1::Value) -> StoredValue {

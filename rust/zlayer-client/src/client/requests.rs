@@ -2,13 +2,15 @@
 
 use serde::Deserialize;
 use zlayer_core::record::Value;
+use zlayer_requests::answers::client::{
+    LockHolderDocument, LockLookup, NodeDocuments, UnlistedLanes,
+};
+use zlayer_requests::{AdminError, AdminResponse, ValueAnswer};
 use zlayer_wire::v1;
 use zlayer_wire::v1::get_replica_material_request::Wanted;
 
 use super::calls::{Calls, Failed, Repeat, unless_unimplemented};
 use super::{documents, snapshots};
-use crate::answers::client::{LockHolderDocument, LockLookup, NodeDocuments, UnlistedLanes};
-use crate::requests::{AdminError, AdminResponse, ValueAnswer};
 
 /// A request to the cluster. As JSON: `{"get_value": {"key": …}}`.
 #[derive(Debug, Clone, Deserialize)]

@@ -4,10 +4,10 @@
 //! write without the condition.
 
 use zlayer_core::command::HeldLock;
+use zlayer_requests::ValueAnswer;
 use zlayer_wire::v1;
 
 use super::calls::{Calls, Failed, Repeat, unless_unimplemented};
-use crate::requests::ValueAnswer;
 
 /// A write that is sent alone.
 pub(super) enum SingleWrite {

@@ -3,11 +3,11 @@
 use tokio::time::timeout;
 use tonic::Streaming;
 use zlayer_raft::ProposeError;
+use zlayer_requests::ValueAnswer;
 use zlayer_wire::v1;
 
 use super::calls::{CALL_TIMEOUT, Calls, Failed, Repeat, unless_unimplemented};
 use super::documents::stored_value;
-use crate::requests::ValueAnswer;
 
 /// How many streams may break off before a snapshot fails. Each new stream starts from the
 /// beginning, at a new revision.

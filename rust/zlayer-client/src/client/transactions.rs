@@ -5,15 +5,15 @@ use tokio::time::{Instant, timeout};
 use tonic::{Code, Response};
 use zlayer_core::command::{Condition, Outcome, Write};
 use zlayer_core::record::Binding;
+use zlayer_net::batcher::{BYTES_MAX, Batched, ITEMS_MAX};
 use zlayer_raft::ProposeError;
+use zlayer_requests::{AdminError, AdminResponse, ValueWrite};
 use zlayer_wire::Message;
 use zlayer_wire::v1::{self, TransactBatchRequest, TransactRequest, binding::To};
 
 use super::calls::{Calls, RETRY_INTERVAL, Repeat, deadline};
 use super::single_writes::{SingleWrite, lock_message};
-use crate::batcher::{BYTES_MAX, Batched, ITEMS_MAX};
 use crate::call_refusal;
-use crate::requests::{AdminError, AdminResponse, ValueWrite};
 
 /// The result of a transaction.
 type Answer = Result<AdminResponse, AdminError>;

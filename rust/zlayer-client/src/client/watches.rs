@@ -10,14 +10,14 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, Streaming};
 use zlayer_core::command::{Outcome, Refusal};
+use zlayer_net::frames::WATCHES_MAX;
 use zlayer_raft::ProposeError;
+use zlayer_requests::{AdminError, AdminResponse};
 use zlayer_wire::v1;
 
 use super::calls::{Calls, Failed, is_from_server};
 use super::documents;
 use crate::call_refusal;
-use crate::frames::WATCHES_MAX;
-use crate::requests::{AdminError, AdminResponse};
 use crate::session::LongWatch;
 
 /// Time before a watch that broke is opened again.

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
-
-use crate::clock::since_boot;
+use zlayer_net::clock::since_boot;
 
 /// Interval for detecting a suspend while a lock is held. It is a fraction of the shortest TTL's
 /// safety margin.
@@ -18,7 +17,7 @@ const SUSPEND_CHECK: Duration = Duration::from_millis(50);
 const SUSPEND_MIN: Duration = Duration::from_millis(20);
 
 /// A clock that counts suspended time, and wakes its waiters after a suspend.
-pub(crate) struct HoldClock {
+pub struct HoldClock {
     read: Box<dyn Fn() -> Duration + Send + Sync>,
     /// Notified when the clock has made a jump that timers do not see.
     jumped: Notify,
@@ -39,12 +38,12 @@ impl Drop for Holder<'_> {
 
 impl HoldClock {
     /// Make a clock that reads the machine's time since it was booted, suspended or not.
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Self::reading(since_boot)
     }
 
     /// Make a clock that reads `read`.
-    pub(crate) fn reading(read: impl Fn() -> Duration + Send + Sync + 'static) -> Arc<Self> {
+    pub fn reading(read: impl Fn() -> Duration + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
             read: Box::new(read),
             jumped: Notify::new(),

@@ -11,6 +11,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use zlayer_core::command::{HeldLock, Outcome, Refusal};
 use zlayer_raft::ProposeError;
+use zlayer_requests::AdminResponse;
+use zlayer_requests::answers::coordination::LockEnd;
 
 use super::held_locks::{HeldLocks, Removal};
 use super::hold_clock::HoldClock;
@@ -20,13 +22,11 @@ use super::lock_request::LockRequest;
 use super::lock_service::{Answer, LockService};
 use super::lock_tasks::LockTasks;
 use super::request_gate::RequestGate;
-use crate::answers::coordination::LockEnd;
 use crate::completions::{Completions, PendingCompletion};
-use crate::requests::AdminResponse;
 
 /// Time without a response after which a closing program stops releasing its locks. It leaves time
 /// for the rest of a `close` that must return within 2 s.
-pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_millis(1_500);
+pub const CLOSE_PATIENCE: Duration = Duration::from_millis(1_500);
 
 /// Maximum number of acquisitions that wait for a lock.
 const WAITING_MAX: usize = 4_096;
@@ -44,7 +44,7 @@ const EXPIRED: &str = "it could not be renewed in time";
 const CLOSED: &str = "this program has closed the cluster or client meanwhile";
 
 /// The locks that this process holds, and the requests that wait for one.
-pub(crate) struct LockClient {
+pub struct LockClient {
     service: Arc<dyn LockService>,
     held: HeldLocks,
     /// Cancelled when the caller no longer wants its lock, by ticket. Children of `closing`.
@@ -75,7 +75,7 @@ fn report_end(ended: PendingCompletion, lost: Option<String>) {
 
 impl LockClient {
     /// Make the client, and the task that renews its leases, which runs for ever.
-    pub(crate) fn new(
+    pub fn new(
         service: Arc<dyn LockService>,
         clock: Arc<HoldClock>,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
@@ -109,7 +109,7 @@ impl LockClient {
     /// `ticket` is completed with [`Outcome::Locked`] or with the failure. `ended` is completed
     /// once the lock is no longer held, with a document: `lost` is the reason, or null if the lock
     /// was released or never held.
-    pub(crate) fn hold(
+    pub fn hold(
         self: &Arc<Self>,
         completions: &Arc<Completions>,
         ticket: u64,
@@ -158,7 +158,7 @@ impl LockClient {
 
     /// Withdraw the request with this ticket: leave the queue, or release the lock if it has been
     /// granted. The request's `ended` is completed once that is done.
-    pub(crate) fn cancel(&self, ticket: u64) {
+    pub fn cancel(&self, ticket: u64) {
         if let Some(cancelled) = self.wanted().get(&ticket) {
             cancelled.cancel();
         }
@@ -172,7 +172,7 @@ impl LockClient {
     }
 
     /// Whether a lock is still held, by the clock. Once this is false, it stays false.
-    pub(crate) fn is_held(&self, lock: &HeldLock) -> bool {
+    pub fn is_held(&self, lock: &HeldLock) -> bool {
         !self.is_closing() && self.held.is_held(lock, self.clock.now())
     }
 
@@ -361,7 +361,10 @@ impl LockClient {
     }
 
     /// Stop renewing a lock, and return the task that releases it.
-    pub(crate) fn release(
+    ///
+    /// # Errors
+    /// The task fails if the cluster does not confirm the release.
+    pub fn release(
         self: &Arc<Self>,
         lock: HeldLock,
     ) -> impl Future<Output = Answer> + Send + use<> {
@@ -403,7 +406,7 @@ impl LockClient {
     }
 
     /// Whether the program has begun to close.
-    pub(crate) fn is_closing(&self) -> bool {
+    pub fn is_closing(&self) -> bool {
         self.closing.is_cancelled()
     }
 
@@ -417,7 +420,7 @@ impl LockClient {
 
     /// As [`LockClient::begin_closing`], and block until the servers have confirmed everything.
     /// Returns false once no server has responded for `patience`; the rest expires with its TTL.
-    pub(crate) fn close(&self, patience: Duration) -> bool {
+    pub fn close(&self, patience: Duration) -> bool {
         self.begin_closing();
         self.tasks.wait(patience)
     }

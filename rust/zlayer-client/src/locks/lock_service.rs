@@ -1,19 +1,19 @@
 //! The lock operations of the cluster, independent of how a holder reaches it.
 
 use zlayer_core::command::HeldLock;
+use zlayer_requests::{AdminError, AdminResponse};
 
 use super::lock_request::LockRequest;
-use crate::requests::{AdminError, AdminResponse};
 
 /// Maximum number of locks in one request to renew or to await, which is then about 100 KiB.
-pub(crate) const LOCKS_PER_CALL: usize = 1_000;
+pub const LOCKS_PER_CALL: usize = 1_000;
 
 /// The answer to a command about locks.
-pub(crate) type Answer = Result<AdminResponse, AdminError>;
+pub type Answer = Result<AdminResponse, AdminError>;
 
 /// The cluster, as a holder of locks sees it.
 #[tonic::async_trait]
-pub(crate) trait LockService: Send + Sync + 'static {
+pub trait LockService: Send + Sync + 'static {
     /// Ask for a lock, and wait in its queue if `queue`. Idempotent for the same holder.
     async fn acquire(&self, request: &LockRequest, queue: bool) -> Answer;
 

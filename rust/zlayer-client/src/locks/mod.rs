@@ -11,7 +11,7 @@ mod lock_service;
 mod lock_tasks;
 mod request_gate;
 
-pub(crate) use hold_clock::HoldClock;
-pub(crate) use lock_client::{CLOSE_PATIENCE, LockClient};
+pub use hold_clock::HoldClock;
+pub use lock_client::{CLOSE_PATIENCE, LockClient};
 pub use lock_request::LockRequest;
-pub(crate) use lock_service::{Answer, LOCKS_PER_CALL, LockService};
+pub use lock_service::{Answer, LOCKS_PER_CALL, LockService};

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use zlayer_net::artifacts::link::Source;
+
 use super::driver::Prepared;
 use super::identity::{Identity, Trust};
-use crate::artifacts::link::Source;
 
 /// What a transfer needs of the session: its newest certificate and list of servers.
 pub(super) struct ArtifactSources {

@@ -7,11 +7,10 @@ use zlayer_core::assignment::{Assignment, Desired, Update, UpdateError};
 use zlayer_core::job::Lane;
 use zlayer_core::resources::DeviceGrant;
 use zlayer_core::service::{Network, Spec, StopCause};
+use zlayer_net::wire_records::assignment_from_wire;
 use zlayer_serde::erased;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{ServiceVersion, WatchAssignmentsResponse};
-
-use crate::wire_records::assignment_from_wire;
 
 /// What the cluster assigned to this worker.
 #[derive(Debug, Default)]

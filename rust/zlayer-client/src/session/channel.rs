@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use zlayer_net::frames::WATCHES_MAX;
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 
 use super::h2_client::H2Client;
-use crate::frames::WATCHES_MAX;
 
 /// Largest message that is accepted from a server, in bytes.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -11,6 +11,8 @@ use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tonic::{Code, Status};
+use zlayer_net::frames::{CREDIT_BYTES, Frame, FrameKind, FrameReader, FrameWriter, decode_status};
+use zlayer_net::inherited::ForkEntry;
 use zlayer_wire::Message;
 use zlayer_wire::v1::{ReportStatusRequest, WatchAssignmentsRequest, WatchAssignmentsResponse};
 
@@ -20,8 +22,6 @@ use super::framed_calls::FramedCalls;
 use super::h2_client::H2Client;
 use super::h2_connection::CLOSE_TIMEOUT;
 use super::link_event::{LinkEvent, MESSAGE_BYTES_MAX};
-use crate::frames::{CREDIT_BYTES, Frame, FrameKind, FrameReader, FrameWriter, decode_status};
-use crate::inherited::ForkEntry;
 
 /// Bytes that are read from TLS at once.
 const CHUNK_BYTES: usize = 8 * 1024;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use zlayer_net::dial::dial_any;
+use zlayer_net::{accept, tls};
 
 use super::compact_link::CompactLink;
 use super::failure::{Failure, describe};
 use super::h2_client::H2Client;
 use super::h2_connection::{self, H2Connection, H2ConnectionTask};
 use super::identity::{Identity, Trust};
-use crate::dial::dial_any;
-use crate::{accept, tls};
 
 /// The transport that a worker asks for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]

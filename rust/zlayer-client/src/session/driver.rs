@@ -10,6 +10,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zlayer_core::assignment::UpdateError;
 use zlayer_core::time::MonoMs;
+use zlayer_net::clock::Clock;
+use zlayer_net::error::NodeError;
+use zlayer_net::task::boxed;
+use zlayer_net::wire_records::inventory_to_wire;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{RenewalRequest, StreamRequest, WatchAssignmentsResponse};
 
@@ -23,10 +27,6 @@ use super::link::Link;
 use super::link_event::LinkEvent;
 use super::options::{SessionOptions, parse_server};
 use super::protocol::{Effect, Input, LinkId, Protocol, SessionConfig};
-use crate::clock::Clock;
-use crate::error::NodeError;
-use crate::task::boxed;
-use crate::wire_records::inventory_to_wire;
 
 /// Receives a session's events. It runs on the session's own task, so it must be quick and must not
 /// block.

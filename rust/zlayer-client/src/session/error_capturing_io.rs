@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use zlayer_net::inherited::ForkEntry;
 
 use super::failure::describe;
-use crate::inherited::ForkEntry;
 
 /// The first error of a socket, in plain words. An end of file is no error.
 #[derive(Debug, Clone, Default)]

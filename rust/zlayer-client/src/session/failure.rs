@@ -4,9 +4,8 @@ use std::error::Error;
 
 use rustls::{AlertDescription, CertificateError};
 use tonic::{Code, Status};
-
-use crate::compat;
-use crate::refusal::SessionRefusal;
+use zlayer_net::compat;
+use zlayer_net::refusal::SessionRefusal;
 
 /// How the protocol reacts to a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,12 +16,12 @@ use tonic::body::Body;
 use tonic::codegen::StdError;
 use zlayer_collections::SortedMap;
 use zlayer_core::command::Refusal;
-
-use crate::call_refusal;
-use crate::frames::{
+use zlayer_net::frames::{
     CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WINDOW_BYTES, decode_trailers,
     encode_trailers,
 };
+
+use crate::call_refusal;
 
 type BodyFrame = hyper::body::Frame<Bytes>;
 

@@ -27,7 +27,8 @@ enum Over<H, F> {
 }
 
 impl H2Client {
-    pub(crate) fn direct(requests: SendRequest<Body>) -> Self {
+    /// Create a client that sends its requests over this HTTP/2 connection.
+    pub fn direct(requests: SendRequest<Body>) -> Self {
         Self(Over::Http(requests))
     }
 
@@ -36,7 +37,7 @@ impl H2Client {
     }
 
     /// Whether the connection has ended.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         match &self.0 {
             Over::Http(requests) => requests.is_closed(),
             Over::Frames(caller) => caller.is_closed(),

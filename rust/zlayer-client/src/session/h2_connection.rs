@@ -16,12 +16,12 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::client::TlsStream;
 use tonic::body::Body;
+use zlayer_net::inherited::ForkEntry;
 
 use super::error_capturing_io::{CapturedError, ErrorCapturingIo};
 use super::failure::{Failure, describe};
 use super::h2_client::H2Client;
 use super::whole_requests::WholeRequests;
-use crate::inherited::ForkEntry;
 
 /// Time for queued frames and GOAWAY to go out after a close.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -185,7 +185,7 @@ mod tests {
     use http_body_util::Full;
 
     use super::*;
-    use crate::frames::{FrameWriter, Pipe};
+    use zlayer_net::frames::{FrameWriter, Pipe};
 
     /// Poll a connection until it writes; return what that poll wrote.
     async fn next_write(connection: &mut H2Connection, pipe: &Pipe) -> Vec<u8> {

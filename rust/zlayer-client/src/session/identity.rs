@@ -6,11 +6,10 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-
-use crate::error::NodeError;
-use crate::peer_identity;
-use crate::server_verifier::ServerVerifier;
-use crate::tls;
+use zlayer_net::error::NodeError;
+use zlayer_net::peer_identity;
+use zlayer_net::server_verifier::ServerVerifier;
+use zlayer_net::tls;
 
 /// The servers that a client trusts: one CA, one server name. Cheap to clone; serves any number of
 /// sessions.
@@ -18,14 +17,14 @@ use crate::tls;
 pub struct Trust {
     verifier: Arc<ServerVerifier>,
     /// Server name that is sent as SNI and must be in the server's certificate.
-    pub(crate) name: ServerName<'static>,
+    pub name: ServerName<'static>,
     /// The server name as an HTTP origin.
     origin: http::Uri,
 }
 
 /// The TLS configuration of one client, with its certificate if it has one.
 #[derive(Clone)]
-pub struct Identity(pub(crate) Arc<ClientConfig>);
+pub struct Identity(pub Arc<ClientConfig>);
 
 impl Trust {
     /// Trust servers with this name and a certificate of this CA.

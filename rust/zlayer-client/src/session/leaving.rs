@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use zlayer_net::tls::CALLS_ALPN;
 
 use super::control::Control;
 use super::dial::dial_tls;
 use super::identity::{Identity, Trust};
 use crate::locks::{CLOSE_PATIENCE, LockClient};
-use crate::tls::CALLS_ALPN;
 
 /// Time after which a worker that has not left yet checks whether any server answers.
 const CHECK_AFTER: Duration = Duration::from_millis(300);

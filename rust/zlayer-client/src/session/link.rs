@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use zlayer_net::tls::COMPACT_ALPN;
 use zlayer_wire::v1::{ReportStatusRequest, SendLogsRequest, WatchAssignmentsRequest};
 
 use super::compact_link::CompactLink;
@@ -16,7 +17,6 @@ use super::h2_client::H2Client;
 use super::h2_connection;
 use super::identity::{Identity, Trust};
 use super::link_event::{LinkEvent, MESSAGE_BYTES_MAX};
-use crate::tls::COMPACT_ALPN;
 
 /// Maximum number of log responses sent concurrently; the others wait. A heartbeat shares the
 /// connection with each of them.

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use zlayer_core::events::incident::STALL_MS;
+use zlayer_net::task::boxed;
 use zlayer_wire::v1::ReplicaReport;
 
 use super::control::Control;
-use crate::task::boxed;
 
 /// Time between two checks, milliseconds.
 const CHECK_MS: u64 = 1_000;

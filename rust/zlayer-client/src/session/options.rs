@@ -2,8 +2,7 @@
 
 use serde::Deserialize;
 use zlayer_core::record::Inventory;
-
-use crate::error::NodeError;
+use zlayer_net::error::NodeError;
 
 /// Maximum number of servers that one worker may list: more than any cluster has.
 pub(super) const SERVERS_MAX: usize = 64;

@@ -17,14 +17,15 @@ const HEADERS: u8 = 1;
 
 /// A client's socket that defers a write of headers until its task's next poll. It uses no timer
 /// and buffers nothing.
-pub(crate) struct WholeRequests<S> {
+pub struct WholeRequests<S> {
     socket: S,
     /// The current write has already been deferred once.
     has_yielded: bool,
 }
 
 impl<S: AsyncWrite + Unpin> WholeRequests<S> {
-    pub(crate) fn new(socket: S) -> Self {
+    /// Wrap a socket.
+    pub fn new(socket: S) -> Self {
         Self { socket, has_yielded: false }
     }
 

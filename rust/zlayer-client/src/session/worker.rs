@@ -28,16 +28,16 @@ use super::leaving::{LockClients, stop_if_no_server_answers};
 use super::logs_answer::LogsAnswer;
 use super::loop_watchdog::LoopWatchdog;
 use super::options::SessionOptions;
-use crate::artifacts::ArtifactFetch;
-use crate::artifacts::fetch::{Wanted, fetch, keep};
-use crate::artifacts::link::Source;
-use crate::clock::Clock;
-use crate::error::NodeError;
 use crate::locks::{CLOSE_PATIENCE, LockClient};
-use crate::streams::{self, Carrier, Ticket};
-use crate::task::boxed;
-use crate::wake_fd::WakeFd;
-use crate::wire_records::report_to_wire;
+use zlayer_net::artifacts::ArtifactFetch;
+use zlayer_net::artifacts::fetch::{Wanted, fetch, keep};
+use zlayer_net::artifacts::link::Source;
+use zlayer_net::clock::Clock;
+use zlayer_net::error::NodeError;
+use zlayer_net::streams::{self, Carrier, Ticket};
+use zlayer_net::task::boxed;
+use zlayer_net::wake_fd::WakeFd;
+use zlayer_net::wire_records::report_to_wire;
 use zlayer_scheduler::scheduling::NodeReport;
 
 /// Maximum number of undrained events; beyond it the oldest are dropped. Enough for hours of a
@@ -106,7 +106,7 @@ impl ThreadState {
 /// The document of [`WorkerSession::state_json`].
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SessionState"))]
-pub(crate) struct StateView<'a> {
+pub struct StateView<'a> {
     state: SessionState,
     server: Option<&'a str>,
     ttl_ms: u64,

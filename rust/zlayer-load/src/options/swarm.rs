@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Deserialize;
-use zlayer_node::session::Transport;
+use zlayer_client::session::Transport;
 
 use super::fields::{
     count, default_connect_in_flight, default_connect_timeout_seconds, default_in_flight,

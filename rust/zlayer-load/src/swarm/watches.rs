@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tonic::Streaming;
-use zlayer_node::session::{H2Client, H2ConnectionTask, dial};
+use zlayer_client::session::{H2Client, H2ConnectionTask, dial};
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 use zlayer_wire::v1::{
     ListNodesRequest, TransactRequest, WatchEventsRequest, WatchEventsResponse, WatchValuesRequest,

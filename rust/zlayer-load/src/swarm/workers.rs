@@ -8,8 +8,8 @@ use futures_util::{Stream, StreamExt, stream};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
-use zlayer_node::clock::Clock;
-use zlayer_node::session::{Control, Prepared, SessionConfig, Timing, Trust, parse_server, run};
+use zlayer_client::session::{Control, Prepared, SessionConfig, Timing, Trust, parse_server, run};
+use zlayer_net::clock::Clock;
 
 use crate::assigned_replicas::{AssignedReplicas, inventory};
 use crate::enroll::{Worker, identities};

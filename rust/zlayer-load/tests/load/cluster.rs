@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio_rustls::LazyConfigAcceptor;
 use tonic::{Request, Response, Status, Streaming};
-use zlayer_node::refusal::SessionRefusal;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::v1::control_plane_service_server::{
     ControlPlaneService, ControlPlaneServiceServer,
 };

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The kinds of failure, ordered from the least to the most informative for a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Reason {
+pub enum Reason {
     /// The server does not have the artifact.
     Missing,
     /// A server can't be reached, or the connection broke.
@@ -29,12 +29,15 @@ pub(crate) enum Reason {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct ArtifactError {
-    pub(crate) reason: Reason,
-    pub(crate) message: String,
+    /// The kind of failure, for programs.
+    pub reason: Reason,
+    /// The description, for people.
+    pub message: String,
 }
 
 impl ArtifactError {
-    pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
+    /// Create an error.
+    pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }
 
@@ -51,13 +54,14 @@ impl ArtifactError {
         Self::new(Reason::Unavailable, message)
     }
 
-    pub(crate) fn cancelled() -> Self {
+    /// The error of a transfer that was cancelled.
+    pub fn cancelled() -> Self {
         Self::new(Reason::Unavailable, "the transfer was cancelled")
     }
 
     /// Join the failures of several servers, each with the server's name; the most informative
     /// reason wins.
-    pub(crate) fn combine(summary: &str, failures: &[(String, Self)]) -> Self {
+    pub fn combine(summary: &str, failures: &[(String, Self)]) -> Self {
         let reason = failures.iter().map(|(_, error)| error.reason).max();
         let details = failures.iter().map(|(server, error)| format!("{server}: {error}"));
         let parts: Vec<String> = std::iter::once(summary.to_owned()).chain(details).collect();

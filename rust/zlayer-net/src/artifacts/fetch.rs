@@ -17,7 +17,7 @@ use crate::error::NodeError;
 use crate::wake_fd::WakeFd;
 
 /// Name of the threads of transfers.
-pub(crate) const THREAD_NAME: &str = "zlayer-artifact";
+pub const THREAD_NAME: &str = "zlayer-artifact";
 
 /// Pause after the first round that failed; it doubles up to [`PAUSE_MAX`]. A lagging server has
 /// caught up by then.
@@ -28,26 +28,35 @@ const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// What to fetch, and where to put it.
-pub(crate) struct Wanted<'a> {
-    pub(crate) sha256: &'a str,
-    pub(crate) size: u64,
-    pub(crate) path: &'a Path,
+pub struct Wanted<'a> {
+    /// The file's digest, in hexadecimal.
+    pub sha256: &'a str,
+    /// The file's size in bytes.
+    pub size: u64,
+    /// Where to store the file.
+    pub path: &'a Path,
     /// Bytes that must stay free on the disk.
-    pub(crate) spare_bytes: u64,
+    pub spare_bytes: u64,
     /// Time without progress after which no further round begins. Waiting for a busy server counts
     /// as progress.
-    pub(crate) patience: Duration,
+    pub patience: Duration,
 }
 
 /// Exponential backoff between attempts, with jitter so that callers do not retry in step.
-pub(crate) struct Backoff(Duration);
+pub struct Backoff(Duration);
 
-impl Backoff {
-    pub(crate) fn new() -> Self {
+impl Default for Backoff {
+    fn default() -> Self {
         Self(PAUSE_FIRST)
     }
+}
 
-    pub(crate) fn wait(&mut self, cancel: &CancellationToken) -> Result<(), ArtifactError> {
+impl Backoff {
+    /// Sleep until the next attempt is due.
+    ///
+    /// # Errors
+    /// The transfer was cancelled.
+    pub fn wait(&mut self, cancel: &CancellationToken) -> Result<(), ArtifactError> {
         let percent = u32::try_from(RandomState::new().hash_one(0) % 50).unwrap_or(0) + 50;
         std::thread::sleep(self.0 * percent / 100);
         self.0 = (self.0 * 2).min(PAUSE_MAX);
@@ -56,12 +65,15 @@ impl Backoff {
 }
 
 /// Make sure that the file exists, verified and on disk. `sources` is called again for each round.
-pub(crate) fn fetch(
+///
+/// # Errors
+/// No source delivered the file, the disk failed, or the transfer was cancelled.
+pub fn fetch(
     wanted: &Wanted<'_>,
     sources: impl Fn() -> Vec<Source>,
     cancel: &CancellationToken,
 ) -> Result<(), ArtifactError> {
-    let mut backoff = Backoff::new();
+    let mut backoff = Backoff::default();
     let mut partial = loop {
         if wanted.path.metadata().is_ok_and(|metadata| metadata.len() == wanted.size) {
             return Ok(());
@@ -125,7 +137,10 @@ fn fetch_from(
 
 /// Send the outputs of a task of the lane `fence` to one server after another, until a majority has
 /// them.
-pub(crate) fn keep(
+///
+/// # Errors
+/// No server accepted the file.
+pub fn keep(
     (sha256, size): (&str, u64),
     (path, fence): (&Path, u64),
     sources: &[Source],
@@ -157,7 +172,11 @@ pub struct ArtifactFetch {
 }
 
 impl ArtifactFetch {
-    pub(crate) fn start(
+    /// Run `transfer` on a thread of its own.
+    ///
+    /// # Errors
+    /// The thread or its descriptor can't be created.
+    pub fn start(
         transfer: impl FnOnce(&CancellationToken) -> Result<(), ArtifactError> + Send + 'static,
     ) -> Result<Self, NodeError> {
         let ended = Arc::new((WakeFd::new()?, OnceLock::new()));

@@ -35,27 +35,40 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 const COPY_RATE_MIN: u64 = 5 << 20;
 
 /// An incoming connection after its handshake.
-pub(crate) type Accepted = tokio_rustls::server::TlsStream<tokio::net::TcpStream>;
+pub type Accepted = tokio_rustls::server::TlsStream<tokio::net::TcpStream>;
 
 /// What a caller asks of a server.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Request {
-    pub(crate) sha256: String,
-    pub(crate) verb: Verb,
+pub struct Request {
+    /// The artifact's digest, in hexadecimal.
+    pub sha256: String,
+    /// What to do with the artifact.
+    pub verb: Verb,
 }
 
 /// The operation on an artifact. Workers may only use `Get`, `Check` and `Keep`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Verb {
+pub enum Verb {
     /// Download: the response is the size, followed by the bytes from `offset` on.
-    Get { offset: u64 },
+    Get {
+        /// The first byte to send.
+        offset: u64,
+    },
     /// Upload: the response is the number of bytes that the server already has. The caller sends
     /// the rest, and a second response confirms that the file is verified and on disk.
-    Put { size: u64 },
+    Put {
+        /// The file's size in bytes.
+        size: u64,
+    },
     /// As `Put`, for the outputs of a task of the lane with this fence. The second answer says that
     /// a majority has the file.
-    Keep { size: u64, fence: u64 },
+    Keep {
+        /// The file's size in bytes.
+        size: u64,
+        /// The lane's fence.
+        fence: u64,
+    },
     /// Look up the artifact: the response is its size.
     Find,
     /// The caller got bytes with another hash: the server verifies its copy, and deletes it if it
@@ -64,19 +77,21 @@ pub(crate) enum Verb {
 }
 
 /// A number of bytes, or why the request failed.
-pub(crate) type Answer = Result<u64, ArtifactError>;
+pub type Answer = Result<u64, ArtifactError>;
 
 /// A server to dial.
 #[derive(Clone)]
-pub(crate) struct Source {
+pub struct Source {
     /// The server's name in error messages.
-    pub(crate) label: String,
+    pub label: String,
     /// `host:port`, in the order in which they are tried.
-    pub(crate) addresses: Vec<String>,
+    pub addresses: Vec<String>,
     /// The cluster and the id that the server's certificate must have; `None` accepts any server.
-    pub(crate) expected: Option<(String, u64)>,
-    pub(crate) name: rustls::pki_types::ServerName<'static>,
-    pub(crate) tls: Arc<rustls::ClientConfig>,
+    pub expected: Option<(String, u64)>,
+    /// The name that the server's certificate must have.
+    pub name: rustls::pki_types::ServerName<'static>,
+    /// The caller's identity and trusted CAs.
+    pub tls: Arc<rustls::ClientConfig>,
 }
 
 impl Source {
@@ -130,11 +145,14 @@ trait Stream: Read + Write + Send {}
 impl<T: Read + Write + Send> Stream for T {}
 
 /// One end of a transfer's connection. Every call blocks, for [`IDLE_TIMEOUT`] at most.
-pub(crate) struct Link(Box<dyn Stream>);
+pub struct Link(Box<dyn Stream>);
 
 impl Link {
     /// Take over an incoming connection from the async runtime.
-    pub(crate) fn accepted(accepted: Accepted) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// The socket can't be made blocking.
+    pub fn accepted(accepted: Accepted) -> io::Result<Self> {
         let (socket, session) = accepted.into_inner();
         let socket = socket.into_std()?;
         socket.set_nonblocking(false)?;
@@ -143,7 +161,10 @@ impl Link {
     }
 
     /// Dial a server and send a request; return the link and the first answer.
-    pub(crate) fn request(
+    ///
+    /// # Errors
+    /// The server can't be reached, or refuses the request.
+    pub fn request(
         source: &Source,
         sha256: &str,
         verb: Verb,
@@ -187,7 +208,11 @@ impl Link {
         Ok(Self(Box::new(StreamOwned::new(session, socket))))
     }
 
-    pub(crate) fn send(&mut self, message: &impl Serialize) -> Result<(), ArtifactError> {
+    /// Send one message.
+    ///
+    /// # Errors
+    /// The connection failed.
+    pub fn send(&mut self, message: &impl Serialize) -> Result<(), ArtifactError> {
         let mut send = || {
             let json = serde_json::to_vec(message)?;
             let length = u16::try_from(json.len()).map_err(io::Error::other)?;
@@ -197,7 +222,11 @@ impl Link {
         send().map_err(|error| ArtifactError::network(&error))
     }
 
-    pub(crate) fn receive<T: DeserializeOwned>(&mut self) -> Result<T, ArtifactError> {
+    /// Receive one message.
+    ///
+    /// # Errors
+    /// The connection failed, or the message is malformed.
+    pub fn receive<T: DeserializeOwned>(&mut self) -> Result<T, ArtifactError> {
         let mut length = [0; 2];
         self.read_exact(&mut length)?;
         let mut json = vec![0; u16::from_be_bytes(length).into()];
@@ -205,7 +234,11 @@ impl Link {
         zlayer_serde::from_json(&json).map_err(|error| ArtifactError::network(&error.into()))
     }
 
-    pub(crate) fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), ArtifactError> {
+    /// Fill `buffer` with the next bytes.
+    ///
+    /// # Errors
+    /// The connection failed or ended early.
+    pub fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), ArtifactError> {
         self.0.read_exact(buffer).map_err(|error| ArtifactError::network(&error))
     }
 
@@ -223,7 +256,10 @@ impl Link {
     }
 
     /// Send a file from an offset to its end.
-    pub(crate) fn send_file(
+    ///
+    /// # Errors
+    /// The disk or the connection failed, or the transfer was cancelled.
+    pub fn send_file(
         &mut self,
         path: &Path,
         offset: u64,

@@ -5,10 +5,10 @@
 //! its own thread with blocking I/O. So it shares no window, queue or thread with heartbeats or
 //! consensus, and holds only a few buffers.
 
-pub(crate) mod error;
-pub(crate) mod fetch;
-pub(crate) mod link;
-pub(crate) mod partial;
+pub mod error;
+pub mod fetch;
+pub mod link;
+pub mod partial;
 
 pub use error::ArtifactError;
 pub use fetch::ArtifactFetch;

@@ -38,7 +38,7 @@ impl Drop for Claim {
 
 /// The bytes of an artifact that have arrived. They stay on disk when it is dropped, so that the
 /// next try resumes.
-pub(crate) struct Partial {
+pub struct Partial {
     target: Claim,
     part: PathBuf,
     file: File,
@@ -50,7 +50,10 @@ pub(crate) struct Partial {
 
 impl Partial {
     /// Begin or resume the file `path`; `spare_bytes` must stay free on its disk.
-    pub(crate) fn open(
+    ///
+    /// # Errors
+    /// Another transfer is receiving the file, or the disk is full or failed.
+    pub fn open(
         path: &Path,
         (sha256, size): (&str, u64),
         spare_bytes: u64,
@@ -70,7 +73,7 @@ impl Partial {
     }
 
     /// Bytes that have arrived.
-    pub(crate) fn received(&self) -> u64 {
+    pub fn received(&self) -> u64 {
         self.received
     }
 
@@ -79,7 +82,7 @@ impl Partial {
     /// # Errors
     /// After [`Reason::Corrupt`] and [`Reason::Disk`] the file is empty again; any other failure
     /// keeps what has arrived.
-    pub(crate) fn complete(
+    pub fn complete(
         &mut self,
         fill: impl FnMut(&mut [u8]) -> Result<(), ArtifactError>,
         cancel: &CancellationToken,
@@ -151,13 +154,16 @@ impl Drop for Partial {
 }
 
 /// Whether bytes of this file are arriving.
-pub(crate) fn is_arriving(path: &Path) -> bool {
+pub fn is_arriving(path: &Path) -> bool {
     receiving().contains(path) && fs::metadata(part_path(path)).is_ok_and(|part| part.len() > 0)
 }
 
 /// Open or create a file for appending, and preallocate `size` bytes in total, so that concurrent
 /// transfers can't count on the same free space. `spare_bytes` must stay free.
-pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, ArtifactError> {
+///
+/// # Errors
+/// The disk is full or failed.
+pub fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, ArtifactError> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let allocated =
@@ -172,11 +178,10 @@ pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, 
 
 /// Create the folder of `path`, and check that its disk has room for `bytes` and `spare_bytes`
 /// more.
-pub(crate) fn check_free_space(
-    path: &Path,
-    bytes: u64,
-    spare_bytes: u64,
-) -> Result<(), ArtifactError> {
+///
+/// # Errors
+/// The disk is full or failed.
+pub fn check_free_space(path: &Path, bytes: u64, spare_bytes: u64) -> Result<(), ArtifactError> {
     let folder = path.parent().unwrap_or(path);
     let disk = |error| ArtifactError::disk(folder, &error);
     if !folder.is_dir() {
@@ -198,7 +203,10 @@ pub(crate) fn check_free_space(
 }
 
 /// Return the SHA-256 of a file.
-pub(crate) fn file_sha256(path: &Path) -> io::Result<String> {
+///
+/// # Errors
+/// The file can't be read.
+pub fn file_sha256(path: &Path) -> io::Result<String> {
     Ok(hex(hash_file(&mut File::open(path)?)?.0))
 }
 

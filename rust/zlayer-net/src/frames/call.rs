@@ -10,7 +10,7 @@ impl<'a> Frame<'a> {
     ///
     /// # Errors
     /// The payload is too short or too large.
-    pub(crate) fn numbered(&self) -> Result<(u32, &'a [u8]), Status> {
+    pub fn numbered(&self) -> Result<(u32, &'a [u8]), Status> {
         let split = self.bytes()?.split_first_chunk();
         let (number, rest) = split.ok_or_else(|| Status::internal("a frame lacks its number"))?;
         Ok((u32::from_be_bytes(*number), rest))
@@ -18,7 +18,7 @@ impl<'a> Frame<'a> {
 }
 
 /// Return gRPC's trailers as lines of `name:value`.
-pub(crate) fn encode_trailers(trailers: &HeaderMap) -> Vec<u8> {
+pub fn encode_trailers(trailers: &HeaderMap) -> Vec<u8> {
     let mut lines = Vec::with_capacity(16);
     for (name, value) in trailers {
         for part in [name.as_ref(), b":".as_slice(), value.as_bytes(), b"\n"] {
@@ -29,7 +29,7 @@ pub(crate) fn encode_trailers(trailers: &HeaderMap) -> Vec<u8> {
 }
 
 /// Read trailers out of any payload.
-pub(crate) fn decode_trailers(lines: &[u8]) -> HeaderMap {
+pub fn decode_trailers(lines: &[u8]) -> HeaderMap {
     const TRAILERS_MAX: usize = 64;
     let read = |line: &[u8]| {
         let mut parts = line.splitn(2, |byte| *byte == b':');

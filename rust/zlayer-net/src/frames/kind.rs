@@ -5,23 +5,23 @@ pub(super) const HEADER_BYTES: usize = 5;
 
 /// Maximum bytes of a request or response in one frame. That is one TLS record, so an ack never
 /// waits long behind it.
-pub(crate) const PART_BYTES: usize = 16 * 1024;
+pub const PART_BYTES: usize = 16 * 1024;
 
 /// Bytes that one credit confirms.
-pub(crate) const CREDIT_BYTES: usize = 32 * 1024;
+pub const CREDIT_BYTES: usize = 32 * 1024;
 
 /// Unconfirmed bytes at which the sender waits, equal to the window of an HTTP/2 stream. It bounds
 /// the time that a heartbeat queues behind them on a slow network.
-pub(crate) const WINDOW_BYTES: usize = 2 * CREDIT_BYTES;
+pub const WINDOW_BYTES: usize = 2 * CREDIT_BYTES;
 
 /// Maximum number of open watches of values, events and services on a connection. They do not count
 /// as calls.
-pub(crate) const WATCHES_MAX: usize = 2_048;
+pub const WATCHES_MAX: usize = 2_048;
 
 /// What a frame carries. The numbers are part of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum FrameKind {
+pub enum FrameKind {
     /// From the worker: a `ReportStatusRequest`.
     Report = 1,
     /// From the server: a `ReportStatusResponse`.

@@ -11,12 +11,12 @@ mod reader;
 mod status;
 mod writer;
 
-pub(crate) use call::{decode_trailers, encode_trailers};
-pub(crate) use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WATCHES_MAX, WINDOW_BYTES};
-pub(crate) use pipe::Pipe;
-pub(crate) use reader::{Frame, FrameReader};
-pub(crate) use status::{decode_status, encode_status};
-pub(crate) use writer::FrameWriter;
+pub use call::{decode_trailers, encode_trailers};
+pub use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WATCHES_MAX, WINDOW_BYTES};
+pub use pipe::Pipe;
+pub use reader::{Frame, FrameReader};
+pub use status::{decode_status, encode_status};
+pub use writer::FrameWriter;
 
 #[cfg(test)]
 mod tests;

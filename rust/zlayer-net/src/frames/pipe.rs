@@ -21,7 +21,7 @@ const WRITTEN_MAX: usize = 2 * PART_BYTES;
 /// It stores no waker. The owner's task polls HTTP/2 itself, after [`Pipe::deliver`] and before
 /// [`Pipe::forward`].
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Pipe(Arc<Mutex<Buffers>>);
+pub struct Pipe(Arc<Mutex<Buffers>>);
 
 #[derive(Debug, Default)]
 struct Buffers {
@@ -35,17 +35,17 @@ impl Pipe {
     }
 
     /// Hand the payload of a frame to HTTP/2.
-    pub(crate) fn deliver(&self, payload: &[u8]) {
+    pub fn deliver(&self, payload: &[u8]) {
         self.buffers().received.extend(payload);
     }
 
     /// Return the number of delivered bytes that HTTP/2 has not read.
-    pub(crate) fn unread(&self) -> usize {
+    pub fn unread(&self) -> usize {
         self.buffers().received.len()
     }
 
     /// Put what HTTP/2 has written into a frame. Wakes the task if HTTP/2 may have more to write.
-    pub(crate) fn forward(&self, cx: &mut Context<'_>, frames: &mut FrameWriter) {
+    pub fn forward(&self, cx: &mut Context<'_>, frames: &mut FrameWriter) {
         let written = std::mem::take(&mut self.buffers().written);
         if !written.is_empty() {
             frames.bytes(FrameKind::Calls, &written);

@@ -7,8 +7,9 @@ use super::kind::{FrameKind, HEADER_BYTES};
 
 /// A received frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Frame<'a> {
-    pub(crate) kind: FrameKind,
+pub struct Frame<'a> {
+    /// What the payload holds.
+    pub kind: FrameKind,
     /// The payload, or its announced length if that is above the limit.
     pub(super) payload: Result<&'a [u8], usize>,
 }
@@ -18,7 +19,7 @@ impl<'a> Frame<'a> {
     ///
     /// # Errors
     /// `OUT_OF_RANGE` if it is above the limit, as from tonic.
-    pub(crate) fn bytes(&self) -> Result<&'a [u8], Status> {
+    pub fn bytes(&self) -> Result<&'a [u8], Status> {
         self.payload.map_err(|length| {
             Status::out_of_range(format!("a message of {length} bytes is larger than the limit"))
         })
@@ -28,7 +29,7 @@ impl<'a> Frame<'a> {
     ///
     /// # Errors
     /// As [`Frame::bytes`], and `INTERNAL` if it is not such a message, as from tonic.
-    pub(crate) fn message<T: Message + Default>(&self) -> Result<T, Status> {
+    pub fn message<T: Message + Default>(&self) -> Result<T, Status> {
         T::decode(self.bytes()?).map_err(|error| Status::internal(error.to_string()))
     }
 }
@@ -36,7 +37,7 @@ impl<'a> Frame<'a> {
 /// Buffers received bytes until they form a complete frame. The length in a header allocates no
 /// memory in advance.
 #[derive(Debug, Default)]
-pub(crate) struct FrameReader {
+pub struct FrameReader {
     bytes: Vec<u8>,
     /// Start of what is not read yet.
     at: usize,
@@ -46,7 +47,7 @@ pub(crate) struct FrameReader {
 
 impl FrameReader {
     /// Add received bytes.
-    pub(crate) fn push(&mut self, bytes: Vec<u8>) {
+    pub fn push(&mut self, bytes: Vec<u8>) {
         if self.at == self.bytes.len() {
             self.bytes = bytes;
             self.at = 0;
@@ -57,15 +58,15 @@ impl FrameReader {
     }
 
     /// Return the number of bytes that are not read yet.
-    pub(crate) fn len(&self) -> usize {
+    pub fn unread_bytes(&self) -> usize {
         self.bytes.len() - self.at
     }
 
     /// Take the next frame, if it is complete. A frame above `limit` is returned without its
     /// payload as soon as its header has arrived. Frames of unknown kinds are skipped.
-    pub(crate) fn next(&mut self, limit: usize) -> Option<Frame<'_>> {
+    pub fn next(&mut self, limit: usize) -> Option<Frame<'_>> {
         loop {
-            let skipped = self.skip.min(self.len());
+            let skipped = self.skip.min(self.unread_bytes());
             self.skip -= skipped;
             self.at += skipped;
             let Some([number, length @ ..]) =

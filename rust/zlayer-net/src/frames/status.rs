@@ -7,14 +7,14 @@ use tonic::{Code, Status};
 use crate::refusal;
 
 /// Return the payload for a status.
-pub(crate) fn encode_status(status: &Status) -> Vec<u8> {
+pub fn encode_status(status: &Status) -> Vec<u8> {
     let reason = status.metadata().get(refusal::KEY).map_or(&b""[..], MetadataValue::as_bytes);
     [&[status.code() as u8], reason, &[0], status.message().as_bytes()].concat()
 }
 
 /// Read a status out of any payload. A reason that this release does not know is kept, as in gRPC's
 /// trailers.
-pub(crate) fn decode_status(payload: &[u8]) -> Status {
+pub fn decode_status(payload: &[u8]) -> Status {
     let Some((code, rest)) = payload.split_first() else { return Status::unknown("") };
     let mut parts = rest.splitn(2, |byte| *byte == 0);
     let reason = parts.next().unwrap_or_default();

@@ -84,7 +84,7 @@ fn parsed(mut bytes: &[u8], random: &mut Random) -> (Parsed, FrameReader) {
             drop(frame.bytes().map(decode_status));
             frames.push((frame.kind as u8, frame.payload.map(<[u8]>::to_vec)));
         }
-        assert!(reader.len() < HEADER_BYTES + LIMIT);
+        assert!(reader.unread_bytes() < HEADER_BYTES + LIMIT);
         assert!(reader.capacity() <= 2 * (HEADER_BYTES + LIMIT + CHUNK_MAX));
     }
     (frames, reader)

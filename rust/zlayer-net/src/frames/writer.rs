@@ -11,7 +11,7 @@ use super::kind::{FrameKind, HEADER_BYTES, PART_BYTES};
 
 /// Frames that the socket has not taken yet.
 #[derive(Debug, Default)]
-pub(crate) struct FrameWriter(Vec<u8>);
+pub struct FrameWriter(Vec<u8>);
 
 impl FrameWriter {
     fn header(&mut self, kind: FrameKind, length: usize) {
@@ -21,43 +21,43 @@ impl FrameWriter {
     }
 
     /// Queue a frame.
-    pub(crate) fn bytes(&mut self, kind: FrameKind, payload: &[u8]) {
+    pub fn bytes(&mut self, kind: FrameKind, payload: &[u8]) {
         self.header(kind, payload.len());
         self.0.extend_from_slice(payload);
     }
 
     /// Queue a frame that begins with a number.
-    pub(crate) fn numbered(&mut self, kind: FrameKind, number: u32, rest: &[u8]) {
+    pub fn numbered(&mut self, kind: FrameKind, number: u32, rest: &[u8]) {
         self.header(kind, size_of_val(&number) + rest.len());
         self.0.extend_from_slice(&number.to_be_bytes());
         self.0.extend_from_slice(rest);
     }
 
     /// Queue a frame with a message.
-    pub(crate) fn message(&mut self, kind: FrameKind, message: &impl Message) {
+    pub fn message(&mut self, kind: FrameKind, message: &impl Message) {
         self.header(kind, message.encoded_len());
         // Encoding into a vector can't fail.
         let _ = message.encode(&mut self.0);
     }
 
     /// Return the number of queued bytes.
-    pub(crate) fn len(&self) -> usize {
+    pub fn queued_bytes(&self) -> usize {
         self.0.len()
     }
 
     /// Whether more assignments and calls may be queued. They are held back so that no heartbeat
     /// waits behind many of them.
-    pub(crate) fn accepts_bulk(&self) -> bool {
+    pub fn accepts_bulk(&self) -> bool {
         self.0.len() < PART_BYTES
     }
 
     /// Return the queued bytes.
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
+    pub fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 
     /// Write all frames. Wakes the task if that lets held-back frames be queued.
-    pub(crate) fn poll_flush(
+    pub fn poll_flush(
         &mut self,
         cx: &mut Context<'_>,
         socket: &mut (impl AsyncWrite + Unpin),

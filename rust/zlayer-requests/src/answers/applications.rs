@@ -10,11 +10,11 @@ use super::names::{Localize, Qualified, localize_fields};
 /// The applications.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ApplicationsPage {
+pub struct ApplicationsPage {
     /// All of them, by name.
-    pub(crate) items: Vec<ApplicationSummary>,
+    pub items: Vec<ApplicationSummary>,
     /// Revision of the newest event.
-    pub(crate) revision: u64,
+    pub revision: u64,
 }
 
 localize_fields!(ApplicationsPage { items });
@@ -22,23 +22,23 @@ localize_fields!(ApplicationsPage { items });
 /// A summary of an application.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ApplicationSummary {
+pub struct ApplicationSummary {
     /// Name of the application.
-    pub(crate) name: Qualified,
+    pub name: Qualified,
     /// Its health: that of its newest release, or of its worst member.
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
     /// The application's newest release.
-    pub(crate) release: ReleaseView,
+    pub release: ReleaseView,
     /// Number of the newest release that has succeeded; null if none has.
-    pub(crate) current: Option<u64>,
+    pub current: Option<u64>,
     /// Number of the release that a rollback without a number goes to; null if that is refused.
-    pub(crate) rollback_to: Option<u64>,
+    pub rollback_to: Option<u64>,
     /// Nothing is being rolled out, rolled back or removed.
-    pub(crate) is_settled: bool,
+    pub is_settled: bool,
     /// Number of its services.
-    pub(crate) services: usize,
+    pub services: usize,
     /// Number of its jobs.
-    pub(crate) jobs: usize,
+    pub jobs: usize,
 }
 
 localize_fields!(ApplicationSummary { name });
@@ -46,13 +46,13 @@ localize_fields!(ApplicationSummary { name });
 /// An application with its releases and members.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ApplicationView {
+pub struct ApplicationView {
     #[serde(flatten)]
-    pub(crate) summary: ApplicationSummary,
+    pub summary: ApplicationSummary,
     /// The kept releases, newest first.
-    pub(crate) releases: Vec<ReleaseView>,
+    pub releases: Vec<ReleaseView>,
     /// Its services and jobs, by name.
-    pub(crate) members: Vec<ApplicationMember>,
+    pub members: Vec<ApplicationMember>,
 }
 
 localize_fields!(ApplicationView { ..summary });
@@ -61,7 +61,7 @@ localize_fields!(ApplicationView { ..summary });
 #[derive(Debug, Clone, Copy, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ReleaseStatus {
+pub enum ReleaseStatus {
     /// Some of its services are still rolling out.
     Rolling,
     /// All of its services have rolled out.
@@ -75,40 +75,40 @@ pub(crate) enum ReleaseStatus {
 /// One release.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ReleaseView {
+pub struct ReleaseView {
     /// Its number, from 1.
-    pub(crate) number: u64,
+    pub number: u64,
     /// Whether the release is rolling out, or how it has ended.
-    pub(crate) state: ReleaseStatus,
+    pub state: ReleaseStatus,
     /// Why it failed; otherwise empty.
-    pub(crate) reason: String,
+    pub reason: String,
     /// The service that failed; otherwise empty.
-    pub(crate) failed: String,
+    pub failed: String,
     /// The release that its services returned to after its failure; otherwise null.
-    pub(crate) returned_to: Option<u64>,
+    pub returned_to: Option<u64>,
     /// A one-line description; may be empty.
-    pub(crate) message: String,
+    pub message: String,
     /// The git commit of its files, with `-dirty` if there were uncommitted changes; may be empty.
-    pub(crate) commit: String,
+    pub commit: String,
     /// Name of the token that made it.
-    pub(crate) owner: String,
+    pub owner: String,
     /// Time at which the release began.
-    pub(crate) at_ms: UnixMs,
+    pub at_ms: UnixMs,
     /// When it ended; null while it rolls out.
-    pub(crate) ended_ms: Option<UnixMs>,
+    pub ended_ms: Option<UnixMs>,
     /// If it is a rollback, the release that first had its declarations; otherwise null.
-    pub(crate) rollback_of: Option<u64>,
+    pub rollback_of: Option<u64>,
     /// Members that are removed once it has succeeded.
-    pub(crate) prune: Vec<String>,
+    pub prune: Vec<String>,
     /// Its services and jobs, in the order of their needs.
-    pub(crate) parts: Vec<ReleasePart>,
+    pub parts: Vec<ReleasePart>,
 }
 
 /// The kind of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum PartKind {
+pub enum PartKind {
     /// A service.
     Service,
     /// A job.
@@ -118,53 +118,53 @@ pub(crate) enum PartKind {
 /// A service or job of a release.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ReleasePart {
+pub struct ReleasePart {
     /// Name of the service or job, within the project.
-    pub(crate) name: String,
+    pub name: String,
     /// Whether it is a service or a job.
-    pub(crate) kind: PartKind,
+    pub kind: PartKind,
     /// The version that the release gave it.
-    pub(crate) version: u64,
+    pub version: u64,
     /// For a job without a schedule, its newest run at the time of the release; otherwise null.
-    pub(crate) run: Option<u64>,
+    pub run: Option<u64>,
     /// Whether the release has changed it.
-    pub(crate) changed: bool,
+    pub changed: bool,
 }
 
 /// A service or job of an application, as it is now.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ApplicationMember {
+pub struct ApplicationMember {
     /// Name of the service or job, within the project.
-    pub(crate) name: String,
+    pub name: String,
     /// Whether it is a service or a job.
-    pub(crate) kind: PartKind,
+    pub kind: PartKind,
     /// The version that it runs or rolls out; null if it was removed.
-    pub(crate) version: Option<u64>,
+    pub version: Option<u64>,
     /// How it relates to the release that is in force.
-    pub(crate) standing: MemberStanding,
+    pub standing: MemberStanding,
     /// Health of the service or job itself.
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
 }
 
 /// What a request has done to an application, or would do.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ApplicationChanged {
+pub struct ApplicationChanged {
     /// Name of the application.
-    pub(crate) name: Qualified,
+    pub name: Qualified,
     /// Number of the new release; null after a removal.
-    pub(crate) release: Option<u64>,
+    pub release: Option<u64>,
     /// If that is a rollback, the release that first had its declarations; otherwise null.
-    pub(crate) rollback_of: Option<u64>,
+    pub rollback_of: Option<u64>,
     /// What happened to each service and job.
-    pub(crate) parts: Vec<PartChanged>,
+    pub parts: Vec<PartChanged>,
     /// Members that are removed once the release has succeeded.
-    pub(crate) prune: Vec<String>,
+    pub prune: Vec<String>,
     /// Members that are not in the release, and stay.
-    pub(crate) left_over: Vec<String>,
+    pub left_over: Vec<String>,
     /// Human-readable notes.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 localize_fields!(ApplicationChanged { name });
@@ -173,7 +173,7 @@ localize_fields!(ApplicationChanged { name });
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum PartAction {
+pub enum PartAction {
     /// It is new.
     Created,
     /// It has a new version, or another number of replicas.
@@ -191,27 +191,27 @@ pub(crate) enum PartAction {
 /// A service or job that a change of its application affected.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct PartChanged {
+pub struct PartChanged {
     /// Name of the service or job, within the project.
-    pub(crate) name: String,
+    pub name: String,
     /// Whether it is a service or a job.
-    pub(crate) kind: PartKind,
+    pub kind: PartKind,
     /// What was done.
-    pub(crate) action: PartAction,
+    pub action: PartAction,
     /// The version that is declared now.
-    pub(crate) version: u64,
+    pub version: u64,
     /// Revision of the service or job after the request.
-    pub(crate) revision: u64,
+    pub revision: u64,
     /// For a job without a schedule, its newest run; otherwise null.
-    pub(crate) run: Option<u64>,
+    pub run: Option<u64>,
 }
 
 /// The services and jobs that were applied from the files of one folder.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct SourcesPage {
+pub struct SourcesPage {
     /// The first thousand, by name.
-    pub(crate) items: Vec<Sourced>,
+    pub items: Vec<Sourced>,
 }
 
 impl Localize for SourcesPage {}
@@ -219,11 +219,11 @@ impl Localize for SourcesPage {}
 /// A service or job with the file that it was last applied from.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct Sourced {
+pub struct Sourced {
     /// Name of the service or job, within the project.
-    pub(crate) name: String,
+    pub name: String,
     /// Whether it is a service or a job.
-    pub(crate) kind: PartKind,
+    pub kind: PartKind,
     /// `FOLDER/FILE`, as `apply` gave it.
-    pub(crate) source: String,
+    pub source: String,
 }

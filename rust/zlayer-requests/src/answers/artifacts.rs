@@ -11,25 +11,25 @@ use super::names::{Localize, Qualified, localize_fields};
 /// An artifact, and its path on this server's disk.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ArtifactFile {
+pub struct ArtifactFile {
     /// Size in bytes.
-    pub(crate) size: u64,
+    pub size: u64,
     /// Where this server has the file, or would put it.
-    pub(crate) path: PathBuf,
+    pub path: PathBuf,
 }
 
 /// An artifact used by a retained version of a service.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ArtifactInUse {
+pub struct ArtifactInUse {
     /// SHA-256 of the file.
-    pub(crate) sha256: String,
+    pub sha256: String,
     /// Size in bytes.
-    pub(crate) size: u64,
+    pub size: u64,
     /// Names of the services that use it.
-    pub(crate) services: Vec<Qualified>,
+    pub services: Vec<Qualified>,
     /// Whether the responding server has a copy.
-    pub(crate) is_here: bool,
+    pub is_here: bool,
 }
 
 impl Localize for ArtifactInUse {
@@ -44,9 +44,9 @@ impl Localize for ArtifactInUse {
 /// The artifacts used by retained service versions.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ArtifactsInUse {
+pub struct ArtifactsInUse {
     /// Sorted by hash.
-    pub(crate) items: Vec<ArtifactInUse>,
+    pub items: Vec<ArtifactInUse>,
 }
 
 localize_fields!(ArtifactsInUse { items });

@@ -6,8 +6,7 @@ use zlayer_core::service::calendar::missed_firing_until;
 use zlayer_core::service::volume_name;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
-
-use crate::clock::Clock;
+use zlayer_net::clock::Clock;
 
 /// What the services and jobs of a backup need, and what a restore may repeat or leave out.
 #[derive(Debug, Default, Serialize)]

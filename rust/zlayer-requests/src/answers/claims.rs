@@ -28,7 +28,7 @@ struct VolumeView<'a> {
 /// All named volumes, sorted by service, slot and name.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct VolumeList<'a> {
+pub struct VolumeList<'a> {
     items: Vec<VolumeView<'a>>,
     /// Nodes of a restored backup that have not reported since, and may have other volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -36,7 +36,7 @@ pub(crate) struct VolumeList<'a> {
 }
 
 impl<'a> VolumeList<'a> {
-    pub(crate) fn of(state: &'a State, scope: &Scope) -> Self {
+    pub fn of(state: &'a State, scope: &Scope) -> Self {
         let slots = state.volumes().slots().filter(|(service, ..)| scope.contains(service));
         let items = slots.flat_map(|(service, slot, volumes)| {
             volumes.names.iter().map(move |(name, created_ms)| VolumeView {
@@ -73,12 +73,12 @@ struct RouteView<'a> {
 /// All routes, sorted by service. During an update, a route may be listed twice.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct RouteList<'a> {
+pub struct RouteList<'a> {
     items: Vec<RouteView<'a>>,
 }
 
 impl<'a> RouteList<'a> {
-    pub(crate) fn of(state: &'a State, scope: &Scope) -> Self {
+    pub fn of(state: &'a State, scope: &Scope) -> Self {
         let mut items = Vec::new();
         for record in state.services_after("").filter(|record| scope.contains(&record.name)) {
             for Route { hosts, path, port, middlewares } in record.routes() {

@@ -8,63 +8,63 @@ use zlayer_core::state::VolumeUse;
 /// The volumes on the workers' disks, compared with their records.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct DisksView<'a> {
+pub struct DisksView<'a> {
     /// Whether the feature level is high enough for volumes to have identities.
-    pub(crate) identifies: bool,
+    pub identifies: bool,
     /// The bit in a copy's id which says that its data is not named after a node; 0 below feature
     /// level 9.
-    pub(crate) slot_named_bit: u64,
+    pub slot_named_bit: u64,
     /// Copies on disks that have no record.
-    pub(crate) found: Vec<FoundCopy<'a>>,
+    pub found: Vec<FoundCopy<'a>>,
     /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared
     /// one's service is `_NAME`.
-    pub(crate) missing: Vec<String>,
+    pub missing: Vec<String>,
     /// The records of the requested service.
-    pub(crate) records: Vec<VolumeRecord<'a>>,
+    pub records: Vec<VolumeRecord<'a>>,
     /// Whether the requested service is of the kind `per_node`.
-    pub(crate) is_per_node: bool,
+    pub is_per_node: bool,
     /// The node that the slot could move to; null if there is none, or the service was removed.
-    pub(crate) target: Option<NodeId>,
+    pub target: Option<NodeId>,
     /// Why there is no target, or why the announced declarations can't be applied together;
     /// otherwise empty.
-    pub(crate) obstacle: String,
+    pub obstacle: String,
     /// The other slots that have to move with the slot, because of shared volumes.
-    pub(crate) tied: Vec<TiedSlot>,
+    pub tied: Vec<TiedSlot>,
 }
 
 /// A slot with volumes, or a shared volume.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct TiedSlot {
-    pub(crate) service: String,
-    pub(crate) slot: u32,
+pub struct TiedSlot {
+    pub service: String,
+    pub slot: u32,
     /// Name of one of its volumes.
-    pub(crate) name: String,
+    pub name: String,
 }
 
 /// A copy on a disk that has no record.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct FoundCopy<'a> {
-    pub(crate) node_id: NodeId,
-    pub(crate) node_name: &'a str,
-    pub(crate) copy: &'a DiskVolume,
+pub struct FoundCopy<'a> {
+    pub node_id: NodeId,
+    pub node_name: &'a str,
+    pub copy: &'a DiskVolume,
 }
 
 /// A named volume, with the facts that an operation on it needs.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct VolumeRecord<'a> {
-    pub(crate) slot: u32,
-    pub(crate) name: &'a str,
-    pub(crate) node_id: NodeId,
+pub struct VolumeRecord<'a> {
+    pub slot: u32,
+    pub name: &'a str,
+    pub node_id: NodeId,
     /// Id of its copy; 0 if it has none yet.
-    pub(crate) id: u64,
+    pub id: u64,
     /// Number of failed moves. A copy's "superseded" mark is void if the mark's number is lower.
-    pub(crate) failed_moves: u32,
+    pub failed_moves: u32,
     /// Whether an operation is keeping its slot stopped.
-    pub(crate) is_held: bool,
-    pub(crate) state: VolumeUse,
+    pub is_held: bool,
+    pub state: VolumeUse,
     /// Whether its worker has reported its data; null if that is not known.
-    pub(crate) has_data: Option<bool>,
+    pub has_data: Option<bool>,
 }

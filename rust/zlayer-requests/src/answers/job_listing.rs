@@ -10,21 +10,21 @@ use super::services::ShownState;
 /// Some keys of the version that a job's newest run has.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct DeclaredKeys {
-    pub(crate) timeout_ms: Option<u64>,
-    pub(crate) parallel: u32,
-    pub(crate) workdir: Option<String>,
-    pub(crate) user: Option<String>,
-    pub(crate) select: String,
+pub struct DeclaredKeys {
+    pub timeout_ms: Option<u64>,
+    pub parallel: u32,
+    pub workdir: Option<String>,
+    pub user: Option<String>,
+    pub select: String,
     /// The variables whose names begin with `env_prefix`; none without that.
-    pub(crate) env: SortedMap<String, String>,
+    pub env: SortedMap<String, String>,
 }
 
 /// The state of the tasks in a row. Tasks that a run will never start are `cancelled`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum TaskRowState {
+pub enum TaskRowState {
     Pending,
     Running,
     Succeeded,
@@ -36,35 +36,35 @@ pub(crate) enum TaskRowState {
 /// to 1,001 tasks.
 #[derive(Clone, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct TaskRow {
-    pub(crate) first: u32,
-    pub(crate) last: u32,
-    pub(crate) state: TaskRowState,
+pub struct TaskRow {
+    pub first: u32,
+    pub last: u32,
+    pub state: TaskRowState,
     /// How they failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) end: Option<TaskEnd>,
+    pub end: Option<TaskEnd>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) node_name: Option<String>,
+    pub node_name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) started_ms: Option<UnixMs>,
+    pub started_ms: Option<UnixMs>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) ended_ms: Option<UnixMs>,
+    pub ended_ms: Option<UnixMs>,
     /// How often the task was interrupted or requeued; absent if never.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) restarts: Option<u32>,
+    pub restarts: Option<u32>,
     /// The task is running, and was told to stop.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) stopping: bool,
+    pub stopping: bool,
     /// For a running task: the state of its replica, as in `lanes`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) lane_state: Option<ShownState>,
+    pub lane_state: Option<ShownState>,
     /// For a running task: what its replica is doing, or why it has not started.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) detail: String,
+    pub detail: String,
 }
 
 impl TaskRow {
-    pub(crate) const fn new(first: u32, last: u32, state: TaskRowState) -> Self {
+    pub const fn new(first: u32, last: u32, state: TaskRowState) -> Self {
         Self {
             first,
             last,

@@ -19,49 +19,49 @@ use super::services::{NodeReason, ReasonCount, ShownState};
 /// A summary of a job.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct JobSummary {
-    pub(crate) name: Qualified,
+pub struct JobSummary {
+    pub name: Qualified,
     /// The Slurm name of a batch script, or else the first 80 characters of the command. Absent while the leader runs a release before 0.5.0.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) title: Option<String>,
+    pub title: Option<String>,
     /// Increases with each change to the job, its runs or its tasks.
-    pub(crate) revision: u64,
-    pub(crate) version: u64,
+    pub revision: u64,
+    pub version: u64,
     /// Number of tasks in each new run.
-    pub(crate) count: u32,
-    pub(crate) gang: bool,
-    pub(crate) priority: i32,
+    pub count: u32,
+    pub gang: bool,
+    pub priority: i32,
     /// Name of the token that started `run`, or else that applied the job.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) owner: String,
+    pub owner: String,
     /// What each task of a new run reserves.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) resources: Amounts,
+    pub resources: Amounts,
     /// Whether the job is removed automatically some time after its last run.
-    pub(crate) temporary: bool,
+    pub temporary: bool,
     /// Whether the job is being removed; removal completes once its tasks have stopped.
-    pub(crate) removing: bool,
-    pub(crate) schedule: Option<Schedule>,
-    pub(crate) next_run_ms: Option<UnixMs>,
+    pub removing: bool,
+    pub schedule: Option<Schedule>,
+    pub next_run_ms: Option<UnixMs>,
     /// Runs that have not ended.
-    pub(crate) active_runs: usize,
-    pub(crate) totals: RunTotals,
+    pub active_runs: usize,
+    pub totals: RunTotals,
     /// When a scheduled run was last missed or skipped.
-    pub(crate) last_missed_ms: Option<UnixMs>,
-    pub(crate) last_success_ms: Option<UnixMs>,
+    pub last_missed_ms: Option<UnixMs>,
+    pub last_success_ms: Option<UnixMs>,
     /// State of the newest run that has ended.
-    pub(crate) last_result: Option<RunState>,
+    pub last_result: Option<RunState>,
     /// The requested run, or else the newest; null before the first run.
-    pub(crate) run: Option<RunSummary>,
+    pub run: Option<RunSummary>,
     /// Health of the job. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
     /// Some keys of its declaration; only in a listing with `tasks`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) declared: Option<DeclaredKeys>,
+    pub declared: Option<DeclaredKeys>,
     /// All tasks of `run`, by index; only in a listing with `tasks`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) tasks: Option<Vec<TaskRow>>,
+    pub tasks: Option<Vec<TaskRow>>,
 }
 
 localize_fields!(JobSummary { name });
@@ -69,102 +69,102 @@ localize_fields!(JobSummary { name });
 /// A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct RunSummary {
-    pub(crate) run: u64,
-    pub(crate) version: u64,
-    pub(crate) state: RunState,
+pub struct RunSummary {
+    pub run: u64,
+    pub version: u64,
+    pub state: RunState,
     /// The note of that version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) note: Option<Box<VersionNote>>,
+    pub note: Option<Box<VersionNote>>,
     /// What each of its tasks reserves.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) resources: Amounts,
+    pub resources: Amounts,
     /// Who started the run; empty for a scheduled run.
-    pub(crate) by: String,
+    pub by: String,
     /// The time for which the run was scheduled.
-    pub(crate) scheduled_ms: Option<UnixMs>,
-    pub(crate) created_ms: UnixMs,
+    pub scheduled_ms: Option<UnixMs>,
+    pub created_ms: UnixMs,
     /// When its next task is expected to start, from the time limits of the running tasks. Absent
     /// unless capacity is reserved for it and those limits are known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expected_start_ms: Option<UnixMs>,
-    pub(crate) started_ms: Option<UnixMs>,
-    pub(crate) ended_ms: Option<UnixMs>,
-    pub(crate) count: u32,
-    pub(crate) succeeded: u32,
+    pub expected_start_ms: Option<UnixMs>,
+    pub started_ms: Option<UnixMs>,
+    pub ended_ms: Option<UnixMs>,
+    pub count: u32,
+    pub succeeded: u32,
     /// Tasks that failed and have no retries left, or were cancelled one by one.
-    pub(crate) failed: u32,
-    pub(crate) running: u32,
+    pub failed: u32,
+    pub running: u32,
     /// Tasks that are waiting; in a run that has ended, the tasks that never finished.
-    pub(crate) pending: u32,
+    pub pending: u32,
     /// Failed attempts that were retried.
-    pub(crate) retried: u64,
+    pub retried: u64,
     /// How often tasks were interrupted or requeued; absent if never, and below feature level 7.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) restarted: Option<u64>,
+    pub restarted: Option<u64>,
     /// Estimated time until the run ends.
-    pub(crate) left_ms: Option<u64>,
+    pub left_ms: Option<u64>,
     /// What the run is waiting for, or why it ended early.
-    pub(crate) message: Option<String>,
+    pub message: Option<String>,
     /// Health of the run. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
     /// How its tasks deviate from the declaration, such as a limit that is not enforced.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// Sum of the run times of the attempts that have ended, in milliseconds.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) busy_ms: u64,
+    pub busy_ms: u64,
     /// What those attempts used; null if no worker has reported it.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) usage: Option<Usage>,
+    pub usage: Option<Usage>,
     /// Number of tasks whose outputs are stored.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) outputs: usize,
+    pub outputs: usize,
     /// While it waits for its needs, or after one has failed: by name, the run of each needed job
     /// that has not ended as needed, and the version of each needed service (0 for any).
     #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub(crate) awaited: SortedMap<String, u64>,
+    pub awaited: SortedMap<String, u64>,
     /// Number of tasks that have a stored checkpoint; absent if none has.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) checkpoints: Option<usize>,
+    pub checkpoints: Option<usize>,
     /// The files that its tasks have left on their nodes, other than those outputs; absent if there
     /// are none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) left: Option<LeftView>,
+    pub left: Option<LeftView>,
     /// When an ended run of a temporary job is deleted, with its logs, outputs and files.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) kept_until_ms: Option<UnixMs>,
+    pub kept_until_ms: Option<UnixMs>,
 }
 
 /// The files that the tasks of a run have left on their nodes.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct LeftView {
+pub struct LeftView {
     /// Number of files that still exist.
-    pub(crate) files: u64,
+    pub files: u64,
     /// Their size, in bytes.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// Names of the nodes that have them; only the first 100.
-    pub(crate) nodes: Vec<String>,
+    pub nodes: Vec<String>,
     /// Index of a task whose folder has the files of `names`.
-    pub(crate) task: u32,
+    pub task: u32,
     /// Up to three of the files, the largest first.
-    pub(crate) names: Vec<String>,
+    pub names: Vec<String>,
     /// Whether a node has deleted some of the files to make room.
-    pub(crate) deleted: bool,
+    pub deleted: bool,
 }
 
 /// A page of jobs, sorted by name.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct JobsPage {
-    pub(crate) items: Vec<JobSummary>,
-    pub(crate) revision: u64,
+pub struct JobsPage {
+    pub items: Vec<JobSummary>,
+    pub revision: u64,
     /// The page ends before its limit because of its size, and more jobs follow. This only happens
     /// with `tasks`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) more: bool,
+    pub more: bool,
 }
 
 localize_fields!(JobsPage { items });
@@ -172,67 +172,67 @@ localize_fields!(JobsPage { items });
 /// Tasks that failed in the same way.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct FailureView {
-    pub(crate) end: TaskEnd,
+pub struct FailureView {
+    pub end: TaskEnd,
     /// Human-readable form of `end`, such as `exit code 1`.
-    pub(crate) text: String,
-    pub(crate) count: u32,
+    pub text: String,
+    pub count: u32,
     /// The failed tasks as ranges, each with its first and last index; only the first 100 ranges.
-    pub(crate) tasks: Vec<[u32; 2]>,
-    pub(crate) example: FailureExample,
+    pub tasks: Vec<[u32; 2]>,
+    pub example: FailureExample,
 }
 
 /// The first attempt that failed in this way and was not retried.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct FailureExample {
-    pub(crate) task: u32,
-    pub(crate) attempt: u32,
-    pub(crate) node_id: NodeId,
+pub struct FailureExample {
+    pub task: u32,
+    pub attempt: u32,
+    pub node_id: NodeId,
     /// Empty for a node that was removed.
-    pub(crate) node_name: String,
+    pub node_name: String,
 }
 
 /// A node that gets no more tasks of a run. Failures on it were not counted against the retries.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct AvoidedNode {
-    pub(crate) node_id: NodeId,
+pub struct AvoidedNode {
+    pub node_id: NodeId,
     /// Empty for a node that was removed.
-    pub(crate) node_name: String,
+    pub node_name: String,
     /// Why the node is avoided.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 /// A replica of a job, which runs tasks one after another and keeps their output.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct LaneView {
-    pub(crate) slot: u32,
-    pub(crate) fence: u64,
-    pub(crate) node_id: NodeId,
+pub struct LaneView {
+    pub slot: u32,
+    pub fence: u64,
+    pub node_id: NodeId,
     /// Empty for a node that was removed.
-    pub(crate) node_name: String,
+    pub node_name: String,
     /// Null once the lane has ended.
-    pub(crate) state: Option<ShownState>,
-    pub(crate) detail: String,
+    pub state: Option<ShownState>,
+    pub detail: String,
     /// Why the lane was stopped or abandoned; absent if it ran out of tasks, and below feature
     /// level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) stop_cause: Option<StopCause>,
+    pub stop_cause: Option<StopCause>,
     /// Index of the task that the lane is running.
-    pub(crate) task: Option<u32>,
-    pub(crate) attempt: Option<u32>,
+    pub task: Option<u32>,
+    pub attempt: Option<u32>,
     /// How often the task was interrupted or requeued; absent if never.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) restarts: Option<u32>,
+    pub restarts: Option<u32>,
 }
 
 /// The state of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum TaskState {
+pub enum TaskState {
     Pending,
     Running,
     Succeeded,
@@ -242,51 +242,51 @@ pub(crate) enum TaskState {
 /// One task.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct TaskView {
-    pub(crate) index: u32,
-    pub(crate) state: TaskState,
+pub struct TaskView {
+    pub index: u32,
+    pub state: TaskState,
     /// Null for a task that succeeded.
-    pub(crate) attempt: Option<u32>,
+    pub attempt: Option<u32>,
     /// How the task failed.
-    pub(crate) text: Option<String>,
+    pub text: Option<String>,
     /// How often the task was interrupted or requeued; absent if never.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) restarts: Option<u32>,
+    pub restarts: Option<u32>,
 }
 
 /// The details of a job and one of its runs, without the spec.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct JobDetails {
+pub struct JobDetails {
     #[serde(flatten)]
-    pub(crate) summary: JobSummary,
+    pub summary: JobSummary,
     /// The retained runs, newest first.
-    pub(crate) runs: Vec<RunSummary>,
+    pub runs: Vec<RunSummary>,
     /// Failed tasks of the run by cause, the most frequent first. Of a gang, only the task that
     /// failed first.
-    pub(crate) failures: Vec<FailureView>,
+    pub failures: Vec<FailureView>,
     /// Nodes that the run avoids, or avoided until it ended; only the first 100.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) avoided: Vec<AvoidedNode>,
+    pub avoided: Vec<AvoidedNode>,
     /// Lanes of the run, sorted by fence: all running lanes, and those that ended most recently.
-    pub(crate) lanes: Vec<LaneView>,
+    pub lanes: Vec<LaneView>,
     /// The run's tasks as at most 500 letters, one per `ceil(count / 500)` tasks: `F` if any
     /// failed, else `R` if any is running, else `P` if any is pending, else `S`.
-    pub(crate) strip: String,
+    pub strip: String,
     /// The requested task.
-    pub(crate) task: Option<TaskView>,
+    pub task: Option<TaskView>,
     /// Why no more lanes can be placed.
-    pub(crate) reasons: Vec<ReasonCount>,
+    pub reasons: Vec<ReasonCount>,
     /// The reason for each node; empty unless requested with `why`.
-    pub(crate) nodes: Vec<NodeReason>,
+    pub nodes: Vec<NodeReason>,
     /// The stored outputs of the run, by the index of their task; only if they were asked for.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, Output>"))]
-    pub(crate) stored: SortedMap<u32, Arc<Output>>,
+    pub stored: SortedMap<u32, Arc<Output>>,
     /// Its stored checkpoints, in the same form; only if the outputs were asked for.
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, Output>"))]
-    pub(crate) stored_checkpoints: SortedMap<u32, Arc<Output>>,
+    pub stored_checkpoints: SortedMap<u32, Arc<Output>>,
 }
 
 localize_fields!(JobDetails { ..summary });
@@ -294,10 +294,10 @@ localize_fields!(JobDetails { ..summary });
 /// Full details of a job and one of its runs.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct JobView {
+pub struct JobView {
     #[serde(flatten)]
-    pub(crate) details: JobDetails,
-    pub(crate) spec: Spec,
+    pub details: JobDetails,
+    pub spec: Spec,
 }
 
 localize_fields!(JobView { ..details });

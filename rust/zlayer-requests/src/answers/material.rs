@@ -10,48 +10,48 @@ use super::page::Page;
 /// A secret, without its value.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct SecretView<'a> {
-    pub(crate) name: &'a str,
+pub struct SecretView<'a> {
+    pub name: &'a str,
     /// Version of the secret: the number of values it has had.
-    pub(crate) version: u64,
-    pub(crate) updated_ms: UnixMs,
-    pub(crate) updated_by: &'a str,
+    pub version: u64,
+    pub updated_ms: UnixMs,
+    pub updated_by: &'a str,
     /// Identifies the key that its value is encrypted with.
-    pub(crate) key_id: &'a str,
+    pub key_id: &'a str,
     /// True if the secret belongs to one job, and is removed with it; absent otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(default))]
-    pub(crate) for_job: bool,
+    pub for_job: bool,
     /// Names of the services that use it.
-    pub(crate) services: Vec<&'a str>,
+    pub services: Vec<&'a str>,
     /// The jobs among `services`.
-    pub(crate) jobs: Vec<&'a str>,
+    pub jobs: Vec<&'a str>,
 }
 
 /// All secrets, sorted by name.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct SecretsPage<'a>(pub(crate) Page<SecretView<'a>>);
+pub struct SecretsPage<'a>(pub Page<SecretView<'a>>);
 
 /// A worker's request that the server has authorised. The embedding program fulfils it, because it
 /// has the keys.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct MaterialRequest {
+pub struct MaterialRequest {
     /// Identifies the request in the response.
-    pub(crate) id: u64,
+    pub id: u64,
     /// The worker that the replica is assigned to.
-    pub(crate) node_id: NodeId,
+    pub node_id: NodeId,
     /// Fence of the replica.
-    pub(crate) fence: u64,
-    pub(crate) order: MaterialOrder,
+    pub fence: u64,
+    pub order: MaterialOrder,
 }
 
 /// What the embedding program has to produce.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum MaterialOrder {
+pub enum MaterialOrder {
     /// Decrypt this value.
     Secret { name: String, value: SealedSecret },
     /// Issue a key and a certificate for the replica.

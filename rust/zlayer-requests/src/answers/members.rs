@@ -11,7 +11,7 @@ use zlayer_scheduler::verdict::{BackupReport, Disk, Verdict};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum MemberRole {
+pub enum MemberRole {
     Leader,
     Voter,
     Learner,
@@ -22,125 +22,125 @@ pub(crate) enum MemberRole {
 /// are null for the leader itself.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct Member {
-    pub(crate) id: NodeId,
+pub struct Member {
+    pub id: NodeId,
     /// Empty until the cluster has recorded the server.
-    pub(crate) name: String,
-    pub(crate) raft_addr: String,
-    pub(crate) api_addr: String,
+    pub name: String,
+    pub raft_addr: String,
+    pub api_addr: String,
     /// `host:port` that workers connect to; empty if the cluster has no workers or the address is
     /// unknown.
-    pub(crate) worker_addr: String,
-    pub(crate) voter: bool,
+    pub worker_addr: String,
+    pub voter: bool,
     /// `node` in mode `static`, which has no voters.
-    pub(crate) role: MemberRole,
+    pub role: MemberRole,
     /// Index of the last log entry that the server has.
-    pub(crate) matched: Option<u64>,
+    pub matched: Option<u64>,
     /// Number of log entries by which the server is behind.
-    pub(crate) lag: Option<u64>,
+    pub lag: Option<u64>,
     /// Milliseconds since the server last responded to the leader.
-    pub(crate) silent_ms: Option<u64>,
+    pub silent_ms: Option<u64>,
     /// Why the server refuses the leader's connection.
-    pub(crate) refused: Option<String>,
+    pub refused: Option<String>,
     /// Ids of the servers that can't reach its Raft port, although the responding server can;
     /// omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) unreached_by: Vec<NodeId>,
+    pub unreached_by: Vec<NodeId>,
     /// Version of zlayer-native that the server runs; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) version: String,
+    pub version: String,
     /// Commit that this version was built from; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) commit: String,
+    pub commit: String,
     /// In mode `static`, the node's view of the others. Omitted if it does not respond or its
     /// version is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) view: Option<MemberSight>,
+    pub view: Option<MemberSight>,
     /// Health of the server. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
     /// Whether the leadership can be transferred to it.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) can_lead: bool,
+    pub can_lead: bool,
 }
 
 /// A node's view of the other nodes, in mode `static`.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct MemberSight {
+pub struct MemberSight {
     /// Id of the node that it considers the leader.
-    pub(crate) leader: NodeId,
+    pub leader: NodeId,
     /// Ids of the nodes that did not respond to its last probe.
-    pub(crate) misses: Vec<NodeId>,
+    pub misses: Vec<NodeId>,
 }
 
 /// A server that has enrolled but is not yet a member.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct JoiningServer {
-    pub(crate) id: NodeId,
-    pub(crate) raft_addr: String,
+pub struct JoiningServer {
+    pub id: NodeId,
+    pub raft_addr: String,
 }
 
 /// The servers of the cluster, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct MembersView {
-    pub(crate) items: Vec<Member>,
+pub struct MembersView {
+    pub items: Vec<Member>,
     /// Enrolled servers that are not yet members; only in the leader's response.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) joining: Option<Vec<JoiningServer>>,
+    pub joining: Option<Vec<JoiningServer>>,
     /// Ids that no server can have again: those of removed servers, and those that a restore has
     /// skipped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) retired: Vec<NodeId>,
+    pub retired: Vec<NodeId>,
     /// Whether a membership change is in progress.
-    pub(crate) is_changing: bool,
+    pub is_changing: bool,
     /// Present in mode `static` while the nodes' peer lists differ.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) peer_lists: Option<PeerListsView>,
-    pub(crate) leader: Option<NodeId>,
-    pub(crate) term: u64,
+    pub peer_lists: Option<PeerListsView>,
+    pub leader: Option<NodeId>,
+    pub term: u64,
 }
 
 /// The nodes whose `cluster.peers` differs from that of the responding node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct PeerListsView {
+pub struct PeerListsView {
     /// All nodes whose lists differ.
-    pub(crate) different: Vec<NodeId>,
+    pub different: Vec<NodeId>,
     /// Nodes whose lists differ by more than one node, or whose version is too old to report a
     /// list. While there are any, the responding node does not act as the leader.
-    pub(crate) too_different: Vec<NodeId>,
+    pub too_different: Vec<NodeId>,
     /// Nodes whose lists lack only the responding node. While there are any, the responding node
     /// does not lead and runs no replicas.
-    pub(crate) excluded_by: Vec<NodeId>,
+    pub excluded_by: Vec<NodeId>,
 }
 
 /// The new leader.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct Transferred {
-    pub(crate) leader: NodeId,
+pub struct Transferred {
+    pub leader: NodeId,
 }
 
 /// A server's wall clock in Unix milliseconds, and its software.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct WallClock {
-    pub(crate) wall_ms: UnixMs,
+pub struct WallClock {
+    pub wall_ms: UnixMs,
     /// The disk of its data folder; null if it can't be read.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) disk: Option<Disk>,
-    pub(crate) version: String,
-    pub(crate) commit: String,
+    pub disk: Option<Disk>,
+    pub version: String,
+    pub commit: String,
     /// Only for other servers.
     #[cfg_attr(feature = "schema", schemars(skip))]
-    pub(crate) reach: ReachReport,
+    pub reach: ReachReport,
     /// Only for other servers.
     #[cfg_attr(feature = "schema", schemars(skip))]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) backups: Option<BackupReport>,
+    pub backups: Option<BackupReport>,
 }
 
 /// The servers and the CAs of the cluster that a backup was saved from.

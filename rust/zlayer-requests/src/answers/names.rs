@@ -16,7 +16,7 @@ use zlayer_scheduler::verdict::{ClusterHealth, Finding};
 /// The qualified name of a service, job, replica or application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Qualified<T = String>(pub(crate) T);
+pub struct Qualified<T = String>(pub T);
 
 impl<T> Deref for Qualified<T> {
     type Target = T;

@@ -14,7 +14,7 @@ use super::page::{Page, Stale};
 /// The state that users see: a `Ready` node that is being drained is `Draining`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) enum NodeState {
+pub enum NodeState {
     Ready,
     Suspect,
     Unreachable,
@@ -24,7 +24,7 @@ pub(crate) enum NodeState {
 
 impl NodeState {
     /// Return the name that it has in JSON.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Ready => "Ready",
             Self::Suspect => "Suspect",
@@ -38,135 +38,135 @@ impl NodeState {
 /// A worker's resource usage at its last report.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ResourceUse"))]
-pub(crate) struct ResourcesView {
-    pub(crate) cpu_millicores: u32,
-    pub(crate) memory_bytes: u64,
-    pub(crate) disk_bytes: u64,
+pub struct ResourcesView {
+    pub cpu_millicores: u32,
+    pub memory_bytes: u64,
+    pub disk_bytes: u64,
 }
 
 /// The leader's observations of a node. A follower has them only for its own connections.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Observed"))]
-pub(crate) struct ObservedView {
+pub struct ObservedView {
     /// Whether the node has a session; null if unknown because there is no leader.
-    pub(crate) connected: Option<bool>,
+    pub connected: Option<bool>,
     /// Remote `host:port` of the node's connection.
-    pub(crate) address: Option<String>,
-    pub(crate) ttl_ms: u64,
-    pub(crate) next_beat_in_ms: Option<u64>,
-    pub(crate) lease_remaining_ms: Option<u64>,
-    pub(crate) last_beat_ago_ms: Option<u64>,
+    pub address: Option<String>,
+    pub ttl_ms: u64,
+    pub next_beat_in_ms: Option<u64>,
+    pub lease_remaining_ms: Option<u64>,
+    pub last_beat_ago_ms: Option<u64>,
     /// Measured use of the whole machine; null before the first report, and while the node is `Unreachable` or `Left`.
-    pub(crate) resources: Option<ResourcesView>,
+    pub resources: Option<ResourcesView>,
     /// The node's health. Absent in releases before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
 }
 
 /// A node of the cluster.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Node"))]
-pub(crate) struct NodeView {
-    pub(crate) id: NodeId,
-    pub(crate) name: String,
-    pub(crate) role: TokenRole,
-    pub(crate) state: NodeState,
-    pub(crate) reason: Reason,
+pub struct NodeView {
+    pub id: NodeId,
+    pub name: String,
+    pub role: TokenRole,
+    pub state: NodeState,
+    pub reason: Reason,
     /// Human-readable detail on `reason`, such as how the connection ended; may be empty.
-    pub(crate) detail: String,
-    pub(crate) since_ms: UnixMs,
-    pub(crate) enrolled_ms: UnixMs,
-    pub(crate) draining: bool,
+    pub detail: String,
+    pub since_ms: UnixMs,
+    pub enrolled_ms: UnixMs,
+    pub draining: bool,
     /// Who started the drain and why; null if the node is not draining.
-    pub(crate) drain: Option<DrainRecord>,
+    pub drain: Option<DrainRecord>,
     /// Whether the node is cordoned: no new replicas are placed on it.
-    pub(crate) cordoned: bool,
+    pub cordoned: bool,
     /// Number of replicas assigned to the node; a drain is complete when this is 0.
-    pub(crate) replicas: usize,
+    pub replicas: usize,
     /// Services with a replica pinned to the node; a drain stops such a replica instead of moving
     /// it. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) pinned_services: Vec<String>,
+    pub pinned_services: Vec<String>,
     /// Named volumes whose replicas hold up a drain unless it is forced, as `SERVICE.SLOT.NAME`.
     /// Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) volumes_in_use: Vec<String>,
+    pub volumes_in_use: Vec<String>,
     /// The devices that replicas hold, such as GPUs. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) devices_in_use: Vec<DeviceUse>,
+    pub devices_in_use: Vec<DeviceUse>,
     /// The resources that its replicas and tasks reserve. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Amounts::is_empty")]
-    pub(crate) reserved: Amounts,
+    pub reserved: Amounts,
     /// The part of `reserved` that services hold, which tasks can't get. Omitted if there is none.
     #[serde(default, skip_serializing_if = "Amounts::is_empty")]
-    pub(crate) reserved_by_services: Amounts,
-    pub(crate) labels: Labels,
-    pub(crate) profile: Profile,
+    pub reserved_by_services: Amounts,
+    pub labels: Labels,
+    pub profile: Profile,
     /// The resources that the node offers to replicas; null if it does not run replicas.
-    pub(crate) inventory: Option<Inventory>,
+    pub inventory: Option<Inventory>,
     /// IP address of the node's replicas, or else the source address of its connection; null if
     /// unknown.
-    pub(crate) ip: Option<String>,
+    pub ip: Option<String>,
     /// The node's permissions.
-    pub(crate) grants: Vec<Grant>,
-    pub(crate) token_jti: String,
+    pub grants: Vec<Grant>,
+    pub token_jti: String,
     /// A decimal string, because the value has 64 bits and many JSON parsers keep only 53.
-    pub(crate) incarnation: String,
-    pub(crate) certificate_not_after_ms: Option<UnixMs>,
+    pub incarnation: String,
+    pub certificate_not_after_ms: Option<UnixMs>,
     #[serde(flatten)]
-    pub(crate) observed: ObservedView,
+    pub observed: ObservedView,
 }
 
 /// A page of nodes, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct NodesPage(pub(crate) Page<NodeView>);
+pub struct NodesPage(pub Page<NodeView>);
 
 /// A client: an identity without a lease.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ClientView {
-    pub(crate) id: NodeId,
-    pub(crate) name: String,
-    pub(crate) enrolled_ms: UnixMs,
-    pub(crate) grants: Vec<Grant>,
-    pub(crate) profile: Profile,
-    pub(crate) token_jti: String,
-    pub(crate) certificate_not_after_ms: Option<UnixMs>,
+pub struct ClientView {
+    pub id: NodeId,
+    pub name: String,
+    pub enrolled_ms: UnixMs,
+    pub grants: Vec<Grant>,
+    pub profile: Profile,
+    pub token_jti: String,
+    pub certificate_not_after_ms: Option<UnixMs>,
 }
 
 /// A page of clients, sorted by id.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ClientsPage(pub(crate) Page<ClientView>);
+pub struct ClientsPage(pub Page<ClientView>);
 
 /// An entry in the event log. `node_id` is 0 if the event is not about a node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Event"))]
-pub(crate) struct EventView {
-    pub(crate) class: EventClass,
+pub struct EventView {
+    pub class: EventClass,
     /// Name of the service; empty if the event is not about a service.
-    pub(crate) service: String,
-    pub(crate) revision: u64,
-    pub(crate) at_ms: UnixMs,
-    pub(crate) kind: EventKind,
-    pub(crate) node_id: NodeId,
-    pub(crate) node_name: String,
-    pub(crate) reason: Option<Reason>,
-    pub(crate) detail: String,
+    pub service: String,
+    pub revision: u64,
+    pub at_ms: UnixMs,
+    pub kind: EventKind,
+    pub node_id: NodeId,
+    pub node_name: String,
+    pub reason: Option<Reason>,
+    pub detail: String,
     /// `detail` for display, with `vision/web` in place of `vision..web`. Omitted if both are the
     /// same.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) text: Option<String>,
+    pub text: Option<String>,
     /// Name of the API token that caused the event; empty for the cluster's own actions.
-    pub(crate) actor: String,
+    pub actor: String,
     /// Number of liveness changes since the node's previous event that were not logged as separate
     /// events.
-    pub(crate) folded: u32,
+    pub folded: u32,
 }
 
 impl EventView {
-    pub(crate) fn of(record: EventRecord, scope: &Scope) -> Self {
+    pub fn of(record: EventRecord, scope: &Scope) -> Self {
         let named = record.detail_with(|name| scope.name(name).to_owned());
         let text = record.detail_with(|name| scope.show(name));
         let text = text.filter(|text| Some(text) != named.as_ref());
@@ -204,28 +204,28 @@ impl EventView {
 /// Events by revision.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct EventsPage {
-    pub(crate) items: Vec<EventView>,
+pub struct EventsPage {
+    pub items: Vec<EventView>,
     /// Revision at which the page was read.
-    pub(crate) revision: u64,
+    pub revision: u64,
     /// All events of the requested classes are retained from this revision on; only some older ones
     /// are.
-    pub(crate) first_kept: u64,
+    pub first_kept: u64,
     /// Set by a server that is not the leader: the page may be stale.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) consistency: Option<Stale>,
+    pub consistency: Option<Stale>,
 }
 
 /// A device, or a share of one, that a replica holds.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct DeviceUse {
+pub struct DeviceUse {
     /// Kind, such as `gpu`.
-    pub(crate) kind: String,
+    pub kind: String,
     /// Id of the device on its node.
-    pub(crate) id: String,
+    pub id: String,
     /// Thousandths of the device; 1,000 is the whole.
-    pub(crate) thousandths: u32,
+    pub thousandths: u32,
     /// Name of the service or job.
-    pub(crate) holder: String,
+    pub holder: String,
 }

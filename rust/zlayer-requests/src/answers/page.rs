@@ -6,18 +6,18 @@ use serde::Serialize;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Stale {
+pub enum Stale {
     Stale,
 }
 
 /// A page of a list.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
-pub(crate) struct Page<T> {
-    pub(crate) items: Vec<T>,
+pub struct Page<T> {
+    pub items: Vec<T>,
     /// Revision at which the page was read.
-    pub(crate) revision: u64,
+    pub revision: u64,
     /// Set by a server that is not the leader: the page may be stale.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) consistency: Option<Stale>,
+    pub consistency: Option<Stale>,
 }

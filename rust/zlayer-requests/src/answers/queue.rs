@@ -11,67 +11,67 @@ use super::names::Localize;
 /// A run that has not ended, or a service that holds resources or waits for room.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct QueueEntry {
+pub struct QueueEntry {
     /// Its position among all entries in the cluster that wait for capacity, from 1; null if it
     /// does not wait for capacity.
-    pub(crate) position: Option<usize>,
-    pub(crate) project: String,
+    pub position: Option<usize>,
+    pub project: String,
     /// Name of the token that submitted it.
-    pub(crate) owner: String,
+    pub owner: String,
     /// Name of the job or service in its project.
-    pub(crate) name: String,
+    pub name: String,
     /// For a job, its Slurm name or the beginning of its command. Absent while the leader runs a release before 0.5.0.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) title: Option<String>,
+    pub title: Option<String>,
     /// Null for a service.
-    pub(crate) run: Option<u64>,
+    pub run: Option<u64>,
     /// Null for a service, which comes before all runs.
-    pub(crate) priority: Option<i32>,
-    pub(crate) preemptible: bool,
+    pub priority: Option<i32>,
+    pub preemptible: bool,
     /// What each task or replica reserves.
-    pub(crate) resources: Amounts,
+    pub resources: Amounts,
     /// Tasks or replicas that have a node.
-    pub(crate) running: u32,
+    pub running: u32,
     /// Tasks or replicas that have yet to start.
-    pub(crate) waiting: u32,
+    pub waiting: u32,
     /// When the run or the service's version was created.
-    pub(crate) created_ms: UnixMs,
+    pub created_ms: UnixMs,
     /// When its next task is expected to start, from the time limits of the running tasks. Absent
     /// unless capacity is reserved for it and those limits are known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expected_start_ms: Option<UnixMs>,
+    pub expected_start_ms: Option<UnixMs>,
     /// Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out,
     /// and so does an attached service.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
-    pub(crate) command: String,
+    pub command: String,
     /// Names of the first 32 nodes that it runs on; absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
-    pub(crate) nodes: Vec<String>,
+    pub nodes: Vec<String>,
     /// What it waits for.
-    pub(crate) reason: Option<String>,
+    pub reason: Option<String>,
 }
 
 /// A part of the queue, and its totals.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct QueueView {
+pub struct QueueView {
     /// First the entries that are fully placed, then those that wait for capacity in the
     /// scheduler's order, then those that wait for something else.
-    pub(crate) items: Vec<QueueEntry>,
+    pub items: Vec<QueueEntry>,
     /// Number of entries that match the request, listed or not.
-    pub(crate) total: usize,
+    pub total: usize,
     /// The requested project, or all, by name.
-    pub(crate) projects: Vec<ProjectTotals>,
+    pub projects: Vec<ProjectTotals>,
     /// Resources of all nodes that accept work.
-    pub(crate) capacity: Amounts,
+    pub capacity: Amounts,
     /// What all projects have reserved.
-    pub(crate) held: Amounts,
+    pub held: Amounts,
     /// Runs and services of all projects that wait for room or for quota.
-    pub(crate) waiting: u64,
+    pub waiting: u64,
     /// The cluster's time.
-    pub(crate) now_ms: UnixMs,
+    pub now_ms: UnixMs,
 }
 
 impl Localize for QueueView {}
@@ -80,24 +80,24 @@ impl Localize for QueueView {}
 /// were reserved.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct OwnerUsage {
-    pub(crate) project: String,
-    pub(crate) owner: String,
-    pub(crate) cpu_seconds: f64,
-    pub(crate) memory_gib_seconds: f64,
+pub struct OwnerUsage {
+    pub project: String,
+    pub owner: String,
+    pub cpu_seconds: f64,
+    pub memory_gib_seconds: f64,
     /// By kind of device, such as `gpu`.
-    pub(crate) device_seconds: SortedMap<String, f64>,
+    pub device_seconds: SortedMap<String, f64>,
 }
 
 /// Usage by project and owner.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct UsageReport {
-    pub(crate) items: Vec<OwnerUsage>,
+pub struct UsageReport {
+    pub items: Vec<OwnerUsage>,
     /// The requested start, rounded down to the hour; if it is more than two days ago, to the day
     /// in UTC.
-    pub(crate) since_ms: UnixMs,
-    pub(crate) until_ms: UnixMs,
+    pub since_ms: UnixMs,
+    pub until_ms: UnixMs,
 }
 
 impl Localize for UsageReport {}

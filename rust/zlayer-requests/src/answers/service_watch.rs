@@ -25,54 +25,54 @@ pub struct TablePosition {
 /// A service, without its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServiceItem"))]
-pub(crate) struct ServiceSummary {
+pub struct ServiceSummary {
     /// Target version.
-    pub(crate) version: u64,
+    pub version: u64,
     /// Desired number of replicas.
-    pub(crate) wanted: u64,
+    pub wanted: u64,
     /// Number of slots with a healthy replica.
-    pub(crate) ready: u64,
+    pub ready: u64,
     /// Phase of its rollout, such as `rolling`.
     #[cfg_attr(feature = "schema", schemars(with = "super::services::ShownPhase"))]
-    pub(crate) phase: String,
+    pub phase: String,
 }
 
 /// The state of a service's replica, as in every response and watch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaItem"))]
-pub(crate) struct ReplicaSummary {
-    pub(crate) slot: u32,
+pub struct ReplicaSummary {
+    pub slot: u32,
     /// Version of the service that it runs.
-    pub(crate) version: u64,
-    pub(crate) node_id: NodeId,
-    pub(crate) node_name: String,
+    pub version: u64,
+    pub node_id: NodeId,
+    pub node_name: String,
     /// Such as `healthy`.
     #[cfg_attr(feature = "schema", schemars(with = "super::services::ShownState"))]
-    pub(crate) state: String,
+    pub state: String,
     /// Number of restarts on its node.
-    pub(crate) restarts: u32,
+    pub restarts: u32,
     /// Human-readable detail from its worker.
-    pub(crate) detail: String,
+    pub detail: String,
     /// Number of each port, by name.
-    pub(crate) ports: SortedMap<String, u16>,
+    pub ports: SortedMap<String, u16>,
     /// IP address of its node, or its own in a private network; empty if it is not known.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) address: String,
+    pub address: String,
     /// Whether requests may be sent to it.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) is_endpoint: bool,
+    pub is_endpoint: bool,
     /// Why the cluster is stopping it; absent if it is not, and below feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) stop_cause: Option<StopCause>,
+    pub stop_cause: Option<StopCause>,
 }
 
 /// A service, or one of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ItemOfService"))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Item {
+pub enum Item {
     Service(ServiceSummary),
     Replica(ReplicaSummary),
 }
@@ -80,28 +80,28 @@ pub(crate) enum Item {
 /// The latest change of an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ItemChange {
-    pub(crate) service: Qualified<Arc<str>>,
+pub struct ItemChange {
+    pub service: Qualified<Arc<str>>,
     /// Fence of the replica; 0: the service itself.
-    pub(crate) fence: u64,
+    pub fence: u64,
     /// The item as it is now; none if it was removed.
-    pub(crate) item: Option<Arc<Item>>,
+    pub item: Option<Arc<Item>>,
 }
 
 /// A page of a table's changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServicesPart"))]
-pub(crate) struct TablePage {
-    pub(crate) changes: Vec<ItemChange>,
+pub struct TablePage {
+    pub changes: Vec<ItemChange>,
     /// The position for the next request.
-    pub(crate) position: TablePosition,
+    pub position: TablePosition,
     /// Discard the previous state: all items follow from here on.
-    pub(crate) reset: bool,
+    pub reset: bool,
     /// More changes are ready to be read.
-    pub(crate) more: bool,
+    pub more: bool,
     /// The server could not catch up with the leader in time, so this is its last known state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) stale: bool,
+    pub stale: bool,
 }
 
 localize_fields!(TablePage { changes });
@@ -111,7 +111,7 @@ localize_fields!(ItemChange { service });
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(untagged)]
-pub(crate) enum SelectedNews {
+pub enum SelectedNews {
     /// The changes after the requested position.
     Changes(TablePage),
     /// The end of the table; null if the leader could not bring the table up to date in time.
@@ -121,45 +121,45 @@ pub(crate) enum SelectedNews {
 /// A part of a watch of services.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ServicesNews {
-    pub(crate) changes: Vec<ItemChange>,
+pub struct ServicesNews {
+    pub changes: Vec<ItemChange>,
     /// Discard the previous state: all services follow from here on.
-    pub(crate) reset: bool,
+    pub reset: bool,
     /// The next part continues this one.
-    pub(crate) more: bool,
+    pub more: bool,
     /// The server could not catch up with the leader in time, so this is its last known state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) stale: bool,
+    pub stale: bool,
 }
 
 /// A replica that is assigned to a node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ReplicaOnNode {
-    pub(crate) service: Qualified<Arc<str>>,
-    pub(crate) fence: u64,
-    pub(crate) slot: u32,
-    pub(crate) version: u64,
+pub struct ReplicaOnNode {
+    pub service: Qualified<Arc<str>>,
+    pub fence: u64,
+    pub slot: u32,
+    pub version: u64,
     #[cfg_attr(feature = "schema", schemars(with = "super::services::ShownState"))]
-    pub(crate) state: String,
-    pub(crate) restarts: u32,
-    pub(crate) detail: String,
+    pub state: String,
+    pub restarts: u32,
+    pub detail: String,
     /// For a replica of a job, the job's Slurm name or the beginning of its command.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) title: Option<String>,
+    pub title: Option<String>,
     /// For a replica of a job, the number of its run.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) run: Option<u64>,
+    pub run: Option<u64>,
     /// Index of the task that it runs; absent for a service, and between two tasks.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) task: Option<u32>,
+    pub task: Option<u32>,
 }
 
 /// The replicas of services and jobs on a node, by name and slot.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ReplicasOnNode {
-    pub(crate) items: Vec<ReplicaOnNode>,
+pub struct ReplicasOnNode {
+    pub items: Vec<ReplicaOnNode>,
 }
 
 localize_fields!(ReplicasOnNode { items });

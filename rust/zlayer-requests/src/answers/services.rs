@@ -16,7 +16,7 @@ use super::service_watch::ReplicaSummary;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Phase"))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ShownPhase {
+pub enum ShownPhase {
     Rolling,
     Done,
     RollingBack,
@@ -26,7 +26,7 @@ pub(crate) enum ShownPhase {
 
 impl ShownPhase {
     /// Return the name that it has in JSON.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Rolling => "rolling",
             Self::Done => "done",
@@ -41,7 +41,7 @@ impl ShownPhase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaState"))]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ShownState {
+pub enum ShownState {
     Fetching,
     Installing,
     Starting,
@@ -54,7 +54,7 @@ pub(crate) enum ShownState {
 
 impl ShownState {
     /// Return the name that it has in JSON.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Fetching => "fetching",
             Self::Installing => "installing",
@@ -72,56 +72,56 @@ impl ShownState {
 /// nodes, and the group with the node that comes closest is first.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ReasonCount {
+pub struct ReasonCount {
     #[cfg_attr(feature = "schema", schemars(with = "String"))]
-    pub(crate) reason: ReasonKind,
-    pub(crate) nodes: u64,
+    pub reason: ReasonKind,
+    pub nodes: u64,
     /// The reason with concrete figures for the closest of these nodes, `node_id`.
-    pub(crate) text: String,
-    pub(crate) node_id: NodeId,
+    pub text: String,
+    pub node_id: NodeId,
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) node_name: String,
+    pub node_name: String,
 }
 
 /// The result of a change, or of a dry run.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ServiceChanged {
-    pub(crate) name: Qualified,
+pub struct ServiceChanged {
+    pub name: Qualified,
     /// Revision of the service.
-    pub(crate) revision: u64,
-    pub(crate) version: u64,
-    pub(crate) wanted: usize,
-    pub(crate) is_new: bool,
+    pub revision: u64,
+    pub version: u64,
+    pub wanted: usize,
+    pub is_new: bool,
     /// In a dry run of a declaration: the declaration is already in effect, no version is waiting,
     /// no update is held, and the last run has not failed or been cancelled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) up_to_date: bool,
+    pub up_to_date: bool,
     /// Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot be
     /// placed.
-    pub(crate) start: usize,
-    pub(crate) stop: usize,
+    pub start: usize,
+    pub stop: usize,
     /// Number of replicas that are replaced by replicas on other nodes.
-    pub(crate) r#move: usize,
-    pub(crate) pending: usize,
-    pub(crate) reasons: Vec<ReasonCount>,
+    pub r#move: usize,
+    pub pending: usize,
+    pub reasons: Vec<ReasonCount>,
     /// Human-readable notes.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// In mode `static`, ids of the nodes that have not received the change yet; they receive it
     /// when they reconnect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) partial: Vec<NodeId>,
+    pub partial: Vec<NodeId>,
     /// For a job, the run that the change created or affected.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) run: Option<u64>,
+    pub run: Option<u64>,
     /// For a job, the runs that the change cancelled. A new version cancels those that had not
     /// started.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) cancelled: Vec<u64>,
+    pub cancelled: Vec<u64>,
     /// For a retry, the runs of other jobs that were cancelled for this one and are queued again;
     /// only the first 1,000.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) revived: Vec<RevivedRun>,
+    pub revived: Vec<RevivedRun>,
 }
 
 localize_fields!(ServiceChanged { name });
@@ -129,55 +129,55 @@ localize_fields!(ServiceChanged { name });
 /// A run that a retry has queued again.
 #[derive(Clone, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct RevivedRun {
+pub struct RevivedRun {
     /// Name of its job, which is in the same project.
-    pub(crate) job: String,
-    pub(crate) run: u64,
+    pub job: String,
+    pub run: u64,
 }
 
 /// A summary of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServiceSummary"))]
-pub(crate) struct ServiceOverview {
-    pub(crate) name: Qualified,
-    pub(crate) kind: Kind,
-    pub(crate) intent: Intent,
-    pub(crate) wanted: usize,
+pub struct ServiceOverview {
+    pub name: Qualified,
+    pub kind: Kind,
+    pub intent: Intent,
+    pub wanted: usize,
     /// Slots with a replica that was healthy at its last report. Tables and metrics show `serving`.
-    pub(crate) ready: usize,
+    pub ready: usize,
     /// Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or
     /// whose worker is out of contact.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) serving: usize,
-    pub(crate) running: usize,
-    pub(crate) pending: usize,
+    pub serving: usize,
+    pub running: usize,
+    pub pending: usize,
     /// Replicas that a rebalance has yet to replace.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) moving: usize,
-    pub(crate) version: u64,
-    pub(crate) phase: ShownPhase,
-    pub(crate) paused: bool,
+    pub moving: usize,
+    pub version: u64,
+    pub phase: ShownPhase,
+    pub paused: bool,
     /// Version that a rollback would restore; null if there is none, or if the last rollout was a
     /// rollback.
-    pub(crate) rollback_to: Option<u64>,
-    pub(crate) revision: u64,
+    pub rollback_to: Option<u64>,
+    pub revision: u64,
     /// The first thing that the service is waiting for, with its deadline, and the latest error of
     /// a failed update.
-    pub(crate) message: Option<String>,
+    pub message: Option<String>,
     /// Health of the service. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
     /// The version that waits for its needs, if one does.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) waiting: Option<WaitingView>,
+    pub waiting: Option<WaitingView>,
     /// Version that the last update was rolled back from; null if there is none.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) abandoned_version: Option<u64>,
+    pub abandoned_version: Option<u64>,
     /// Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is
     /// done, and null if it waits for something other than a timer. A stopped service is done when
     /// no replica is left.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) done_in_ms: Option<u64>,
+    pub done_in_ms: Option<u64>,
 }
 
 localize_fields!(ServiceOverview { name });
@@ -185,24 +185,24 @@ localize_fields!(ServiceOverview { name });
 /// A version that is not rolled out until its needs are met.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct WaitingView {
-    pub(crate) version: u64,
+pub struct WaitingView {
+    pub version: u64,
     /// Whether a need has failed.
-    pub(crate) failed: bool,
+    pub failed: bool,
     /// What the version is waiting for, or which need has failed.
-    pub(crate) text: String,
+    pub text: String,
     /// By name, the run of each needed job that has not succeeded, and the version of each needed
     /// service (0 for any).
     #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub(crate) awaited: SortedMap<String, u64>,
+    pub awaited: SortedMap<String, u64>,
 }
 
 /// A page of services, sorted by name.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ServicesPage {
-    pub(crate) items: Vec<ServiceOverview>,
-    pub(crate) revision: u64,
+pub struct ServicesPage {
+    pub items: Vec<ServiceOverview>,
+    pub revision: u64,
 }
 
 localize_fields!(ServicesPage { items });
@@ -210,28 +210,28 @@ localize_fields!(ServicesPage { items });
 /// A retained version of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct VersionView {
-    pub(crate) version: u64,
-    pub(crate) at_ms: UnixMs,
-    pub(crate) by: String,
+pub struct VersionView {
+    pub version: u64,
+    pub at_ms: UnixMs,
+    pub by: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) note: Option<Box<VersionNote>>,
+    pub note: Option<Box<VersionNote>>,
     /// Whether it is known to have been rolled out in full, and has not been undone. Absent while
     /// the leader runs a release before 0.3.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
-    pub(crate) proven: bool,
+    pub proven: bool,
 }
 
 /// A replica.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaView"))]
-pub(crate) struct ReplicaDetails {
+pub struct ReplicaDetails {
     /// Service and slot, such as `web.3`.
-    pub(crate) name: Qualified,
-    pub(crate) fence: u64,
+    pub name: Qualified,
+    pub fence: u64,
     #[serde(flatten)]
-    pub(crate) summary: ReplicaSummary,
-    pub(crate) since_ms_ago: Option<u64>,
+    pub summary: ReplicaSummary,
+    pub since_ms_ago: Option<u64>,
 }
 
 localize_fields!(ReplicaDetails { name });
@@ -239,18 +239,18 @@ localize_fields!(ReplicaDetails { name });
 /// A replica that has ended; its node keeps its output for a while.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "FormerReplica"))]
-pub(crate) struct FormerView {
+pub struct FormerView {
     /// Service and slot, such as `web.3`.
-    pub(crate) name: Qualified,
-    pub(crate) slot: u32,
-    pub(crate) fence: u64,
-    pub(crate) version: u64,
-    pub(crate) node_id: NodeId,
+    pub name: Qualified,
+    pub slot: u32,
+    pub fence: u64,
+    pub version: u64,
+    pub node_id: NodeId,
     /// Empty for a node that was removed.
-    pub(crate) node_name: String,
+    pub node_name: String,
     /// Why the replica was stopped or abandoned; absent if that happened below feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) stop_cause: Option<StopCause>,
+    pub stop_cause: Option<StopCause>,
 }
 
 localize_fields!(FormerView { name });
@@ -258,31 +258,31 @@ localize_fields!(FormerView { name });
 /// Why a replica is not placed on a node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct NodeReason {
-    pub(crate) node_id: NodeId,
-    pub(crate) node_name: String,
+pub struct NodeReason {
+    pub node_id: NodeId,
+    pub node_name: String,
     #[cfg_attr(feature = "schema", schemars(with = "String"))]
-    pub(crate) reason: ReasonKind,
-    pub(crate) text: String,
+    pub reason: ReasonKind,
+    pub text: String,
 }
 
 /// The details of a service, without its specs.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ServiceDetails {
+pub struct ServiceDetails {
     #[serde(flatten)]
-    pub(crate) summary: ServiceOverview,
-    pub(crate) versions: Vec<VersionView>,
-    pub(crate) replicas: Vec<ReplicaDetails>,
+    pub summary: ServiceOverview,
+    pub versions: Vec<VersionView>,
+    pub replicas: Vec<ReplicaDetails>,
     /// The most recently ended replica of each slot, newest last.
-    pub(crate) former: Vec<FormerView>,
+    pub former: Vec<FormerView>,
     /// Everything that the service is waiting for, with deadlines.
-    pub(crate) waits: Vec<String>,
+    pub waits: Vec<String>,
     /// Number of changes queued behind another change.
-    pub(crate) changes_waiting: usize,
-    pub(crate) reasons: Vec<ReasonCount>,
+    pub changes_waiting: usize,
+    pub reasons: Vec<ReasonCount>,
     /// The reason for each node; empty unless requested with `why`.
-    pub(crate) nodes: Vec<NodeReason>,
+    pub nodes: Vec<NodeReason>,
 }
 
 localize_fields!(ServiceDetails { ..summary, replicas, former });
@@ -290,13 +290,13 @@ localize_fields!(ServiceDetails { ..summary, replicas, former });
 /// Full details of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct ServiceView {
+pub struct ServiceView {
     #[serde(flatten)]
-    pub(crate) details: ServiceDetails,
-    pub(crate) spec: Spec,
+    pub details: ServiceDetails,
+    pub spec: Spec,
     /// The declaration that lost a conflict after a network partition, until the service is changed
     /// again; otherwise null.
-    pub(crate) superseded: Option<Superseded>,
+    pub superseded: Option<Superseded>,
 }
 
 localize_fields!(ServiceView { ..details });

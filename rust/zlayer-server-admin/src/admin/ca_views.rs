@@ -1,27 +1,13 @@
 //! Read-only views of a rotation of the CA, as JSON.
 
-use zlayer_core::record::ca_rotation::CaRotation;
 use zlayer_core::state::State;
+use zlayer_requests::answers::secrets::{CaView, RotationView};
 
 use super::state::Admin;
 use super::views::bytes;
-use crate::answers::secrets::{CaView, RotationView};
-
-impl<'a> From<&'a CaRotation> for RotationView<'a> {
-    fn from(rotation: &'a CaRotation) -> Self {
-        Self {
-            stage: rotation.stage,
-            started_ms: rotation.started_ms,
-            previous: &rotation.previous,
-            next: &rotation.next,
-            sealed_key: &rotation.sealed_key,
-            spread_ms: rotation.spread_ms,
-        }
-    }
-}
 
 /// The state of the CA and of its rotation, which tells this server what to do next.
-pub(crate) fn ca(admin: &Admin) -> Vec<u8> {
+pub fn ca(admin: &Admin) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let rotation = state.ca_rotation();
         bytes(&CaView {
@@ -34,6 +20,6 @@ pub(crate) fn ca(admin: &Admin) -> Vec<u8> {
 }
 
 /// The servers, nodes and tokens that block the next stage of the rotation.
-pub(crate) fn ca_waiting(admin: &Admin) -> Vec<u8> {
+pub fn ca_waiting(admin: &Admin) -> Vec<u8> {
     bytes(&admin.common.state.with_state(State::ca_waiting))
 }

@@ -4,59 +4,71 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use zlayer_collections::SortedMap;
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::{NodeId, ServerRecord};
 use zlayer_core::state::State;
+use zlayer_net::clock::Clock;
 use zlayer_raft::backup::{self, BackupHeader};
 use zlayer_raft::{ControlLog, MembershipError, ProposeError, Replicated};
+use zlayer_requests::answers::applications::{
+    ApplicationChanged, ApplicationView, ApplicationsPage, SourcesPage,
+};
+use zlayer_requests::answers::artifacts::{ArtifactFile, ArtifactsInUse};
+use zlayer_requests::answers::coordination::LocksRenewed;
+use zlayer_requests::answers::disks::DisksView;
+use zlayer_requests::answers::jobs::{JobView, JobsPage};
+use zlayer_requests::answers::load::{ClusterLoad, NodeLoads};
+use zlayer_requests::answers::logs::LogsPart;
+use zlayer_requests::answers::members::{MembersView, Transferred, WallClock};
+use zlayer_requests::answers::nodes::ObservedView;
+use zlayer_requests::answers::queue::{QueueView, UsageReport};
+use zlayer_requests::answers::service_watch::{
+    ReplicasOnNode, SelectedNews, TablePage, TablePosition,
+};
+use zlayer_requests::answers::services::{ServiceChanged, ServiceView, ServicesPage};
+use zlayer_requests::artifacts::ArtifactRequest;
+use zlayer_requests::options::MemberOptions;
+use zlayer_requests::{
+    AccountingQuery, AdminError, AdminRequest, AdminResponse, ApplicationQuery, ApplicationsQuery,
+    Done, Handled, Handlers, JobQuery, JobsQuery, LogsQuery, NodeReplicasQuery, QueueQuery, Reply,
+    SelectedNewsQuery, ServiceQuery, ServiceRequest, ServiceWatchQuery, ServicesQuery, SignInCode,
+    SourcesQuery, StreamQuery, VolumesQuery,
+};
 use zlayer_scheduler::scheduling::{ApplicationRequest, DrainPreview, DrainQuery};
 use zlayer_scheduler::verdict::{BackupReport, ClusterHealth};
+use zlayer_server_sessions::session::claims::is_session_responsive;
+use zlayer_server_sessions::session::state::Sessions;
+use zlayer_server_sessions::software::Software;
 
 use super::members::{addresses, document, joining, local_document, transfer_to_any};
 use super::state::Admin;
 use super::{health, load, views};
-use crate::answers::applications::{
-    ApplicationChanged, ApplicationView, ApplicationsPage, SourcesPage,
-};
-use crate::answers::artifacts::{ArtifactFile, ArtifactsInUse};
-use crate::answers::coordination::LocksRenewed;
-use crate::answers::disks::DisksView;
-use crate::answers::jobs::{JobView, JobsPage};
-use crate::answers::load::{ClusterLoad, NodeLoads};
-use crate::answers::logs::LogsPart;
-use crate::answers::members::{MembersView, Transferred, WallClock};
-use crate::answers::nodes::ObservedView;
-use crate::answers::queue::{QueueView, UsageReport};
-use crate::answers::service_watch::{ReplicasOnNode, SelectedNews, TablePage, TablePosition};
-use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
-use crate::clock::Clock;
-use crate::options::MemberOptions;
-use crate::requests::artifacts::ArtifactRequest;
-use crate::requests::{
-    AccountingQuery, AdminError, ApplicationQuery, ApplicationsQuery, Done, Handled, Handlers,
-    JobQuery, JobsQuery, LogsQuery, NodeReplicasQuery, QueueQuery, Reply, SelectedNewsQuery,
-    ServiceQuery, ServiceRequest, ServiceWatchQuery, ServicesQuery, SignInCode, SourcesQuery,
-    StreamQuery, VolumesQuery,
-};
-use crate::server::services::leader_read::{read, read_planner};
-use crate::server::services::{
+use crate::services::leader_read::{read, read_planner};
+use crate::services::{
     application_queries, applications, job_queries, news, node_replicas, queue_queries, scheduler,
     service_queries, volume_queries,
 };
-use crate::server::session::claims::is_session_responsive;
-use crate::server::session::state::Sessions;
-use crate::server::software::Software;
 
 /// Handles admin requests on this server.
-pub(crate) struct Handler {
-    pub(crate) admin: Arc<Admin>,
+pub struct Handler {
+    /// The state that requests read and change.
+    pub admin: Arc<Admin>,
     /// The Raft log; `None` on a single server and in mode `static`.
-    pub(crate) replicated: Option<Arc<Replicated>>,
+    pub replicated: Option<Arc<Replicated>>,
 }
 
 impl Handler {
+    /// Handle a request. The future is boxed, so that its code is compiled in this crate.
+    pub fn handle(
+        self,
+        request: AdminRequest,
+    ) -> BoxFuture<'static, Result<AdminResponse, AdminError>> {
+        Box::pin(async move { request.dispatch(&self).await })
+    }
+
     fn raft(&self) -> Result<&Arc<Replicated>, AdminError> {
         self.replicated.as_ref().ok_or(AdminError::Alone)
     }

@@ -8,15 +8,15 @@ use zlayer_core::access::scope::Scope;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_raft::{ProposeError, Replicated};
+use zlayer_requests::{AdminError, AdminResponse, Handled, Reply};
 use zlayer_scheduler::verdict::{
     ClusterFacts, ClusterHealth, Disk, NodeFacts, ServerFacts, Survey,
 };
 
-use super::members::{document, joining, local_document, local_facts};
+use super::members::{document, joining, local_document, local_facts, member_facts};
 use super::state::Admin;
 use super::views::observe;
-use crate::requests::{AdminError, AdminResponse, Handled, Reply};
-use crate::server::services::scheduler::{leader_or_error, plan};
+use crate::services::scheduler::{leader_or_error, plan};
 
 /// Feature level from which a leader gives verdicts.
 const VERDICTS_FROM: FeatureLevel = 5;
@@ -37,7 +37,10 @@ const CACHE_MS_MAX: u64 = 2_000;
 const UNCACHED_MAX: usize = 100;
 
 /// Return the leader's verdict, which `request` fetches, or else this server's own assessment.
-pub(crate) async fn fetch_or_assess(
+///
+/// # Errors
+/// The control log has stopped.
+pub async fn fetch_or_assess(
     admin: &Admin,
     request: impl Future<Output = Result<AdminResponse, AdminError>>,
 ) -> Result<AdminResponse, AdminError> {
@@ -120,7 +123,7 @@ fn servers(admin: &Admin, replicated: Option<&Replicated>) -> Vec<ServerFacts> {
             admin.common.state.with_state(|state| state.node(id).map(|node| node.name.clone()));
         return vec![ServerFacts { name: name.unwrap_or_default(), ..local_facts(admin, id) }];
     }
-    members.items.iter().map(|member| member.facts(admin, true)).collect()
+    members.items.iter().map(|member| member_facts(member, admin, true)).collect()
 }
 
 /// Add all nodes to a survey. The state is not locked while the sessions are read.

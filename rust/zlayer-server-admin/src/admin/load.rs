@@ -8,13 +8,13 @@ use zlayer_core::names::qualified::project_of;
 use zlayer_core::record::{NodeId, NodeRecord};
 use zlayer_core::resources::{Allocation, Amounts, ServiceId, WHOLE_DEVICE};
 use zlayer_core::state::State;
+use zlayer_requests::answers::load::{
+    ClusterLoad, NodeLoad, NodeLoads, ResourceLoad, TaskCounts, WorkOnNode,
+};
 
 use super::state::Admin;
 use super::views::is_up;
-use crate::answers::load::{
-    ClusterLoad, NodeLoad, NodeLoads, ResourceLoad, TaskCounts, WorkOnNode,
-};
-use crate::server::services::{job_title, queue_queries};
+use crate::services::{job_title, queue_queries};
 
 /// Maximum number of nodes in a response, and of the services and jobs that are listed for a node.
 const NODES_MAX: usize = 100;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zlayer_collections::SortedMap;
 use zlayer_raft::{ControlLog, LogHealth, MembershipError, PeerHealth, Replicated, Role};
+use zlayer_requests::answers::members::{JoiningServer, Member, MemberRole, MembersView};
+use zlayer_requests::options::MemberOptions;
 use zlayer_scheduler::verdict::{Contact, ServerFacts, Verdict};
+use zlayer_server_sessions::mode::{Probed, ProbedNode};
+use zlayer_server_sessions::software::Software;
 
 use super::state::Admin;
-use crate::answers::members::{JoiningServer, Member, MemberRole, MembersView};
-use crate::options::MemberOptions;
-use crate::server::mode::{Probed, ProbedNode};
-use crate::server::software::Software;
 
 /// Interval between attempts to form the cluster. The other servers usually start within seconds.
 const FORM_RETRY: Duration = Duration::from_millis(300);
@@ -29,7 +29,7 @@ pub(crate) fn addresses(members: Vec<MemberOptions>) -> BTreeMap<u64, (String, S
 
 /// Form the cluster of the configured servers, once all of them are up. Does nothing if the cluster
 /// already has members.
-pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions>) {
+pub async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions>) {
     let addresses = addresses(members);
     let mut last_error = None;
     while replicated.members().peers.is_empty() {
@@ -49,7 +49,7 @@ pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions
 
 /// Transfer the leadership to the most up-to-date voter. Returns whether another server has become
 /// the leader.
-pub(crate) async fn hand_over(replicated: Arc<Replicated>, limit: Duration) -> bool {
+pub async fn hand_over(replicated: Arc<Replicated>, limit: Duration) -> bool {
     match timeout(limit, transfer_to_any(&replicated)).await {
         Ok(Ok(to)) => {
             tracing::info!(to, "the leadership was handed over");
@@ -91,12 +91,12 @@ fn successor(health: &LogHealth) -> Result<u64, MembershipError> {
 }
 
 /// Whether a server has responded to the leader within [`SILENT_MS_MAX`].
-pub(crate) fn is_responsive(peer: &PeerHealth) -> bool {
+pub fn is_responsive(peer: &PeerHealth) -> bool {
     peer.silent_ms.is_some_and(|silent| silent < SILENT_MS_MAX)
 }
 
 /// The members, as JSON.
-pub(crate) fn members_json(admin: &Admin, replicated: Option<&Arc<Replicated>>) -> Vec<u8> {
+pub fn members_json(admin: &Admin, replicated: Option<&Arc<Replicated>>) -> Vec<u8> {
     let document = replicated.map_or_else(|| local_document(admin), |log| document(admin, log));
     serde_json::to_vec(&document).unwrap_or_default()
 }
@@ -123,7 +123,7 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
         let (silent_ms, refused) =
             peer_health.map_or((Some(0), None), |peer| (peer.silent_ms, peer.refused));
         let Software { version, commit } = admin.common.servers_software.get(id);
-        Member {
+        let member = Member {
             id,
             version,
             commit,
@@ -145,8 +145,8 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
             unreached_by: Vec::new(),
             verdict: Verdict::ok(),
             can_lead: false,
-        }
-        .with_verdict(admin, true)
+        };
+        with_verdict(member, admin, true)
     };
     let items = nodes.into_iter().map(item).collect();
     let is_changing = lists.is_some();
@@ -161,26 +161,24 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
     }
 }
 
-impl Member {
-    /// Return the facts for this server's verdict. `is_observed` is true on the server that
-    /// monitors the others.
-    pub(super) fn facts(&self, admin: &Admin, is_observed: bool) -> ServerFacts {
-        let contact = match (&self.refused, self.silent_ms) {
-            _ if !is_observed => Contact::NoLeader,
-            _ if self.id == admin.common.node_id => Contact::Heard(0),
-            (Some(reason), _) => Contact::Refused(reason.clone()),
-            (None, silent_ms) => silent_ms.map_or(Contact::Never, Contact::Heard),
-        };
-        let name = self.name.clone();
-        let lag = self.lag.unwrap_or(0);
-        ServerFacts { name, is_voter: self.voter, contact, lag, ..local_facts(admin, self.id) }
-    }
+/// Return the facts for this server's verdict. `is_observed` is true on the server that
+/// monitors the others.
+pub(super) fn member_facts(member: &Member, admin: &Admin, is_observed: bool) -> ServerFacts {
+    let contact = match (&member.refused, member.silent_ms) {
+        _ if !is_observed => Contact::NoLeader,
+        _ if member.id == admin.common.node_id => Contact::Heard(0),
+        (Some(reason), _) => Contact::Refused(reason.clone()),
+        (None, silent_ms) => silent_ms.map_or(Contact::Never, Contact::Heard),
+    };
+    let name = member.name.clone();
+    let lag = member.lag.unwrap_or(0);
+    ServerFacts { name, is_voter: member.voter, contact, lag, ..local_facts(admin, member.id) }
+}
 
-    fn with_verdict(self, admin: &Admin, is_observed: bool) -> Self {
-        let facts = self.facts(admin, is_observed);
-        let can_lead = facts.can_lead() && self.role != MemberRole::Leader;
-        Self { verdict: facts.verdict(), can_lead, ..self }
-    }
+fn with_verdict(member: Member, admin: &Admin, is_observed: bool) -> Member {
+    let facts = member_facts(&member, admin, is_observed);
+    let can_lead = facts.can_lead() && member.role != MemberRole::Leader;
+    Member { verdict: facts.verdict(), can_lead, ..member }
 }
 
 /// The facts about a server that every server knows, with defaults for those that only the leader
@@ -241,7 +239,7 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
             let votes = members.voters.contains(id);
             let (name, worker_addr) = recorded.get(id).cloned().unwrap_or_default();
             let Software { version, commit } = admin.common.servers_software.get(*id);
-            Member {
+            let member = Member {
                 id: *id,
                 version,
                 commit,
@@ -259,8 +257,8 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
                 unreached_by,
                 verdict: Verdict::ok(),
                 can_lead: false,
-            }
-            .with_verdict(admin, health.role == Role::Leader)
+            };
+            with_verdict(member, admin, health.role == Role::Leader)
         })
         .collect();
     MembersView {

@@ -5,10 +5,10 @@ use zlayer_core::job::JobRecord;
 use zlayer_core::project::{Member, ProjectRecord, local_name};
 use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
+use zlayer_requests::answers::projects::{Access, OwnedItem, OwnedWork, ProjectView, ProjectViews};
 
 use super::state::Admin;
 use super::views::bytes;
-use crate::answers::projects::{Access, OwnedItem, OwnedWork, ProjectView, ProjectViews};
 
 const OUTDATED_MAX: usize = 100;
 
@@ -16,7 +16,7 @@ const OUTDATED_MAX: usize = 100;
 const OWNED_MAX: usize = 100;
 
 /// All projects, or the one with this name.
-pub(crate) fn projects(admin: &Admin, name: Option<&str>) -> Vec<u8> {
+pub fn projects(admin: &Admin, name: Option<&str>) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let wanted =
             state.projects().filter(|project| name.is_none_or(|name| name == project.name));
@@ -44,7 +44,7 @@ fn view<'a>(state: &'a State, settings: &'a ProjectRecord) -> ProjectView<'a> {
 }
 
 /// The services and jobs that an owner has running, queued or scheduled.
-pub(crate) fn owned_work(admin: &Admin, scope: &Scope, owner: &str) -> Vec<u8> {
+pub fn owned_work(admin: &Admin, scope: &Scope, owner: &str) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let within = state.services_after("").filter(|service| scope.contains(&service.name));
         let mut all = within.filter_map(|service| owned(scope, service, owner));
@@ -72,7 +72,7 @@ fn owned<'a>(scope: &Scope, service: &'a ServiceRecord, owner: &str) -> Option<O
 
 /// Check whether a project member who is no admin may enter the replica with this fence or, without
 /// a fence, use the service's volumes.
-pub(crate) fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Member<'_>) -> Vec<u8> {
+pub fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Member<'_>) -> Vec<u8> {
     let service = admin.common.state.with_state(|state| state.service(name).cloned());
     let checked = service.as_deref().map_or(Ok(None), |service| match fence {
         Some(fence) => member.check_entry(service, fence),

@@ -1,14 +1,14 @@
 //! The list of secrets, as JSON. It contains no values, not even encrypted ones.
 
 use zlayer_core::access::scope::Scope;
+use zlayer_requests::answers::material::{SecretView, SecretsPage};
+use zlayer_requests::answers::page::Page;
 
 use super::state::Admin;
 use super::views::{bytes, consistency};
-use crate::answers::material::{SecretView, SecretsPage};
-use crate::answers::page::Page;
 
 /// The secrets within a scope, sorted by name.
-pub(crate) fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
+pub fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let mut users = state.secret_users();
         let visible = state.secrets().filter(|secret| scope.contains(&secret.name));

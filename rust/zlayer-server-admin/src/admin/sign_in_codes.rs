@@ -7,8 +7,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use zlayer_core::time::MonoMs;
-
-use crate::requests::SignInCode;
+use zlayer_requests::SignInCode;
 
 /// Maximum number of unused codes for one token. A further code replaces the oldest.
 const PER_OWNER_MAX: usize = 32;

@@ -3,12 +3,12 @@
 //! clients of earlier releases.
 
 use zlayer_core::record::{NodeId, TokenRecord};
+use zlayer_requests::TokensQuery;
+use zlayer_requests::answers::page::Page;
+use zlayer_requests::answers::secrets::{TokenNodesPage, TokenView, TokensPage};
 
 use super::state::Admin;
 use super::views::{bytes, consistency};
-use crate::answers::page::Page;
-use crate::answers::secrets::{TokenNodesPage, TokenView, TokensPage};
-use crate::requests::TokensQuery;
 
 /// Default page size, for tokens and for the nodes of one token.
 const PAGE_DEFAULT: usize = 1_000;
@@ -17,64 +17,38 @@ const PAGE_DEFAULT: usize = 1_000;
 /// which the CLI still accepts.
 const PAGE_USES_MAX: usize = 150_000;
 
-impl TokenView {
-    /// Build the view, including the token's uses if they fit into `budget`, which is reduced by
-    /// their number.
-    fn with_uses(record: &TokenRecord, budget: &mut usize) -> Self {
-        let uses = budget.checked_sub(record.uses.len()).map(|left| {
-            *budget = left;
-            record.uses.clone()
-        });
-        Self { uses, ..record.into() }
-    }
-}
-
-impl From<&TokenRecord> for TokenView {
-    fn from(record: &TokenRecord) -> Self {
-        Self {
-            jti: record.jti.clone(),
-            name: record.name.clone(),
-            created_ms: record.created_ms,
-            expires_ms: record.expires_ms,
-            role: record.role,
-            uses_max: record.uses_max,
-            use_count: record.uses.len(),
-            labels: record.labels.clone(),
-            labels_allowed: record.labels_allowed.clone(),
-            grants: record.grants.clone(),
-            revoked: record.revoked,
-            uses: None,
-        }
-    }
+/// Build the view, including the token's uses if they fit into `budget`, which is reduced by
+/// their number.
+fn view_with_uses(record: &TokenRecord, budget: &mut usize) -> TokenView {
+    let uses = budget.checked_sub(record.uses.len()).map(|left| {
+        *budget = left;
+        record.uses.clone()
+    });
+    TokenView { uses, ..record.into() }
 }
 
 /// A page of tokens, by id, without secrets. Tokens include their uses until the page is full.
-pub(crate) fn tokens(admin: &Admin, query: &TokensQuery) -> Vec<u8> {
+pub fn tokens(admin: &Admin, query: &TokensQuery) -> Vec<u8> {
     let (items, revision) = admin.common.state.with_state(|state| {
         let wanted = state
             .tokens()
             .filter(|token| token.jti > query.after && token.jti.starts_with(&query.prefix))
             .take(page_size(query.limit));
         let mut budget = PAGE_USES_MAX;
-        (wanted.map(|token| TokenView::with_uses(token, &mut budget)).collect(), state.revision())
+        (wanted.map(|token| view_with_uses(token, &mut budget)).collect(), state.revision())
     });
     bytes(&TokensPage(Page { items, revision, consistency: consistency(admin) }))
 }
 
 /// One token, without its uses so that enrolments stay cheap; `None` if there is no such token.
-pub(crate) fn token(admin: &Admin, jti: &str) -> Option<Vec<u8>> {
+pub fn token(admin: &Admin, jti: &str) -> Option<Vec<u8>> {
     let view = admin.common.state.with_state(|state| state.token(jti).map(TokenView::from))?;
     Some(bytes(&view))
 }
 
 /// A page of the ids of the nodes or servers that a token admitted, above `after`; `None` if there
 /// is no such token.
-pub(crate) fn token_nodes(
-    admin: &Admin,
-    jti: &str,
-    after: NodeId,
-    limit: usize,
-) -> Option<Vec<u8>> {
+pub fn token_nodes(admin: &Admin, jti: &str, after: NodeId, limit: usize) -> Option<Vec<u8>> {
     let (ids, revision) = admin.common.state.with_state(|state| {
         let uses = &state.token(jti)?.uses;
         let ids: Vec<NodeId> = uses.values().copied().filter(|id| *id > after).collect();
@@ -85,7 +59,7 @@ pub(crate) fn token_nodes(
 }
 
 /// The id that a token gave to the machine with this key; `None` if it admitted no such key.
-pub(crate) fn token_node(admin: &Admin, jti: &str, key_hash: &str) -> Option<NodeId> {
+pub fn token_node(admin: &Admin, jti: &str, key_hash: &str) -> Option<NodeId> {
     admin.common.state.with_state(|state| state.token(jti)?.uses.get(key_hash).copied())
 }
 
@@ -128,7 +102,7 @@ mod tests {
     #[test]
     fn a_page_lists_all_uses_of_a_token_or_none() {
         let mut budget = 5;
-        let views = [3, 3, 2, 0].map(|times| TokenView::with_uses(&used(times), &mut budget));
+        let views = [3, 3, 2, 0].map(|times| view_with_uses(&used(times), &mut budget));
         let counts = views.map(|view| (view.use_count, view.uses.map(|uses| uses.len())));
         assert_eq!(counts, [(3, Some(3)), (3, None), (2, Some(2)), (0, Some(0))]);
     }

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio_util::sync::CancellationToken;
 use zlayer_core::state::{ValueCursor, ValuesNews};
+use zlayer_requests::answers::coordination::{KeyChange, ValuesPart};
+use zlayer_requests::{AdminResponse, ChangedValue, ValueAnswer};
 
 use super::state::Admin;
-use crate::answers::coordination::{KeyChange, ValuesPart};
-use crate::requests::{AdminResponse, ChangedValue, ValueAnswer};
 
 /// One watch of the embedding program.
 #[derive(Default)]
-pub(crate) struct Watch {
+pub struct Watch {
     /// `None` until the first part has been returned.
     cursor: AsyncMutex<Option<ValueCursor>>,
     closed: CancellationToken,
@@ -21,7 +21,7 @@ pub(crate) struct Watch {
 
 /// The open watches, by the number that the program gave them.
 #[derive(Default)]
-pub(crate) struct Watches(Mutex<HashMap<u64, Arc<Watch>>>);
+pub struct Watches(Mutex<HashMap<u64, Arc<Watch>>>);
 
 impl Watches {
     fn all(&self) -> MutexGuard<'_, HashMap<u64, Arc<Watch>>> {
@@ -29,12 +29,12 @@ impl Watches {
     }
 
     /// Return the watch with this number, creating it if needed.
-    pub(crate) fn get(&self, number: u64) -> Arc<Watch> {
+    pub fn get(&self, number: u64) -> Arc<Watch> {
         Arc::clone(self.all().entry(number).or_default())
     }
 
     /// Close a watch, and cancel its pending wait.
-    pub(crate) fn close(&self, number: u64) {
+    pub fn close(&self, number: u64) {
         if let Some(watch) = self.all().remove(&number) {
             watch.closed.cancel();
         }
@@ -44,7 +44,7 @@ impl Watches {
 impl Watch {
     /// Wait for the next part; `None` once the watch is closed. The arguments are used only for the
     /// first part, which is returned immediately.
-    pub(crate) async fn next(
+    pub async fn next(
         &self,
         admin: &Admin,
         prefix: String,
@@ -74,7 +74,7 @@ impl Watch {
 }
 
 /// Convert a part to the format that a client gets.
-pub(crate) fn changes(part: &ValuesNews) -> AdminResponse {
+pub fn changes(part: &ValuesNews) -> AdminResponse {
     let changes = part.changes.iter().map(|change| ChangedValue {
         key: change.key.to_string(),
         value: change.record.as_ref().map(|record| record.value.clone()),
@@ -86,7 +86,7 @@ pub(crate) fn changes(part: &ValuesNews) -> AdminResponse {
 }
 
 /// Convert a part to JSON, for the HTTP API.
-pub(crate) fn document(part: &ValuesNews) -> AdminResponse {
+pub fn document(part: &ValuesNews) -> AdminResponse {
     let changes = part.changes.iter().map(|change| KeyChange {
         key: change.key.to_string(),
         revision: change.revision,

@@ -12,24 +12,24 @@ use zlayer_core::service::Kind;
 use zlayer_core::state::{ClassCount, EventsQuery, State, ValueListing};
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{CommitStages, LogHealth, Role};
-use zlayer_scheduler::verdict::{self, Disk};
-
-use super::state::Admin;
-use crate::answers::claims::{RouteList, VolumeList};
-use crate::answers::coordination::{LocksPage, ValuesPage};
-use crate::answers::nodes::DeviceUse;
-use crate::answers::nodes::{
+use zlayer_requests::NodesQuery;
+use zlayer_requests::answers::claims::{RouteList, VolumeList};
+use zlayer_requests::answers::coordination::{LocksPage, ValuesPage};
+use zlayer_requests::answers::nodes::DeviceUse;
+use zlayer_requests::answers::nodes::{
     ClientView, ClientsPage, EventView, EventsPage, NodeState, NodeView, NodesPage, ObservedView,
     ResourcesView,
 };
-use crate::answers::page::{Page, Stale};
-use crate::answers::status::GpuCounts;
-use crate::answers::status::{
+use zlayer_requests::answers::page::{Page, Stale};
+use zlayer_requests::answers::status::GpuCounts;
+use zlayer_requests::answers::status::{
     CommitTimes, LevelView, LogStatus, PeerView, ReadFrom, ServerLevels, StatusView, WorkerCounts,
 };
-use crate::requests::NodesQuery;
-use crate::server::mode::Probed;
-use crate::server::software::Software;
+use zlayer_scheduler::verdict::{self, Disk};
+use zlayer_server_sessions::mode::Probed;
+use zlayer_server_sessions::software::Software;
+
+use super::state::Admin;
 
 /// Default page size for nodes and clients.
 const NODES_DEFAULT: usize = 1_000;
@@ -40,7 +40,7 @@ pub(super) fn consistency(admin: &Admin) -> Option<Stale> {
 }
 
 /// The state that users see: a `Ready` node that is being drained is `Draining`.
-pub(crate) fn node_state(record: &NodeRecord) -> NodeState {
+pub fn node_state(record: &NodeRecord) -> NodeState {
     match record.liveness {
         Liveness::Ready if record.draining => NodeState::Draining,
         Liveness::Ready => NodeState::Ready,
@@ -55,14 +55,11 @@ pub(super) fn is_up(record: &NodeRecord) -> bool {
     matches!(record.liveness, Liveness::Ready | Liveness::Suspect)
 }
 
-impl NodesQuery {
-    fn matches(&self, record: &NodeRecord) -> bool {
-        let labels = record.all_labels();
-        (self.states.is_empty()
-            || self.states.iter().any(|state| state == node_state(record).name()))
-            && self.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
-            && self.selector.matches(&labels)
-    }
+fn matches_query(query: &NodesQuery, record: &NodeRecord) -> bool {
+    let labels = record.all_labels();
+    (query.states.is_empty() || query.states.iter().any(|state| state == node_state(record).name()))
+        && query.labels.iter().all(|(key, value)| labels.get(key) == Some(value))
+        && query.selector.matches(&labels)
 }
 
 /// This server's observations of a node: its connection, disk and stall. `replicas` is left at 0.
@@ -151,11 +148,13 @@ fn node_view(
     }
 }
 
-pub(crate) fn volumes(admin: &Admin, scope: &Scope) -> Vec<u8> {
+/// The volumes within `scope`, as JSON.
+pub fn volumes(admin: &Admin, scope: &Scope) -> Vec<u8> {
     admin.common.state.with_state(|state| bytes(&VolumeList::of(state, scope)))
 }
 
-pub(crate) fn routes(admin: &Admin, scope: &Scope) -> Vec<u8> {
+/// The routes within `scope`, as JSON.
+pub fn routes(admin: &Admin, scope: &Scope) -> Vec<u8> {
     admin.common.state.with_state(|state| bytes(&RouteList::of(state, scope)))
 }
 
@@ -270,7 +269,8 @@ fn gpu_counts(state: &State, scope: &Scope) -> Option<GpuCounts> {
     (counts.total > 0).then_some(counts)
 }
 
-pub(crate) fn replicas_on(state: &State, id: NodeId) -> usize {
+/// Number of replicas that are assigned to a node.
+pub fn replicas_on(state: &State, id: NodeId) -> usize {
     state.assignments(id).map_or(0, |assigned| assigned.fences().len())
 }
 
@@ -288,13 +288,13 @@ pub(super) fn bytes(document: &impl Serialize) -> Vec<u8> {
 }
 
 /// A page of nodes.
-pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8> {
+pub fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8> {
     let limit = if query.limit == 0 { NODES_DEFAULT } else { query.limit };
     // Records are cloned, so that the state's lock is not held while the rest is looked up.
     let (records, revision) = admin.common.state.with_state(|state| {
         let records: Vec<NodeFacts> = state
             .nodes_after(query.after_id)
-            .filter(|record| query.matches(record))
+            .filter(|record| matches_query(query, record))
             .take(limit)
             .map(|record| {
                 if query.brief {
@@ -313,7 +313,7 @@ pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8>
 }
 
 /// One node; `None` if there is no such node.
-pub(crate) fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> {
+pub fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> {
     let record = admin
         .common
         .state
@@ -325,7 +325,7 @@ pub(crate) fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> 
 /// belongs to a job.
 ///
 /// Version 0 means the version that an `apply` is compared with, and also works for a job.
-pub(crate) fn service_spec(admin: &Admin, name: &str, version: u64) -> Option<Vec<u8>> {
+pub fn service_spec(admin: &Admin, name: &str, version: u64) -> Option<Vec<u8>> {
     let service = admin.common.state.with_state(|state| state.service(name).cloned())?;
     if version == 0 {
         return service.spec(service.declared()).ok().map(bytes);
@@ -334,7 +334,7 @@ pub(crate) fn service_spec(admin: &Admin, name: &str, version: u64) -> Option<Ve
 }
 
 /// A page of the clients with ids above `after`.
-pub(crate) fn clients(admin: &Admin, after: NodeId, limit: usize) -> Vec<u8> {
+pub fn clients(admin: &Admin, after: NodeId, limit: usize) -> Vec<u8> {
     let limit = if limit == 0 { NODES_DEFAULT } else { limit };
     let view = |record: &NodeRecord| ClientView {
         id: record.id,
@@ -356,12 +356,12 @@ pub(crate) fn clients(admin: &Admin, after: NodeId, limit: usize) -> Vec<u8> {
 }
 
 /// A key's record; `None` if the key does not exist.
-pub(crate) fn value(admin: &Admin, key: &str) -> Option<Vec<u8>> {
+pub fn value(admin: &Admin, key: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| state.value(key).cloned()).map(|record| bytes(&record))
 }
 
 /// The record of a lock that is held.
-pub(crate) fn lock(admin: &Admin, name: &str) -> Option<Vec<u8>> {
+pub fn lock(admin: &Admin, name: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| state.lock(name).map(bytes))
 }
 
@@ -380,7 +380,7 @@ fn values_page<'a>(
 }
 
 /// A page of keys that begin with `prefix`, after `after`.
-pub(crate) fn values(admin: &Admin, prefix: &str, after: &str, limit: usize) -> Vec<u8> {
+pub fn values(admin: &Admin, prefix: &str, after: &str, limit: usize) -> Vec<u8> {
     let (items, revision) = admin.common.state.with_state(|state| {
         (values_page(state, prefix, after, limit).cloned().collect(), state.applied_index())
     });
@@ -388,7 +388,7 @@ pub(crate) fn values(admin: &Admin, prefix: &str, after: &str, limit: usize) -> 
 }
 
 /// All keys that begin with `prefix`, at one revision.
-pub(crate) fn values_snapshot(admin: &Admin, prefix: &str) -> Vec<u8> {
+pub fn values_snapshot(admin: &Admin, prefix: &str) -> Vec<u8> {
     let listing = admin.common.state.with_state(|state| ValueListing::new(state, prefix));
     let items = listing.remaining().map(|record| record.as_ref().clone()).collect();
     let revision = listing.revision();
@@ -396,7 +396,7 @@ pub(crate) fn values_snapshot(admin: &Admin, prefix: &str) -> Vec<u8> {
 }
 
 /// The locks that are held.
-pub(crate) fn locks(admin: &Admin) -> Vec<u8> {
+pub fn locks(admin: &Admin) -> Vec<u8> {
     let (items, revision) = admin
         .common
         .state
@@ -405,7 +405,7 @@ pub(crate) fn locks(admin: &Admin) -> Vec<u8> {
 }
 
 /// A page of events.
-pub(crate) fn events(admin: &Admin, scope: &Scope, query: &EventsQuery) -> Vec<u8> {
+pub fn events(admin: &Admin, scope: &Scope, query: &EventsQuery) -> Vec<u8> {
     let project = scope.project().map(str::to_owned).or_else(|| query.project.clone());
     let query = EventsQuery { project, ..query.clone() };
     let page = admin.common.state.with_state(|state| state.events(&query));
@@ -418,7 +418,7 @@ pub(crate) fn events(admin: &Admin, scope: &Scope, query: &EventsQuery) -> Vec<u
 }
 
 /// The state of this server, and of the cluster as it sees it.
-pub(crate) fn status(admin: &Admin, scope: &Scope, version: &str, listen: &str) -> Vec<u8> {
+pub fn status(admin: &Admin, scope: &Scope, version: &str, listen: &str) -> Vec<u8> {
     let counts = admin.sessions.leases.engine.counts();
     let health = cluster_health(admin);
     let other_leaders =
@@ -528,7 +528,7 @@ fn peers(health: &LogHealth) -> Vec<PeerView> {
 }
 
 /// All metrics by name, including the given gauges of the worker port.
-pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
+pub fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
     let mut values = admin.sessions.metrics.read();
     let counts = admin.sessions.leases.engine.counts();
     let stats = admin.sessions.leases.engine.stats();
@@ -562,7 +562,7 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
         ("changes_folded_total", stats.changes_folded),
         ("beats_per_second", admin.sessions.leases.beats_per_second.load(Ordering::Relaxed)),
         ("watches", u64::from(admin.sessions.watches.load(Ordering::Relaxed))),
-        ("relayed_sessions", admin.sessions.remote.len() as u64),
+        ("relayed_sessions", admin.sessions.remote.count() as u64),
         ("feature_level", u64::from(level)),
         ("raft_leads", u64::from(leads)),
         ("raft_term", health.term),

@@ -7,7 +7,7 @@
 pub(super) mod outputs;
 mod replicate;
 pub(super) mod requests;
-pub(super) mod serve;
+pub mod serve;
 mod shares;
-pub(super) mod state;
+pub mod state;
 pub(super) mod upkeep;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 use zlayer_core::record::NodeId;
+use zlayer_net::artifacts::error::{ArtifactError, Reason};
+use zlayer_net::artifacts::fetch::Backoff;
+use zlayer_net::artifacts::link::{Answer, Link, Source, Verb};
 
 use super::state::{Artifacts, Holders, spawn};
-use crate::artifacts::error::{ArtifactError, Reason};
-use crate::artifacts::fetch::Backoff;
-use crate::artifacts::link::{Answer, Link, Source, Verb};
 
 /// Ask all other servers concurrently; responses arrive as they are ready. A request finishes even
 /// if its response is no longer awaited.
@@ -102,7 +102,7 @@ impl Artifacts {
     /// busy.
     fn put(&self, to: &Source, sha256: &str, size: u64) -> Answer {
         let stopping = &self.common.stopping;
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::default();
         let (mut link, offset) = loop {
             match Link::request(to, sha256, Verb::Put { size }) {
                 Err(error) if error.reason == Reason::Busy => backoff.wait(stopping)?,

@@ -9,15 +9,15 @@ use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::state::State;
+use zlayer_net::artifacts::error::{ArtifactError, Reason};
+use zlayer_net::artifacts::partial::{check_free_space, reserve};
+use zlayer_requests::answers::artifacts::{ArtifactFile, ArtifactInUse, ArtifactsInUse};
+use zlayer_requests::answers::names::Qualified;
+use zlayer_requests::artifacts::{ArtifactRequest, ArtifactVerb};
+use zlayer_requests::{AdminRequest, ServiceRequest};
 use zlayer_scheduler::scheduling::{ApplicationRequest, ApplicationVerb};
 
 use super::state::{Artifacts, SPARE_BYTES, in_use};
-use crate::answers::artifacts::{ArtifactFile, ArtifactInUse, ArtifactsInUse};
-use crate::answers::names::Qualified;
-use crate::artifacts::error::{ArtifactError, Reason};
-use crate::artifacts::partial::{check_free_space, reserve};
-use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
-use crate::requests::{AdminRequest, ServiceRequest};
 
 /// The feature level from which every server takes part in transfers.
 const ARTIFACTS_FROM: FeatureLevel = 4;
@@ -64,10 +64,10 @@ impl Artifacts {
 
     /// Copy the artifacts that a request depends on to a majority of the servers, before the
     /// request goes to the leader.
-    pub(crate) async fn prepare(
-        self: &Arc<Self>,
-        request: &AdminRequest,
-    ) -> Result<(), ArtifactError> {
+    ///
+    /// # Errors
+    /// An artifact is missing, or no majority accepted it.
+    pub async fn prepare(self: &Arc<Self>, request: &AdminRequest) -> Result<(), ArtifactError> {
         if let AdminRequest::ChangeService(ServiceRequest {
             verb: ServiceVerb::Apply { spec, .. },
             dry_run: false,

@@ -7,11 +7,11 @@ use zlayer_collections::SortedMap;
 use zlayer_core::project::project_of;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
+use zlayer_net::artifacts::error::{ArtifactError, Reason};
+use zlayer_net::artifacts::link::{Accepted, Answer, Link, Request, Verb};
+use zlayer_net::artifacts::partial::{Partial, is_arriving};
 
 use super::state::{Artifacts, SPARE_BYTES, spawn};
-use crate::artifacts::error::{ArtifactError, Reason};
-use crate::artifacts::link::{Accepted, Answer, Link, Request, Verb};
-use crate::artifacts::partial::{Partial, is_arriving};
 
 /// Number of open transfers at which a worker has to wait. They are enough to fill a network link;
 /// each takes a thread and 1 MiB.
@@ -27,8 +27,10 @@ const PER_SERVER_MAX: usize = 8;
 /// The peer that opened a transfer, as identified by its certificate and the port that it connected
 /// to.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Caller {
+pub enum Caller {
+    /// A worker, on the worker port.
     Worker(NodeId),
+    /// Another server, on the port for servers.
     Server(NodeId),
 }
 

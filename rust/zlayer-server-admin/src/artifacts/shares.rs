@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use zlayer_collections::SortedMap;
 use zlayer_core::state::share_of_disk;
+use zlayer_net::artifacts::error::{ArtifactError, Reason};
 
 use super::state::{Artifacts, SPARE_BYTES};
-use crate::artifacts::error::{ArtifactError, Reason};
 
 impl Artifacts {
     /// Check that a project may upload a file of this size.
-    pub(crate) async fn check_project_disk_share(
+    ///
+    /// # Errors
+    /// The file would exceed the project's share of the disk.
+    pub async fn check_project_disk_share(
         self: &Arc<Self>,
         project: &str,
         size: u64,

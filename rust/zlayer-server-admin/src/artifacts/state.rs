@@ -12,22 +12,21 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::is_sha256;
 use zlayer_core::state::State;
+use zlayer_net::artifacts::error::{ArtifactError, Reason};
+use zlayer_net::artifacts::fetch::{THREAD_NAME, Wanted, fetch};
+use zlayer_net::artifacts::link::Source;
+use zlayer_net::artifacts::partial::file_sha256;
+use zlayer_peers::PeerTransport;
 use zlayer_raft::{Replicated, Target};
-
-use crate::artifacts::error::{ArtifactError, Reason};
-use crate::artifacts::fetch::{THREAD_NAME, Wanted, fetch};
-use crate::artifacts::link::Source;
-use crate::artifacts::partial::file_sha256;
-use crate::options::{ArtifactOptions, ServerOptions, StaticOptions};
-use crate::peers::PeerTransport;
-use crate::server::common::Common;
+use zlayer_requests::options::{ArtifactOptions, ServerOptions, StaticOptions};
+use zlayer_server_sessions::common::Common;
 
 /// Bytes that artifacts leave free on the disk, which usually also holds the control log and its
 /// snapshots.
 pub(super) const SPARE_BYTES: u64 = 256 << 20;
 
 /// The artifacts of one server.
-pub(crate) struct Artifacts {
+pub struct Artifacts {
     pub(super) common: Common,
     pub(super) folder: PathBuf,
     pub(super) options: ArtifactOptions,
@@ -65,7 +64,8 @@ impl Holders {
 pub(super) type InUse = SortedMap<String, (u64, SortedSet<String>)>;
 
 impl Artifacts {
-    pub(crate) fn new(common: &Common, options: &ServerOptions) -> Self {
+    /// Create the store, without connections to other servers.
+    pub fn new(common: &Common, options: &ServerOptions) -> Self {
         Self {
             common: common.clone(),
             folder: options.control_dir.with_file_name("artifacts"),
@@ -80,7 +80,7 @@ impl Artifacts {
     }
 
     /// Set the transport to the other servers. Only the first call has an effect.
-    pub(crate) fn connect(&self, transport: &Arc<PeerTransport>, log: Option<&Arc<Replicated>>) {
+    pub fn connect(&self, transport: &Arc<PeerTransport>, log: Option<&Arc<Replicated>>) {
         let _ = self
             .others
             .set((Arc::downgrade(transport), log.map(Arc::downgrade).unwrap_or_default()));

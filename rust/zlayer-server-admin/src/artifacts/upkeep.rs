@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::service::is_sha256;
@@ -43,9 +44,11 @@ struct RoundState {
 }
 
 impl Artifacts {
-    /// Run until the server stops.
-    pub(crate) async fn run_upkeep(self: Arc<Self>) {
-        self.common.stopping.run_until_cancelled(self.run_rounds()).await;
+    /// Run until the server stops. The future is boxed, so that its code is compiled in this crate.
+    pub fn run_upkeep(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.common.stopping.run_until_cancelled(self.run_rounds()).await;
+        })
     }
 
     async fn run_rounds(self: &Arc<Self>) {

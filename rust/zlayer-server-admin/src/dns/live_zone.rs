@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 use zlayer_core::state::State;
+use zlayer_requests::{ServiceSelection, TablePosition};
 
 use super::zone::Zone;
-use crate::requests::{ServiceSelection, TablePosition};
-use crate::server::services::feed_reader::{FeedReader, Shown, selected};
-use crate::server::services::state::Services;
+use crate::services::feed_reader::{FeedReader, Shown, selected};
+use crate::services::state::Services;
 
 /// Maximum number of changes read from the feed under one lock.
 const PAGE_MAX: usize = 1_000;

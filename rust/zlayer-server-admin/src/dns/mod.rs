@@ -13,4 +13,4 @@ mod tests;
 mod udp;
 mod zone;
 
-pub(super) use port::DnsPort;
+pub use port::DnsPort;

@@ -21,18 +21,18 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use zlayer_core::feature_level::ANNOUNCED_FROM;
 use zlayer_core::state::State;
+use zlayer_net::accept::{self, BoundListener, Listener};
+use zlayer_net::admission::Admission;
+use zlayer_net::error::NodeError;
+use zlayer_net::inherited::ForkEntry;
+use zlayer_net::limits::RateLimits;
+use zlayer_net::task::boxed;
+use zlayer_server_sessions::supervision::panic_text;
 
 use super::answer::{Transport, answer};
 use super::live_zone::LiveZone;
 use super::udp;
-use crate::accept::{self, BoundListener, Listener};
-use crate::admission::Admission;
-use crate::error::NodeError;
-use crate::inherited::ForkEntry;
-use crate::limits::RateLimits;
-use crate::server::services::state::Services;
-use crate::server::supervision::panic_text;
-use crate::task::boxed;
+use crate::services::state::Services;
 
 /// Maximum size of a query in bytes. The longest name fits, with EDNS options and padding.
 const QUERY_BYTES_MAX: usize = 1_232;
@@ -55,13 +55,13 @@ const ENDPOINTS_WAIT: Duration = Duration::from_millis(1_500);
 const WAITING_MAX: usize = 1_024;
 
 /// The UDP and TCP sockets, after binding and before serving starts.
-pub(crate) struct DnsPort {
+pub struct DnsPort {
     udp: (ForkEntry, std::net::UdpSocket),
     tcp: BoundListener,
 }
 
 /// The thread that serves DNS. Dropping it closes the port.
-pub(crate) struct DnsThread {
+pub struct DnsThread {
     stop: CancellationToken,
     thread: Option<JoinHandle<()>>,
 }
@@ -71,7 +71,7 @@ impl DnsPort {
     ///
     /// # Errors
     /// [`NodeError`] that names the address.
-    pub(crate) fn bind(address: &str) -> Result<Self, NodeError> {
+    pub fn bind(address: &str) -> Result<Self, NodeError> {
         let parsed = address.parse::<SocketAddr>();
         let parsed =
             parsed.map_err(|error| NodeError::option("dns", format!("{address}: {error}")))?;
@@ -83,7 +83,7 @@ impl DnsPort {
     }
 
     /// Answer queries until the server stops. A failure stops the server.
-    pub(crate) fn start(self, services: &Arc<Services>) -> DnsThread {
+    pub fn start(self, services: &Arc<Services>) -> DnsThread {
         let common = &services.common;
         let stop = services.common.stopping.child_token();
         let (per_second, per_source) = QUERIES_PER_SECOND;

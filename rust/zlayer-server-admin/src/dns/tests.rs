@@ -5,12 +5,12 @@ use std::net::Ipv4Addr;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
 use zlayer_collections::SortedSet;
+use zlayer_requests::TablePosition;
 
 use super::answer::{Transport, answer};
 use super::udp;
 use super::zone::Zone;
-use crate::requests::TablePosition;
-use crate::server::services::table::{Item, ReplicaSummary, ServiceSummary, ServiceTable};
+use crate::services::table::{Item, ReplicaSummary, ServiceSummary, ServiceTable};
 
 const SRV_NAME: &str = "_http._tcp.web.service.zlayer.internal.";
 

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::project::{QualifiedName, qualify};
+use zlayer_requests::ServiceSelection;
 
-use crate::requests::ServiceSelection;
-use crate::server::services::table::{Item, NOTICE, TablePage};
+use crate::services::table::{Item, NOTICE, TablePage};
 
 /// Number of services plus replicas that are watched before any query names them, smallest services
 /// first. Queries for them can be answered even if the first arrives while there is no leader. They

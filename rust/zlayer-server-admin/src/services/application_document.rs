@@ -7,12 +7,12 @@ use zlayer_core::application::{Failure, Part, Release, ReleaseState};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::state::{State, VolumeWarning};
-
-use super::remarks::scale_override_note;
-use crate::answers::applications::{
+use zlayer_requests::answers::applications::{
     ApplicationChanged, PartAction, PartChanged, PartKind, ReleasePart, ReleaseStatus, ReleaseView,
 };
-use crate::answers::names::Qualified;
+use zlayer_requests::answers::names::Qualified;
+
+use super::remarks::scale_override_note;
 
 pub(super) fn kind(is_job: bool) -> PartKind {
     if is_job { PartKind::Job } else { PartKind::Service }

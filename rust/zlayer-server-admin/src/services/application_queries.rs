@@ -10,6 +10,12 @@ use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::StateView;
+use zlayer_requests::answers::applications::{
+    ApplicationMember, ApplicationSummary, ApplicationView, ApplicationsPage, PartKind, Sourced,
+    SourcesPage,
+};
+use zlayer_requests::answers::names::Qualified;
+use zlayer_requests::{ApplicationQuery, ApplicationsQuery, Handled, Reply, SourcesQuery};
 use zlayer_scheduler::scheduling::Planner;
 use zlayer_scheduler::verdict::{MemberFacts, judge_application};
 
@@ -18,12 +24,6 @@ use super::job_document::JobDocument;
 use super::leader_read::read_planner;
 use super::state::Services;
 use super::verdicts::Judge;
-use crate::answers::applications::{
-    ApplicationMember, ApplicationSummary, ApplicationView, ApplicationsPage, PartKind, Sourced,
-    SourcesPage,
-};
-use crate::answers::names::Qualified;
-use crate::requests::{ApplicationQuery, ApplicationsQuery, Handled, Reply, SourcesQuery};
 
 /// Maximum number of services and jobs in one list of sources.
 const SOURCED_MAX: usize = 1_000;

@@ -9,6 +9,8 @@ use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::project::project_of;
 use zlayer_core::state::{SharedStore, State};
 use zlayer_raft::{LeaderId, ProposeError};
+use zlayer_requests::answers::applications::ApplicationChanged;
+use zlayer_requests::{Handled, Reply, refusal_of};
 use zlayer_scheduler::scheduling::{
     ApplicationRequest, ApplicationVerb, Arrival, Effects, Undecided,
 };
@@ -16,8 +18,6 @@ use zlayer_scheduler::scheduling::{
 use super::application_document;
 use super::scheduler::{leader_or_error, plan};
 use super::state::Services;
-use crate::answers::applications::ApplicationChanged;
-use crate::requests::{Handled, Reply, refusal_of};
 
 /// Maximum time that a request waits for other changes of its services, as for a single service.
 const BUSY_LIMIT: Duration = Duration::from_secs(45);

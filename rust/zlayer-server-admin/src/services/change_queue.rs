@@ -15,7 +15,7 @@ const FORWARDED_MAX: usize = 512;
 
 /// Limits the number of changes in flight to the leader.
 #[derive(Debug)]
-pub(crate) struct ForwardedChanges(Semaphore);
+pub struct ForwardedChanges(Semaphore);
 
 impl Default for ForwardedChanges {
     fn default() -> Self {
@@ -25,7 +25,7 @@ impl Default for ForwardedChanges {
 
 impl ForwardedChanges {
     /// Wait for a permit, which is released when it is dropped.
-    pub(crate) async fn enter(&self) -> Option<SemaphorePermit<'_>> {
+    pub async fn enter(&self) -> Option<SemaphorePermit<'_>> {
         // The semaphore is never closed.
         self.0.acquire().await.ok()
     }

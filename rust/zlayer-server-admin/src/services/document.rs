@@ -7,6 +7,11 @@ use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Serving, Stage, WaitFor};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
+use zlayer_requests::answers::names::Qualified;
+use zlayer_requests::answers::services::{
+    FormerView, ReplicaDetails, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
+    ShownPhase, ShownState, VersionView, WaitingView,
+};
 use zlayer_scheduler::placement::{Avoid, Miss};
 use zlayer_scheduler::reconcile::Change;
 use zlayer_scheduler::scheduling::{Decision, FleetState, ReplicaState, ServiceMemory, Wanted};
@@ -14,11 +19,6 @@ use zlayer_scheduler::verdict::{Tally, Verdict, ready_slots};
 
 use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
-use crate::answers::names::Qualified;
-use crate::answers::services::{
-    FormerView, ReplicaDetails, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
-    ShownPhase, ShownState, VersionView, WaitingView,
-};
 
 /// Describe a change or a dry run. The caller sets the service's new revision.
 pub(super) fn change(

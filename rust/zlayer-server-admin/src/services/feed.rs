@@ -16,10 +16,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use zlayer_collections::SortedSet;
 use zlayer_raft::LeaderId;
+use zlayer_requests::{ServiceSelection, TablePosition};
 
 use super::feed_reader::{Declared, FeedReader};
 use super::table::{ItemKey, NOTICE, ServiceItems, ServiceTable, TablePage};
-use crate::requests::{ServiceSelection, TablePosition};
 
 /// Time for which a server keeps its table after the last request. A service stays in the table for
 /// one to two such periods after it was last selected. An active watch renews its selection much
@@ -32,7 +32,7 @@ pub(crate) type ChangedServices = Vec<(Arc<str>, Option<ServiceItems>)>;
 
 /// The services as this server knows them.
 #[derive(Debug)]
-pub(crate) struct ServiceFeed {
+pub struct ServiceFeed {
     inner: Mutex<Inner>,
     /// Signalled whenever the table may have changed, or a new reader subscribes.
     changes: watch::Sender<u64>,
@@ -70,8 +70,9 @@ struct Inner {
 
 /// How far a follower has copied the leader's table.
 #[derive(Debug, Default)]
-pub(crate) struct CopyProgress {
-    pub(crate) position: TablePosition,
+pub struct CopyProgress {
+    /// How far the leader's table has been copied.
+    pub position: TablePosition,
     /// The keys copied since the last reset; `None` once the copy is complete.
     since_reset: Option<SortedSet<ItemKey>>,
 }
@@ -92,19 +93,19 @@ impl ServiceFeed {
     }
 
     /// Subscribe to changes. The table is filled while there are subscribers.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
+    pub fn subscribe(&self) -> watch::Receiver<u64> {
         let changes = self.changes.subscribe();
         self.notify();
         changes
     }
 
     /// Subscribe to the growth of [`ServiceFeed::selected`].
-    pub(crate) fn growth(&self) -> watch::Receiver<()> {
+    pub fn growth(&self) -> watch::Receiver<()> {
         self.growth.subscribe()
     }
 
     /// Return the services that are watched on this server or, on the leader, on any server.
-    pub(crate) fn selected(&self) -> Arc<ServiceSelection> {
+    pub fn selected(&self) -> Arc<ServiceSelection> {
         Arc::clone(&self.inner().selected)
     }
 
@@ -133,7 +134,7 @@ impl ServiceFeed {
     }
 
     /// Wait until this server has copied the leader's table up to a position.
-    pub(crate) async fn reach(&self, end: TablePosition) {
+    pub async fn reach(&self, end: TablePosition) {
         self.until(|Inner { reached, .. }| {
             reached.table == end.table && reached.change >= end.change
         })
@@ -149,7 +150,7 @@ impl ServiceFeed {
     }
 
     /// Read the next page; `None` while the table is not current.
-    pub(crate) fn read(
+    pub fn read(
         &self,
         reader: &mut FeedReader,
         declared: &impl Declared,
@@ -181,7 +182,7 @@ impl ServiceFeed {
 
     /// Select these services, and return the fences of their endpoints; `None` until the table has
     /// all of them.
-    pub(crate) fn endpoints(&self, selection: &ServiceSelection) -> Option<SortedSet<u64>> {
+    pub fn endpoints(&self, selection: &ServiceSelection) -> Option<SortedSet<u64>> {
         let mut inner = self.inner();
         self.renew(&mut inner, selection);
         let table = &inner.table;
@@ -191,19 +192,19 @@ impl ServiceFeed {
     }
 
     /// Subscribe on behalf of a long poll, and keep the table for its next request.
-    pub(crate) fn subscribe_request(&self) -> watch::Receiver<u64> {
+    pub fn subscribe_request(&self) -> watch::Receiver<u64> {
         self.inner().requested_at = Some(Instant::now());
         self.subscribe()
     }
 
     /// Whether the table has any reader besides the task that fills it.
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub fn is_wanted(&self) -> bool {
         let is_recent = |requested_at: Instant| requested_at.elapsed() < RETENTION;
         self.changes.receiver_count() > 1 || self.inner().requested_at.is_some_and(is_recent)
     }
 
     /// Drop the table, because it is no longer kept up to date.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         let mut inner = self.inner();
         *inner = Inner {
             requested_at: inner.requested_at,
@@ -214,7 +215,7 @@ impl ServiceFeed {
 
     /// Drop the services that were not selected for a whole period, and wake the readers that must
     /// renew their selection or read again.
-    pub(crate) fn tick(&self, now: Instant) {
+    pub fn tick(&self, now: Instant) {
         let mut inner = self.inner();
         let has_period_ended = *inner.period.1.get_or_insert(now + RETENTION) <= now;
         if has_period_ended {
@@ -236,7 +237,7 @@ impl ServiceFeed {
 
     /// Start a refresh on the leader. Returns the selection, and the services to refresh even if
     /// they have not changed.
-    pub(crate) fn start_refresh(
+    pub fn start_refresh(
         &self,
         leader: LeaderId,
         declared: &impl Declared,
@@ -259,7 +260,7 @@ impl ServiceFeed {
 
     /// Apply the result of the leader's refresh that started at `start`. `is_all` means that
     /// `services` lists every changed service.
-    pub(crate) fn apply_leader_refresh(
+    pub fn apply_leader_refresh(
         &self,
         leader: LeaderId,
         start: Instant,
@@ -285,7 +286,7 @@ impl ServiceFeed {
 
     /// Apply a page of the leader's table. After a reset, items that the leader no longer has are
     /// removed only with the last page, so that no reader mistakes a late item for a removed one.
-    pub(crate) fn follow(&self, copied: &mut CopyProgress, page: TablePage) {
+    pub fn follow(&self, copied: &mut CopyProgress, page: TablePage) {
         let mut inner = self.inner();
         inner.leads = None;
         inner.filled_by = None;

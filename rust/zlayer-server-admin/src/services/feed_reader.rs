@@ -9,12 +9,12 @@ use std::sync::Arc;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
 use zlayer_raft::StateView;
+use zlayer_requests::{ServiceSelection, TablePosition};
 
 use super::table::{ItemKey, NOTICE, ServiceTable, TablePage};
-use crate::requests::{ServiceSelection, TablePosition};
 
 /// Knows which services exist. Jobs do not count as services here.
-pub(crate) trait Declared {
+pub trait Declared {
     /// Return the names of the existing services in a selection.
     fn existing_services(&self, selection: &ServiceSelection) -> Vec<Arc<str>>;
 }
@@ -41,7 +41,7 @@ pub(crate) fn selected<'a>(
 
 /// What a reader's pages contain.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Shown {
+pub enum Shown {
     /// The items of its own selection.
     Selected,
     /// The whole table, including the services of other readers and the notices.
@@ -52,7 +52,7 @@ pub(crate) enum Shown {
 
 /// A reader's selection and position.
 #[derive(Debug)]
-pub(crate) struct FeedReader {
+pub struct FeedReader {
     pub(crate) selection: ServiceSelection,
     /// The period of the feed in which the reader last renewed its selection.
     pub(super) period: Option<u64>,
@@ -64,7 +64,8 @@ pub(crate) struct FeedReader {
 }
 
 impl FeedReader {
-    pub(crate) fn new(selection: ServiceSelection, shown: Shown, position: TablePosition) -> Self {
+    /// Create a reader that continues after `position`.
+    pub fn new(selection: ServiceSelection, shown: Shown, position: TablePosition) -> Self {
         Self { selection, period: None, shown, position, awaited: None }
     }
 

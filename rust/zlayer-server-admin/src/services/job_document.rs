@@ -9,6 +9,13 @@ use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::usage::Account;
 use zlayer_core::workload::needs::{Needs, NeedsState};
+use zlayer_requests::JobQuery;
+use zlayer_requests::answers::jobs::{
+    AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
+    RunSummary, TaskState, TaskView,
+};
+use zlayer_requests::answers::names::Qualified;
+use zlayer_requests::answers::services::ServiceChanged;
 use zlayer_scheduler::scheduling::{
     Decision, FleetState, Planner, ServiceMemory, ServiceRequest, Wanted,
 };
@@ -16,13 +23,6 @@ use zlayer_scheduler::verdict::{JobFacts, RunFacts, Verdict};
 
 use super::document::reported_state;
 use super::{job_title, reasons, resuming, run_ends, run_results};
-use crate::answers::jobs::{
-    AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
-    RunSummary, TaskState, TaskView,
-};
-use crate::answers::names::Qualified;
-use crate::answers::services::ServiceChanged;
-use crate::requests::JobQuery;
 
 /// Maximum number of listed task ranges in a failure group, and of listed avoided nodes. It keeps
 /// responses small.

@@ -5,13 +5,13 @@ use zlayer_core::job::{RunRecord, TaskEnd};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
+use zlayer_requests::JobsQuery;
+use zlayer_requests::answers::job_listing::{DeclaredKeys, TaskRow, TaskRowState};
+use zlayer_requests::answers::jobs::JobSummary;
 use zlayer_scheduler::scheduling::{FleetState, Planner};
 
 use super::document::reported_state;
 use super::job_document::JobDocument;
-use crate::answers::job_listing::{DeclaredKeys, TaskRow, TaskRowState};
-use crate::answers::jobs::JobSummary;
-use crate::requests::JobsQuery;
 
 /// Estimated size of tasks and keys at which a page ends early. Together with the summaries and one
 /// more job of the largest size, that still fits into a message between servers.

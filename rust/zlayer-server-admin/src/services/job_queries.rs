@@ -7,15 +7,15 @@ use tokio::time::{Instant, timeout_at};
 use zlayer_core::command::Refusal;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::ServiceRecord;
+use zlayer_requests::answers::jobs::{JobView, JobsPage};
+use zlayer_requests::{Handled, JobQuery, JobsQuery, Reply};
 
 use super::leader_read::read;
 use super::scheduler::leader_or_error;
 use super::state::Services;
-use crate::answers::jobs::{JobView, JobsPage};
-use crate::requests::{Handled, JobQuery, JobsQuery, Reply};
 
 /// Maximum wait for a change of a job. It is below the time limit of requests to the leader.
-pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
+pub const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Interval between checks whether this server still leads, while no decisions are made.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

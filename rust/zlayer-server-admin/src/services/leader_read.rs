@@ -9,11 +9,11 @@ use zlayer_core::command::Outcome;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, ProposeError, StateView};
+use zlayer_requests::{AdminError, AdminResponse, Handled, Reply};
 use zlayer_scheduler::scheduling::Planner;
 
 use super::scheduler::{leader_or_error, plan};
 use super::state::Services;
-use crate::requests::{AdminError, AdminResponse, Handled, Reply};
 
 /// A read that returns `None` while the planner can't respond yet.
 type BoxedRead = Box<dyn FnOnce(&Services, LeaderId, MonoMs) -> Option<AdminResponse> + Send>;

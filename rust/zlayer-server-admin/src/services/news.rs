@@ -6,16 +6,16 @@ use tokio::time::{Instant, timeout, timeout_at};
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::service::ServiceRecord;
 use zlayer_raft::ProposeError;
+use zlayer_requests::answers::service_watch::SelectedNews;
+use zlayer_requests::{
+    AdminError, Handled, Reply, SelectedNewsQuery, ServiceSelection, ServiceWatchQuery,
+    TablePosition,
+};
 
 use super::feed_reader::{FeedReader, Shown, selected};
 use super::scheduler::leader_or_error;
 use super::state::Services;
 use super::table::TablePage;
-use crate::answers::service_watch::SelectedNews;
-use crate::requests::{
-    AdminError, Handled, Reply, SelectedNewsQuery, ServiceSelection, ServiceWatchQuery,
-    TablePosition,
-};
 
 /// Maximum wait before an empty page is returned. It is below the time limit of requests to the
 /// leader.
@@ -23,7 +23,7 @@ const NEWS_LIMIT: Duration = Duration::from_secs(10);
 
 /// Maximum time that a new watch waits for the leader's newest state: several refreshes of a busy
 /// leader. After that, the watch starts with stale data.
-pub(crate) const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
+pub const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Longest wait for changes in a watch that is catching up, so that the watch soon learns that it
 /// is current again.
@@ -38,7 +38,7 @@ const SELECTION_LEVEL: FeatureLevel = 7;
 
 /// Whether the leader supports those requests. Neither writes to the log, so they do not wait for
 /// the active level.
-pub(crate) fn leader_supports_selection(services: &Services) -> bool {
+pub fn leader_supports_selection(services: &Services) -> bool {
     !services.sessions.mode.is_leader_below(&services.common, SELECTION_LEVEL)
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn service_watch(
 }
 
 /// Return the services whose replicas a watch needs.
-pub(crate) fn selection(services: &Services, query: &ServiceWatchQuery) -> ServiceSelection {
+pub fn selection(services: &Services, query: &ServiceWatchQuery) -> ServiceSelection {
     let selection = if query.names_only {
         ServiceSelection::default()
     } else if query.names.is_empty() {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use zlayer_core::access::scope::Scope;
 use zlayer_core::service::ServiceRecord;
 use zlayer_raft::StateView;
+use zlayer_requests::answers::names::Qualified;
+use zlayer_requests::answers::service_watch::{ReplicaOnNode, ReplicasOnNode};
+use zlayer_requests::{Handled, NodeReplicasQuery, Reply, ServiceSelection, TablePosition};
 
 use super::feed_reader::{FeedReader, Shown};
 use super::leader_read::read_planner;
 use super::state::Services;
 use super::table::{Item, ReplicaSummary};
 use super::{document, job_title, news};
-use crate::answers::names::Qualified;
-use crate::answers::service_watch::{ReplicaOnNode, ReplicasOnNode};
-use crate::requests::{Handled, NodeReplicasQuery, Reply, ServiceSelection, TablePosition};
 
 /// List the replicas from the planner, on the leader.
 pub(crate) async fn from_planner(
@@ -39,10 +39,10 @@ pub(crate) async fn from_planner(
 }
 
 /// List the replicas from the feed, on a follower whose leader is too old for this request. The feed has no jobs.
-pub(crate) async fn from_feed(
-    services: &Services,
-    query: &NodeReplicasQuery,
-) -> Handled<ReplicasOnNode> {
+///
+/// # Errors
+/// The feed can't be brought up to date.
+pub async fn from_feed(services: &Services, query: &NodeReplicasQuery) -> Handled<ReplicasOnNode> {
     let assigned = assigned(&services.common.state, query);
     let of_services = assigned.into_iter().filter(|(service, ..)| service.job.is_none());
     let names: Vec<String> = of_services.map(|(service, ..)| service.name.clone()).collect();

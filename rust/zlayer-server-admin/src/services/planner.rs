@@ -13,11 +13,15 @@ use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, StateView};
+use zlayer_requests::answers::jobs::{JobView, JobsPage};
+use zlayer_requests::answers::services::{ServiceChanged, ServiceView, ServicesPage};
+use zlayer_requests::{JobQuery, JobsQuery, ServiceQuery, ServiceSelection, ServicesQuery};
 use zlayer_scheduler::scheduling::{
     Arrival, Decision, Effects, NodeReport, Planner, ServiceMemory, ServiceRequest,
     SubmissionOrder, Undecided,
 };
 use zlayer_scheduler::verdict::{ClusterFacts, ClusterHealth, JobFacts, Survey, Tallies};
+use zlayer_server_sessions::cluster_clock::ClusterClock;
 
 use super::application_document::direct_change_note;
 use super::document;
@@ -27,10 +31,6 @@ use super::job_listing;
 use super::quota::ServiceQuota;
 use super::remarks;
 use super::verdicts::{Judge, excuse_application_rollback};
-use crate::answers::jobs::{JobView, JobsPage};
-use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
-use crate::cluster_clock::ClusterClock;
-use crate::requests::{JobQuery, JobsQuery, ServiceQuery, ServiceSelection, ServicesQuery};
 
 /// Default page size for services.
 const SERVICES_DEFAULT: usize = 1_000;
@@ -48,7 +48,7 @@ const TURN_WEIGHT: usize = 4_000;
 const TURN_REPORTS: usize = 16;
 
 /// The leader's planner behind a fair lock. It is empty while another server leads.
-pub(crate) struct SharedPlanner {
+pub struct SharedPlanner {
     leading: Mutex<Option<Leading>>,
     /// Held by the next thread in line. Without it, long work would lock `leading` again before a
     /// waiting thread has woken.
@@ -201,7 +201,7 @@ impl SharedPlanner {
 
     /// Reload the placements from the control state, after something other than the planner has
     /// changed them.
-    pub(crate) fn reload(&self) {
+    pub fn reload(&self) {
         if let Some(leading) = &mut *self.lock() {
             leading.planner.reload();
             leading.quota.forget();
@@ -502,7 +502,7 @@ impl SharedPlanner {
 
     /// Return the services that may have changed since the last call in this leadership, including
     /// the `unchecked` ones, and whether that list is complete.
-    pub(crate) fn changed(
+    pub fn changed(
         &self,
         state: &StateView,
         leader: LeaderId,

@@ -12,6 +12,8 @@ use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::usage::{Account, LEDGER_LEVEL, period_start};
 use zlayer_raft::StateView;
+use zlayer_requests::answers::queue::{OwnerUsage, QueueEntry, QueueView, UsageReport};
+use zlayer_requests::{AccountingQuery, Handled, QueueQuery, Reply};
 use zlayer_scheduler::scheduling::{Listed, Planner, Queued};
 
 use super::job_document::JobDocument;
@@ -19,8 +21,6 @@ use super::job_title;
 use super::leader_read::read_planner;
 use super::state::Services;
 use super::verdicts::{EXPLAINED_MAX, Judge};
-use crate::answers::queue::{OwnerUsage, QueueEntry, QueueView, UsageReport};
-use crate::requests::{AccountingQuery, Handled, QueueQuery, Reply};
 
 /// Maximum number of entries in one response.
 const ENTRIES_MAX: usize = 1_000;

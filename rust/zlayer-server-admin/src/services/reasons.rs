@@ -1,10 +1,9 @@
 //! Converts the core's placement reasons for responses.
 
 use zlayer_collections::SortedMap;
+use zlayer_requests::answers::services::{NodeReason, ReasonCount};
 use zlayer_scheduler::placement::{Miss, ReasonKind};
 use zlayer_scheduler::scheduling::{FleetState, Obstacle, Wanted};
-
-use crate::answers::services::{NodeReason, ReasonCount};
 
 /// Group the nodes by the kind of reason. Each group names the node that comes closest to fitting,
 /// and the closest group is first.

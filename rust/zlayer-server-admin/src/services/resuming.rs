@@ -6,9 +6,8 @@ use zlayer_core::job::{JobVerb, Only};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
+use zlayer_requests::answers::services::{RevivedRun, ServiceChanged};
 use zlayer_scheduler::scheduling::{cancelled_for, revives_runs};
-
-use crate::answers::services::{RevivedRun, ServiceChanged};
 
 /// Maximum number of revived runs that a response lists. It keeps responses small.
 const LISTED_MAX: usize = 1_000;

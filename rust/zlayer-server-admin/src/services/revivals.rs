@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use zlayer_core::names::qualified::sibling;
+use zlayer_requests::answers::services::{RevivedRun, ServiceChanged};
 
 use super::resuming::NAMED_MAX;
 use super::state::Services;
-use crate::answers::services::{RevivedRun, ServiceChanged};
 
 /// Maximum time to wait for the revived runs. Each step of a pipeline takes one commit.
 const REVIVAL_LIMIT: Duration = Duration::from_secs(5);

@@ -7,10 +7,9 @@ use zlayer_core::job::RunRecord;
 use zlayer_core::names::qualified::sibling;
 use zlayer_core::record::node_names::NodeNames;
 use zlayer_core::service::ServiceRecord;
+use zlayer_requests::answers::jobs::LeftView;
 use zlayer_scheduler::scheduling::Planner;
 use zlayer_scheduler::verdict::HoldUp;
-
-use crate::answers::jobs::LeftView;
 
 /// Maximum number of listed nodes. It keeps responses small.
 const NODES_MAX: usize = 100;

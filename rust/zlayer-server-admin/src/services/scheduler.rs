@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -11,15 +12,15 @@ use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::{EVENTS_KEPT_MIN, State, events_kept};
 use zlayer_core::time::MonoMs;
+use zlayer_net::task::boxed;
 use zlayer_raft::{LeaderId, ProposeError};
+use zlayer_requests::answers::services::ServiceChanged;
+use zlayer_requests::{AdminError, AdminResponse, Handled, Reply, ServiceRequest, refusal_of};
 use zlayer_scheduler::scheduling::{Arrival, Decision, NodeReport, Planner, Undecided};
 
 use super::planner::CommitOutcome;
 use super::revivals::confirm_revivals;
 use super::state::Services;
-use crate::answers::services::ServiceChanged;
-use crate::requests::{AdminError, AdminResponse, Handled, Reply, ServiceRequest, refusal_of};
-use crate::task::boxed;
 
 /// Maximum time that a request waits for other changes of the same service: a full queue on a slow
 /// disk. With its own commit, that stays below the time limit of a forwarded request.
@@ -49,13 +50,18 @@ const REMOVALS_MIN: usize = 100;
 const REPACK_PEAK_MIN: usize = 2_000;
 
 /// The task that runs the planner for services that have changed.
-pub(crate) struct Scheduler {
-    pub(crate) services: Arc<Services>,
+pub struct Scheduler {
+    /// The services to schedule.
+    pub services: Arc<Services>,
 }
 
 impl Scheduler {
-    /// Run until the server stops.
-    pub(crate) async fn run(self) {
+    /// Run until the server stops. The future is boxed, so that its code is compiled in this crate.
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.run_rounds())
+    }
+
+    async fn run_rounds(self) {
         let services = &self.services;
         let mut events = services.common.log.watch();
         let mut peaks = Peaks::default();
@@ -164,7 +170,10 @@ fn trim_after_removals(services: &Services, Peaks { since_trim, overall }: &mut 
 
 /// Run `work` on a blocking thread. A panic is logged and does not stop the server: the next leader
 /// would panic on the same services, and no server would be left for heartbeats.
-pub(crate) async fn plan<T: Send + 'static>(
+///
+/// # Errors
+/// `work` panicked.
+pub async fn plan<T: Send + 'static>(
     services: &Arc<Services>,
     work: impl FnOnce(&Services) -> T + Send + 'static,
 ) -> Result<T, JoinError> {
@@ -178,7 +187,7 @@ pub(crate) async fn plan<T: Send + 'static>(
 }
 
 /// Id of this server's leadership, while a quorum confirms it.
-pub(crate) fn leader(services: &Services) -> Option<LeaderId> {
+pub fn leader(services: &Services) -> Option<LeaderId> {
     let own_leadership = services.leadership.borrow().own;
     let leads = services.sessions.mode.may_lead(&services.common);
     own_leadership.filter(|_| leads && services.sessions.leases.engine.is_leader())
@@ -323,7 +332,10 @@ async fn decide_and_commit(
 }
 
 /// Accept the reports of a server's workers, on the leader.
-pub(crate) async fn take_reports(
+///
+/// # Errors
+/// This server does not lead, or the planner failed.
+pub async fn take_reports(
     services: &Arc<Services>,
     reports: Vec<(NodeId, NodeReport)>,
 ) -> Result<AdminResponse, AdminError> {

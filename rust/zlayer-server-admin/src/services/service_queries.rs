@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use zlayer_core::command::Refusal;
+use zlayer_requests::answers::services::{ServiceView, ServicesPage};
+use zlayer_requests::{Handled, Reply, ServiceQuery, ServicesQuery};
 
 use super::leader_read::read;
 use super::scheduler::leader_or_error;
 use super::state::Services;
-use crate::answers::services::{ServiceView, ServicesPage};
-use crate::requests::{Handled, Reply, ServiceQuery, ServicesQuery};
 
 /// Return a page of services.
 pub(crate) async fn services(

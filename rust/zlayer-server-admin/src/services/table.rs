@@ -8,12 +8,11 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use zlayer_collections::{SortedMap, SortedSet};
+use zlayer_requests::TablePosition;
+use zlayer_requests::answers::names::Qualified;
 
-use crate::answers::names::Qualified;
-pub(crate) use crate::answers::service_watch::{
-    Item, ItemChange, ReplicaSummary, ServiceSummary, TablePage,
-};
-use crate::requests::TablePosition;
+pub use zlayer_requests::answers::service_watch::{Item, ItemChange, TablePage};
+pub(crate) use zlayer_requests::answers::service_watch::{ReplicaSummary, ServiceSummary};
 
 /// Maximum number of retained removals: enough for the rollout of a large service.
 const REMOVED_MAX: usize = 10_000;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use zlayer_core::service::Kind;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
+use zlayer_requests::answers::disks::{DisksView, FoundCopy, TiedSlot, VolumeRecord};
+use zlayer_requests::{Handled, Reply, VolumesQuery};
 use zlayer_scheduler::scheduling::{FleetState, Move};
 
 use super::leader_read::read_planner;
 use super::state::Services;
-use crate::answers::disks::{DisksView, FoundCopy, TiedSlot, VolumeRecord};
-use crate::requests::{Handled, Reply, VolumesQuery};
 
 /// Maximum number of unrecorded copies in one response, so that it fits into a message between
 /// servers.

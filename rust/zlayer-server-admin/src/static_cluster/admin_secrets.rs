@@ -8,11 +8,11 @@ use zlayer_core::record::NodeId;
 
 /// The hash that each node last announced to this process.
 #[derive(Debug, Default)]
-pub(crate) struct AdminSecrets(Mutex<SortedMap<NodeId, String>>);
+pub struct AdminSecrets(Mutex<SortedMap<NodeId, String>>);
 
 impl AdminSecrets {
     /// Record the hash of a node's secret. An empty hash means that the node has no secret.
-    pub(crate) fn record(&self, id: NodeId, hash: &str) {
+    pub fn record(&self, id: NodeId, hash: &str) {
         if hash.is_empty() {
             self.hashes().remove(&id);
         } else {

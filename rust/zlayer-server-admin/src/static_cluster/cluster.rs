@@ -11,30 +11,34 @@ use zlayer_core::feature_level::{FeatureLevel, MAX};
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::peer_view::StaticRules;
 use zlayer_core::time::MonoMs;
+use zlayer_net::clock::Clock;
+use zlayer_peers::PeerTransport;
 use zlayer_raft::{Leadership, Peer, PeerHealth, StateView};
+use zlayer_requests::answers::members::MemberSight;
+use zlayer_requests::options::StaticOptions;
 
 use super::admin_secrets::AdminSecrets;
 use super::departures::Departures;
 use super::observations::Observations;
 use super::peer_lists::PeerLists;
-use crate::answers::members::MemberSight;
-use crate::clock::Clock;
-use crate::options::StaticOptions;
-use crate::peers::PeerTransport;
 
 /// Interval for checking whether this node has caught up.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node's view of the other nodes, in mode `static`.
-pub(crate) struct StaticCluster {
-    pub(crate) node_id: NodeId,
-    pub(crate) options: StaticOptions,
+pub struct StaticCluster {
+    /// This node's id.
+    pub node_id: NodeId,
+    /// The configured nodes and probes.
+    pub options: StaticOptions,
     /// Random id of this process, by which the other nodes detect a restart.
     pub(super) incarnation: u64,
     pub(super) observations: Observations,
-    pub(crate) departures: Departures,
+    /// The nodes that have announced their shutdown.
+    pub departures: Departures,
     pub(crate) lists: PeerLists,
-    pub(crate) secrets: AdminSecrets,
+    /// Hashes of the nodes' admin secrets.
+    pub secrets: AdminSecrets,
     other_leaders: Mutex<Vec<NodeId>>,
     /// Connections to the other nodes; set at the start.
     pub(super) transport: OnceLock<Arc<PeerTransport>>,
@@ -45,7 +49,8 @@ pub(crate) struct StaticCluster {
 }
 
 impl StaticCluster {
-    pub(crate) fn new(node_id: NodeId, options: StaticOptions) -> Self {
+    /// Create the cluster's state before the first probe.
+    pub fn new(node_id: NodeId, options: StaticOptions) -> Self {
         // The standard library's hash keys are random. The id is never 0, which means "no process".
         let incarnation = RandomState::new().hash_one(node_id) | 1;
         let ids = options.peers.iter().map(|peer| peer.id);
@@ -76,7 +81,7 @@ impl StaticCluster {
 
     /// Id of the leader as this node sees it: the lowest id of a live node. This node always counts
     /// as alive.
-    pub(crate) fn leader(&self, state: &StateView) -> NodeId {
+    pub fn leader(&self, state: &StateView) -> NodeId {
         state.with_state(|state| state.lowest_alive(self.node_id))
     }
 
@@ -87,12 +92,12 @@ impl StaticCluster {
     }
 
     /// Feature level of another node; `None` until it has answered a probe.
-    pub(crate) fn probed_feature_level(&self, id: NodeId) -> Option<FeatureLevel> {
+    pub fn probed_feature_level(&self, id: NodeId) -> Option<FeatureLevel> {
         self.observations.probed_feature_level(id)
     }
 
     /// Return another node that is not known to support this feature level, if there is one.
-    pub(crate) fn node_below_feature_level(&self, level: FeatureLevel) -> Option<NodeId> {
+    pub fn node_below_feature_level(&self, level: FeatureLevel) -> Option<NodeId> {
         let mut others = self.options.peers.iter().map(|peer| peer.id);
         others.find(|id| *id != self.node_id && self.observations.level(*id) < level)
     }
@@ -103,12 +108,12 @@ impl StaticCluster {
     }
 
     /// Probe the other nodes early, to complete a change of leader that a request is waiting for.
-    pub(crate) fn hurry(&self) {
+    pub fn hurry(&self) {
         self.hurried.send_replace(());
     }
 
     /// Whether the last probe of another node found it healthy.
-    pub(crate) fn is_healthy(&self, id: NodeId) -> bool {
+    pub fn is_healthy(&self, id: NodeId) -> bool {
         self.observations.view().leader_reported_by(id).is_some()
     }
 
@@ -134,7 +139,7 @@ impl StaticCluster {
     }
 
     /// The lowest healthy node, other than this one, that considers itself the leader.
-    pub(crate) fn rival(&self) -> Option<NodeId> {
+    pub fn rival(&self) -> Option<NodeId> {
         let view = self.observations.view();
         view.other_leaders(self.node_id)
             .into_iter()
@@ -189,7 +194,7 @@ impl StaticCluster {
 
     /// Wait until this node has caught up with the others. Its replicas get no instructions before
     /// that.
-    pub(crate) async fn caught_up(&self, clock: Clock) {
+    pub async fn caught_up(&self, clock: Clock) {
         while !(self.is_ready(clock.now()) && self.lists.is_listed()) {
             sleep(READY_POLL_INTERVAL).await;
         }

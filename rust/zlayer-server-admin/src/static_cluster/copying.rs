@@ -11,12 +11,12 @@ use zlayer_core::desired::ItemKey;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::{desired_key_of, other_changed_keys};
 use zlayer_raft::{ProposeError, Target, TransportError};
+use zlayer_requests::{AdminError, AdminResponse};
+use zlayer_server_sessions::common::Common;
 
 use super::cluster::StaticCluster;
 use super::desired;
-use crate::requests::{AdminError, AdminResponse};
-use crate::server::common::Common;
-use crate::server::control_request::{ControlRequest, decode_response};
+use crate::control_request::{ControlRequest, decode_response};
 
 /// Timeout for a node to adopt desired state. It allows for a slow disk; a slower node gets the
 /// state with the next probe.
@@ -27,10 +27,10 @@ const COPY_LIMIT: Duration = Duration::from_secs(2);
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The response to a request between nodes.
-pub(crate) type Answer = Result<AdminResponse, AdminError>;
+pub type Answer = Result<AdminResponse, AdminError>;
 
 /// Called after desired state was taken over from another node.
-pub(crate) type OnAdopted = Arc<dyn Fn() + Send + Sync>;
+pub type OnAdopted = Arc<dyn Fn() + Send + Sync>;
 
 /// Whether another node has confirmed the request.
 fn is_done(answer: &Answer) -> bool {
@@ -39,7 +39,7 @@ fn is_done(answer: &Answer) -> bool {
 
 impl StaticCluster {
     /// Mark a command as this node's own decision as the leader.
-    pub(crate) fn decided(&self, common: &Common, command: Command) -> Command {
+    pub fn decided(&self, common: &Common, command: Command) -> Command {
         let is_backed = self.observations.view().is_backed(common.clock.now());
         Command::ByLeader { leader: self.node_id, is_backed, command: Box::new(command) }
     }
@@ -47,7 +47,7 @@ impl StaticCluster {
     /// Copy every item that a command has changed to the other nodes, and return the ids of the
     /// nodes that did not get the main item. The main item is copied last, because a replica needs
     /// the record of its shared volume.
-    pub(crate) async fn copy_changes(&self, common: &Common, command: &Command) -> Vec<NodeId> {
+    pub async fn copy_changes(&self, common: &Common, command: &Command) -> Vec<NodeId> {
         for key in other_changed_keys(command) {
             self.copy_to_others(common, &key).await;
         }
@@ -125,7 +125,7 @@ impl StaticCluster {
 
     /// Notify the other nodes that this process is stopping, so that the next node leads
     /// immediately. From now on this node is not ready. Returns whether any node has confirmed.
-    pub(crate) async fn leave(&self) -> bool {
+    pub async fn leave(&self) -> bool {
         self.departures.record_own();
         let request = ControlRequest::Leave(self.incarnation);
         let others = self.options.peers.iter().filter(|peer| peer.id != self.node_id);
@@ -135,12 +135,10 @@ impl StaticCluster {
     }
 
     /// Send a request to another node, and wait for its answer.
-    pub(crate) async fn ask(
-        &self,
-        id: NodeId,
-        request: &ControlRequest,
-        limit: Duration,
-    ) -> Answer {
+    ///
+    /// # Errors
+    /// The node can't be reached, or does not answer within `limit`.
+    pub async fn ask(&self, id: NodeId, request: &ControlRequest, limit: Duration) -> Answer {
         let peer = self.options.peers.iter().find(|peer| peer.id == id);
         let (Some(peer), Some(transport)) = (peer, self.transport.get()) else {
             return Err(ProposeError::NoLeader.into());

@@ -11,10 +11,10 @@ use zlayer_core::desired::{DesiredItem, DesiredState, Lineage};
 use zlayer_core::record::{LAST_SERVER_ID, Labels, Liveness, NodeId};
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
+use zlayer_net::task::boxed;
+use zlayer_server_sessions::common::Common;
 
 use super::cluster::StaticCluster;
-use crate::server::common::Common;
-use crate::task::boxed;
 
 /// Delay before the declaration is retried. The feature level of a new cluster rises right after
 /// its start.

@@ -8,7 +8,7 @@ use zlayer_core::record::NodeId;
 
 /// The nodes whose process has announced that it is stopping.
 #[derive(Debug, Default)]
-pub(crate) struct Departures {
+pub struct Departures {
     /// Whether this node has announced that it is stopping.
     has_left: AtomicBool,
     /// The incarnation of each other node that has announced that it is stopping.
@@ -17,7 +17,7 @@ pub(crate) struct Departures {
 
 impl Departures {
     /// Record that a process of another node is stopping.
-    pub(crate) fn record(&self, node: NodeId, incarnation: u64) {
+    pub fn record(&self, node: NodeId, incarnation: u64) {
         self.others.send_modify(|all| {
             all.insert(node, incarnation);
         });

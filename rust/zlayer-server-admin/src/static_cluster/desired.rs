@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
 use zlayer_core::state::State;
-
-use crate::requests::{AdminError, AdminResponse};
+use zlayer_requests::{AdminError, AdminResponse};
 
 /// Maximum size of a response in bytes, unless it has a single item. It is well below the message
 /// size limit; a node that lacks more asks again.
@@ -13,13 +12,13 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// As much of the requester's missing desired state as fits into a response, and all of the
 /// responder's lineages.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct DesiredAnswer {
+pub struct DesiredAnswer {
     pub(crate) items: Vec<DesiredState>,
     pub(crate) lineages: Vec<(ItemKey, Lineage)>,
 }
 
 /// Build the response for a node that has the lineages `known`.
-pub(crate) fn answer(state: &State, known: Vec<(ItemKey, Lineage)>) -> DesiredAnswer {
+pub fn answer(state: &State, known: Vec<(ItemKey, Lineage)>) -> DesiredAnswer {
     let known = known.into_iter().collect();
     let mut bytes = 0;
     let items = state.desired_state_missing_from(&known).take_while(|item| {

@@ -5,12 +5,12 @@ use zlayer_core::feature_level::{FeatureLevel, MAX, MIN};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
+use zlayer_net::clock::Clock;
 use zlayer_scheduler::verdict::{BackupReport, Disk};
+use zlayer_server_sessions::common::Common;
 
 use super::cluster::StaticCluster;
 use super::peer_lists::{IdRanges, to_ranges};
-use crate::clock::Clock;
-use crate::server::common::Common;
 
 /// Version of the health document. A node counts as healthy only if it uses the same version.
 const PROTOCOL: u32 = 1;
@@ -18,7 +18,7 @@ const PROTOCOL: u32 = 1;
 /// The response to a probe. Unknown fields are ignored, because nodes of different releases probe
 /// each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HealthDocument {
+pub struct HealthDocument {
     /// Version of the document.
     pub(super) protocol: u32,
     /// Id of the node that answers.
@@ -79,7 +79,7 @@ pub(crate) struct HealthDocument {
 
 impl HealthDocument {
     /// Build this node's health document for the node `asker`.
-    pub(crate) fn new(cluster: &StaticCluster, common: &Common, asker: NodeId) -> Self {
+    pub fn new(cluster: &StaticCluster, common: &Common, asker: NodeId) -> Self {
         let inventory =
             |state: &State| state.node(cluster.node_id).and_then(|node| node.inventory.clone());
         let inventory = common.state.with_state(inventory);

@@ -10,12 +10,12 @@
 //! the same view have the same leader.
 
 mod admin_secrets;
-pub(super) mod cluster;
-pub(super) mod copying;
+pub mod cluster;
+pub mod copying;
 mod declaration;
 mod departures;
-pub(super) mod desired;
-pub(super) mod health;
+pub mod desired;
+pub mod health;
 mod mode;
 mod observations;
 mod peer_lists;
@@ -24,15 +24,15 @@ mod probe;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
+use zlayer_peers::{PeerNet, RequestHandler};
+use zlayer_server_sessions::session::state::Sessions;
+use zlayer_server_sessions::supervision;
 
-use super::session::state::Sessions;
-use crate::peers::{PeerNet, RequestHandler};
-use crate::server::supervision;
 use cluster::StaticCluster;
 use copying::OnAdopted;
 
 /// Start the tasks of a node in mode `static`. `rpc` handles the other nodes' requests.
-pub(super) fn begin(
+pub fn begin(
     cluster: &Arc<StaticCluster>,
     net: &PeerNet,
     sessions: &Arc<Sessions>,

@@ -7,11 +7,11 @@ use zlayer_core::command::Command;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_raft::Leadership;
+use zlayer_server_sessions::cluster_clock::FRESH_MS;
+use zlayer_server_sessions::common::Common;
+use zlayer_server_sessions::mode::{Mode, Probed, ProbedNode};
 
 use super::cluster::StaticCluster;
-use crate::cluster_clock::FRESH_MS;
-use crate::server::common::Common;
-use crate::server::mode::{Mode, Probed, ProbedNode};
 
 impl Mode for StaticCluster {
     fn has_common_log(&self) -> bool {

@@ -14,8 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::{LAST_SERVER_ID, NodeId};
-
-use crate::answers::members::PeerListsView;
+use zlayer_requests::answers::members::PeerListsView;
 
 /// Ids as ranges of first and last id. They are compact, since every probe carries them.
 pub(super) type IdRanges = Vec<(NodeId, NodeId)>;

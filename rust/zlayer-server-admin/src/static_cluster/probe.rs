@@ -12,16 +12,16 @@ use zlayer_core::names::labels::is_label_value;
 use zlayer_core::record::{Labels, Liveness, NodeId};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_peers::PeerTransport;
 use zlayer_raft::{Target, TransportError};
+use zlayer_requests::options::StaticPeerOptions;
+use zlayer_server_sessions::leases::engine::EngineLease;
+use zlayer_server_sessions::session::state::Sessions;
 
 use super::cluster::StaticCluster;
 use super::copying::OnAdopted;
 use super::health::HealthDocument;
 use super::peer_lists::Difference;
-use crate::options::StaticPeerOptions;
-use crate::peers::PeerTransport;
-use crate::server::leases::engine::EngineLease;
-use crate::server::session::state::Sessions;
 
 /// Time between two probes of a node that has not answered yet, right after the start. A cluster
 /// whose nodes are started together is then complete within a second.

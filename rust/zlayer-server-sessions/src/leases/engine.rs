@@ -19,9 +19,9 @@ use zlayer_core::liveness::{
 use zlayer_core::record::NodeId;
 use zlayer_lease::lease::LeaseError;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
+use zlayer_net::clock::Clock;
 
 use super::open_error::EngineError;
-use crate::clock::Clock;
 
 /// Number of an engine. It increases each time that this server gains or loses the leadership.
 pub(crate) type Generation = u64;
@@ -34,16 +34,16 @@ struct Current {
 
 /// The lease of a session, valid in one generation of the engine.
 #[derive(Debug, Clone)]
-pub(crate) struct EngineLease {
+pub struct EngineLease {
     generation: Generation,
     lease: SessionLease,
 }
 
 /// An effect, and the generation of the engine that caused it.
-pub(crate) type EngineEffect = (Generation, Effect);
+pub type EngineEffect = (Generation, Effect);
 
 /// The liveness engine of one server, shared by its threads.
-pub(crate) struct SharedLiveness {
+pub struct SharedLiveness {
     clock: Clock,
     ttl: AdaptiveTtlConfig,
     limits: LivenessLimits,
@@ -67,7 +67,7 @@ pub(crate) struct SharedLiveness {
 
 impl SharedLiveness {
     /// Make the engine of a leader, and the receiver of its effects.
-    pub(crate) fn new(
+    pub fn new(
         clock: Clock,
         ttl: AdaptiveTtlConfig,
         limits: LivenessLimits,
@@ -96,7 +96,7 @@ impl SharedLiveness {
     }
 
     /// Set the number of servers that share the workers, for this engine and later ones.
-    pub(crate) fn set_servers(&self, servers: u64) {
+    pub fn set_servers(&self, servers: u64) {
         self.servers.store(servers, Ordering::Relaxed);
         self.beats().set_servers(servers);
     }
@@ -110,15 +110,13 @@ impl SharedLiveness {
 
     /// Answer reports only while `is_confirmed` is true: a leader that resumes after a pause must
     /// first find out whether another server leads.
-    pub(crate) fn confirmed_by(
-        self,
-        is_confirmed: impl Fn() -> bool + Send + Sync + 'static,
-    ) -> Self {
+    #[must_use]
+    pub fn confirmed_by(self, is_confirmed: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self { is_confirmed: Box::new(is_confirmed), ..self }
     }
 
     /// Whether this server is the leader, and may answer reports now.
-    pub(crate) fn is_granting(&self) -> bool {
+    pub fn is_granting(&self) -> bool {
         self.is_leader() && (self.is_confirmed)()
     }
 
@@ -129,7 +127,7 @@ impl SharedLiveness {
     }
 
     /// Return and clear the flag that reports were deferred for lack of a confirmation.
-    pub(crate) fn take_deferred(&self) -> bool {
+    pub fn take_deferred(&self) -> bool {
         self.deferred.swap(false, Ordering::AcqRel)
     }
 
@@ -147,23 +145,23 @@ impl SharedLiveness {
     }
 
     /// Whether the engine panicked on any thread. Its decisions must not be used then.
-    pub(crate) fn is_broken(&self) -> bool {
+    pub fn is_broken(&self) -> bool {
         self.liveness.is_poisoned()
     }
 
     /// Whether this server is the leader.
-    pub(crate) fn is_leader(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.is_leader.load(Ordering::Acquire)
     }
 
     /// Watch the generation; `None` while this server is not the leader.
-    pub(crate) fn generations(&self) -> watch::Receiver<Option<Generation>> {
+    pub fn generations(&self) -> watch::Receiver<Option<Generation>> {
         self.generations.subscribe()
     }
 
     /// Give up the leadership, and forget every node and lease, because the next leader may decide
     /// differently.
-    pub(crate) fn end_leadership(&self) {
+    pub fn end_leadership(&self) {
         let mut liveness = self.liveness();
         self.is_leader.store(false, Ordering::Release);
         self.replace(&mut liveness);
@@ -171,7 +169,7 @@ impl SharedLiveness {
     }
 
     /// Begin a leadership with these nodes.
-    pub(crate) fn begin_leadership(&self, records: impl IntoIterator<Item = Event>) {
+    pub fn begin_leadership(&self, records: impl IntoIterator<Item = Event>) {
         let mut out = Vec::new();
         let generation = {
             let mut liveness = self.liveness();
@@ -198,12 +196,12 @@ impl SharedLiveness {
     }
 
     /// Handle an event at the present time. Ignored while another server leads.
-    pub(crate) fn handle(&self, event: Event) {
+    pub fn handle(&self, event: Event) {
         self.handle_all([event]);
     }
 
     /// Handle events in order, all at the present time. Ignored while another server leads.
-    pub(crate) fn handle_all(&self, events: impl IntoIterator<Item = Event>) {
+    pub fn handle_all(&self, events: impl IntoIterator<Item = Event>) {
         let mut out = Vec::new();
         let generation = {
             let mut liveness = self.liveness();
@@ -220,7 +218,7 @@ impl SharedLiveness {
     }
 
     /// Whether the last tick left work undone, so that the next one is due immediately.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub fn is_behind(&self) -> bool {
         let liveness = self.liveness();
         liveness.next_wakeup().is_some_and(|wakeup| wakeup <= self.clock.now())
     }
@@ -262,11 +260,7 @@ impl SharedLiveness {
     }
 
     /// Extend the leases of these sessions by `by_ms`.
-    pub(crate) fn extend(
-        &self,
-        sessions: impl IntoIterator<Item = (NodeId, SessionId)>,
-        by_ms: u64,
-    ) {
+    pub fn extend(&self, sessions: impl IntoIterator<Item = (NodeId, SessionId)>, by_ms: u64) {
         self.liveness().extend(self.clock.now(), sessions, by_ms);
     }
 
@@ -296,7 +290,7 @@ impl SharedLiveness {
     /// # Errors
     /// [`LeaseError::Stale`] if the lease is void or the leader is not confirmed. Call
     /// [`SharedLiveness::open`] again then.
-    pub(crate) fn beat(&self, lease: &EngineLease) -> Result<Ack, LeaseError> {
+    pub fn beat(&self, lease: &EngineLease) -> Result<Ack, LeaseError> {
         let current = self.current.load();
         if current.generation != lease.generation {
             return Err(LeaseError::Stale(lease.lease.handle()));
@@ -307,18 +301,6 @@ impl SharedLiveness {
         if self.check_confirmed() { Ok(ack) } else { Err(LeaseError::Stale(lease.lease.handle())) }
     }
 
-    /// Panic on another thread that holds the engine's lock.
-    #[cfg(test)]
-    pub(crate) fn poison(&self) {
-        std::thread::scope(|scope| {
-            let broken = scope.spawn(|| {
-                let _held = self.liveness();
-                panic!("on purpose");
-            });
-            assert!(broken.join().is_err());
-        });
-    }
-
     fn send_effects(&self, generation: Generation, effects: Vec<Effect>) {
         for effect in effects {
             // The receiver is gone once the server stops; no effect may be carried out then.
@@ -327,27 +309,27 @@ impl SharedLiveness {
     }
 
     /// Whether an effect from this generation belongs to the current leadership.
-    pub(crate) fn is_current(&self, generation: Generation) -> bool {
+    pub fn is_current(&self, generation: Generation) -> bool {
         self.is_leader() && self.current.load().generation == generation
     }
 
     /// The ids of all nodes that the engine knows; none while another server leads.
-    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+    pub fn nodes(&self) -> Vec<NodeId> {
         self.liveness().nodes().collect()
     }
 
     /// The engine's view of a node.
-    pub(crate) fn view(&self, node: NodeId) -> Option<NodeView> {
+    pub fn view(&self, node: NodeId) -> Option<NodeView> {
         self.liveness().view(node)
     }
 
     /// Sums over all nodes.
-    pub(crate) fn counts(&self) -> Counts {
+    pub fn counts(&self) -> Counts {
         self.liveness().counts()
     }
 
     /// Counters since the start, or since this leadership began.
-    pub(crate) fn stats(&self) -> LivenessStats {
+    pub fn stats(&self) -> LivenessStats {
         self.liveness().stats()
     }
 }

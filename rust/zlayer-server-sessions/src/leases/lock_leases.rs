@@ -27,7 +27,7 @@ const DUE_MAX: usize = 1_500;
 
 /// The table of lock leases; empty while another server leads.
 #[derive(Debug, Default)]
-pub(crate) struct LockLeases(Mutex<Option<Table>>);
+pub struct LockLeases(Mutex<Option<Table>>);
 
 #[derive(Debug)]
 struct Table {
@@ -45,24 +45,19 @@ impl LockLeases {
     }
 
     /// Begin a leadership: every lock has its whole TTL from now on.
-    pub(crate) fn begin(&self, now: MonoMs) {
+    pub fn begin(&self, now: MonoMs) {
         *self.table() = Some(Table { leases: HashMap::new(), revision: None, checked: now });
     }
 
     /// End a leadership: forget all deadlines.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         *self.table() = None;
     }
 
     /// Renew these leases, and return the locks that are no longer held or awaited under their
     /// fences; `None` if this server is not the leader. The result is valid only if a quorum
     /// confirms the leader after the renewals arrived.
-    pub(crate) fn renew(
-        &self,
-        items: &[HeldLock],
-        state: &State,
-        now: MonoMs,
-    ) -> Option<Vec<HeldLock>> {
+    pub fn renew(&self, items: &[HeldLock], state: &State, now: MonoMs) -> Option<Vec<HeldLock>> {
         let mut table = self.table();
         let table = table.as_mut()?;
         let mut gone = Vec::new();
@@ -77,7 +72,7 @@ impl LockLeases {
 
     /// Locks whose leases have expired; none where this server does not lead. A lock is returned
     /// again only after [`RETRY_MS`].
-    pub(crate) fn due(&self, state: &State, now: MonoMs) -> Vec<HeldLock> {
+    pub fn due(&self, state: &State, now: MonoMs) -> Vec<HeldLock> {
         let mut table = self.table();
         let Some(table) = table.as_mut() else { return Vec::new() };
         let late = now.0.saturating_sub(table.checked.0);

@@ -1,8 +1,8 @@
 //! The leases of nodes and locks, which the leader keeps in memory, and the liveness engine.
 
-pub(super) mod engine;
+pub mod engine;
 pub(super) mod lock_leases;
-pub(super) mod open_error;
+pub mod open_error;
 pub(super) mod session_mover;
-pub(super) mod silence;
-pub(super) mod state;
+pub mod silence;
+pub mod state;

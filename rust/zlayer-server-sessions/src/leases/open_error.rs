@@ -1,8 +1,7 @@
 //! Errors that can occur when a session is opened.
 
 use zlayer_core::liveness::LivenessError;
-
-use crate::refusal::SessionRefusal;
+use zlayer_net::refusal::SessionRefusal;
 
 /// Why the engine can't open a session.
 #[derive(Debug)]
@@ -15,7 +14,7 @@ pub(crate) enum EngineError {
 
 /// Why a session can't be opened on this server.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum SessionOpenError {
+pub enum SessionOpenError {
     /// This server is not the leader.
     NotLeading,
     /// The session is refused with this status.

@@ -18,11 +18,11 @@ struct PlannedMoves {
 
 /// Chooses the workers that are asked to move, on the leader.
 #[derive(Debug, Default)]
-pub(crate) struct SessionMover(ArcSwapOption<PlannedMoves>);
+pub struct SessionMover(ArcSwapOption<PlannedMoves>);
 
 impl SessionMover {
     /// Replace the planned moves.
-    pub(crate) fn plan(&self, moves: Option<SessionMoves>) {
+    pub fn plan(&self, moves: Option<SessionMoves>) {
         let planned = moves.map(|SessionMoves { from, to, count }| {
             Arc::new(PlannedMoves { from, to, left: AtomicU64::new(count) })
         });
@@ -34,7 +34,7 @@ impl SessionMover {
 
     /// Take a planned move for a node that is connected to `server`, and return the destination. A
     /// server that is also a node is never moved.
-    pub(crate) fn take(&self, server: NodeId, node: NodeId) -> Option<NodeId> {
+    pub fn take(&self, server: NodeId, node: NodeId) -> Option<NodeId> {
         let planned = self.0.load();
         let planned = planned.as_ref().filter(|planned| planned.from.contains(&server))?;
         if node < FIRST_WORKER_ID {

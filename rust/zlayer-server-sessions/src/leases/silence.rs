@@ -11,7 +11,7 @@ use zlayer_core::record::NodeId;
 use zlayer_raft::PeerHealth;
 
 /// Interval between two checks: the same as between two heartbeats.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Consecutive missed checks after which a connected server counts as gone. It is then Suspect
 /// within a second.
@@ -27,11 +27,11 @@ const FRESH_MS: u64 = 250;
 
 /// The number of consecutive checks in which one server had no fresh response.
 #[derive(Debug, Default)]
-pub(crate) struct Silence(u32);
+pub struct Silence(u32);
 
 impl Silence {
     /// Check a server's health; return whether it has missed too many checks.
-    pub(crate) fn check_silent(&mut self, peers: &[PeerHealth], id: NodeId) -> bool {
+    pub fn check_silent(&mut self, peers: &[PeerHealth], id: NodeId) -> bool {
         self.count_missed(peers, id) >= MISSED_CHECKS_MAX
     }
 
@@ -45,23 +45,23 @@ impl Silence {
 
 /// Servers that are nodes themselves and have no session yet in this leadership.
 #[derive(Debug, Default)]
-pub(crate) struct AwaitedServers(SortedMap<NodeId, Silence>);
+pub struct AwaitedServers(SortedMap<NodeId, Silence>);
 
 impl AwaitedServers {
     /// Replace the set of awaited servers.
-    pub(crate) fn begin(&mut self, ids: impl IntoIterator<Item = NodeId>) {
+    pub fn begin(&mut self, ids: impl IntoIterator<Item = NodeId>) {
         self.0 = ids.into_iter().map(|id| (id, Silence::default())).collect();
     }
 
     /// Whether no server is awaited.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Check all awaited servers; to be called every [`CHECK_INTERVAL`]. Returns an event for each
     /// server that does not respond. Those servers, and the servers that have a session by now, are
     /// no longer awaited.
-    pub(crate) fn check(
+    pub fn check(
         &mut self,
         peers: &[PeerHealth],
         has_session: impl Fn(NodeId) -> bool,

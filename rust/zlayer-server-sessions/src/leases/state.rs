@@ -9,38 +9,40 @@ use zlayer_core::liveness::{
 };
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
+use zlayer_net::clock::Clock;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_raft::StateView;
+use zlayer_requests::options::ServerOptions;
 use zlayer_wire::raft::ClosedSession;
 
 use super::engine::{EngineLease, SharedLiveness};
 use super::lock_leases::LockLeases;
 use super::open_error::{EngineError, SessionOpenError};
 use super::session_mover::SessionMover;
-use crate::clock::Clock;
-use crate::options::ServerOptions;
-use crate::refusal::SessionRefusal;
-use crate::server::common::Common;
+use crate::common::Common;
 
 /// The leases of nodes and locks. Only a leader grants any.
-pub(crate) struct Leases {
+pub struct Leases {
     clock: Clock,
     state: Arc<StateView>,
-    pub(crate) engine: SharedLiveness,
+    /// Decides which nodes are alive.
+    pub engine: SharedLiveness,
     /// Workers that are to move to other servers, on the leader.
-    pub(crate) session_mover: SessionMover,
+    pub session_mover: SessionMover,
     /// Leases of locks, on the leader.
-    pub(crate) locks: LockLeases,
+    pub locks: LockLeases,
     /// Cap on heartbeats, for the status page.
-    pub(crate) max_heartbeats_per_second: u32,
+    pub max_heartbeats_per_second: u32,
     /// Beats of the last full second.
-    pub(crate) beats_per_second: AtomicU64,
+    pub beats_per_second: AtomicU64,
     /// Disconnect events of sessions whose workers are expected to reconnect, by the deadline for
     /// doing so.
     handovers: Mutex<SortedMap<MonoMs, Vec<Event>>>,
 }
 
 impl Leases {
-    pub(crate) fn new(common: &Common, options: &ServerOptions, engine: SharedLiveness) -> Self {
+    /// Create the leases around a liveness engine.
+    pub fn new(common: &Common, options: &ServerOptions, engine: SharedLiveness) -> Self {
         Self {
             clock: common.clock,
             state: Arc::clone(&common.state),
@@ -72,7 +74,7 @@ impl Leases {
     ///
     /// # Errors
     /// This server is not a confirmed leader, or the session is refused.
-    pub(crate) fn open_session(
+    pub fn open_session(
         &self,
         node_id: NodeId,
         session: SessionId,
@@ -85,7 +87,7 @@ impl Leases {
     ///
     /// # Errors
     /// This server is not the leader, or the session is refused.
-    pub(crate) fn announce_session(
+    pub fn announce_session(
         &self,
         node_id: NodeId,
         session: SessionId,
@@ -97,7 +99,7 @@ impl Leases {
     }
 
     /// Tell the engine of sessions that their workers closed around the election.
-    pub(crate) fn record_closed(&self, closed: &[ClosedSession]) {
+    pub fn record_closed(&self, closed: &[ClosedSession]) {
         for &ClosedSession { node_id: node, lease_ms } in closed {
             self.engine.handle(Event::ClosedLately { node, lease_ms });
         }
@@ -120,7 +122,7 @@ impl Leases {
     }
 
     /// Add a node of the control state to the engine. Idempotent.
-    pub(crate) fn load_node(&self, node: NodeId) {
+    pub fn load_node(&self, node: NodeId) {
         let record = self
             .state
             .with_state(|state| state.node(node).map(|record| (record.liveness, record.epoch)));
@@ -131,7 +133,7 @@ impl Leases {
 
     /// Tell the engine that a session has ended. During a handover, the worker first gets time to
     /// reconnect.
-    pub(crate) fn session_ended(
+    pub fn session_ended(
         &self,
         node: NodeId,
         session: SessionId,
@@ -146,7 +148,7 @@ impl Leases {
     }
 
     /// Take the sessions whose workers have not connected again in time.
-    pub(crate) fn take_handovers(&self) -> Vec<Event> {
+    pub fn take_handovers(&self) -> Vec<Event> {
         let now = self.clock.now();
         let mut handovers = self.handovers();
         let later = handovers.split_off(&now.plus(1));

@@ -15,7 +15,7 @@ use super::connection::Connection;
 
 /// The state that this server needs to choose workers' addresses.
 #[derive(Debug, Default)]
-pub(crate) struct Addresses {
+pub struct Addresses {
     /// Address of another machine of the cluster.
     other_machine: OnceLock<IpAddr>,
     /// Workers on this machine whose sessions began without an address for other machines.
@@ -36,7 +36,7 @@ struct LocalWorker {
 
 impl Addresses {
     /// Whether the cluster is known to have another machine.
-    pub(crate) fn has_other_machine(&self) -> bool {
+    pub fn has_other_machine(&self) -> bool {
         self.other_machine.get().is_some()
     }
 
@@ -47,7 +47,7 @@ impl Addresses {
     }
 
     /// Record the address of a node or server, to detect that the cluster has another machine.
-    pub(crate) fn record_member(&self, ip: IpAddr) {
+    pub fn record_member(&self, ip: IpAddr) {
         if !self.has_other_machine() && source_address_towards(ip).is_some() {
             self.other_machine.get_or_init(|| ip);
         }
@@ -78,7 +78,7 @@ impl Addresses {
 
     /// Choose again for the workers on this machine; return the inventories that differ from the
     /// recorded ones.
-    pub(crate) fn reassign(&self, state: &State) -> Vec<(NodeId, Inventory)> {
+    pub fn reassign(&self, state: &State) -> Vec<(NodeId, Inventory)> {
         let mut changed = Vec::new();
         if !self.has_other_machine() || state.feature_level() < ANNOUNCED_FROM {
             return changed;
@@ -163,7 +163,7 @@ mod tests {
     use zlayer_core::time::UnixMs;
 
     use super::*;
-    use crate::peer_identity::WorkerIdentity;
+    use zlayer_net::peer_identity::WorkerIdentity;
 
     const NODE: NodeId = 1;
 

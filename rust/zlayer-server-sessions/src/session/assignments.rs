@@ -4,13 +4,12 @@ use zlayer_collections::SortedSet;
 use zlayer_core::assignment::{Assignment, Update};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
+use zlayer_net::wire_records::assignment_to_wire;
+use zlayer_net::wire_volumes::identities_to_wire;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{
     AssignmentDelta, AssignmentSnapshot, ServiceVersion, WatchAssignmentsResponse,
 };
-
-use crate::wire_records::assignment_to_wire;
-use crate::wire_volumes::identities_to_wire;
 
 /// Size in bytes above which a response is split into parts. Even with the largest declaration, a
 /// part stays below the message size limit.

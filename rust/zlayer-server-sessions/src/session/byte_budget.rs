@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use zlayer_core::liveness::ConnectionEnd;
 use zlayer_core::time::MonoMs;
+use zlayer_net::wire_tasks::OUTCOMES_BYTES;
 use zlayer_scheduler::scheduling::DETAIL_MAX;
-
-use crate::wire_tasks::OUTCOMES_BYTES;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -27,7 +26,7 @@ pub(super) const OUTCOMES_AS_REPLICAS: usize = OUTCOMES_BYTES.div_ceil(REPLICA_B
 
 /// Budget of one connection. The atomics are independent of each other, so any ordering will do.
 #[derive(Debug, Default)]
-pub(crate) struct ByteBudget {
+pub struct ByteBudget {
     /// Bytes a second; 0 for no limit.
     rate: AtomicU32,
     /// Whether the rate is that of an identity with grants.
@@ -67,7 +66,7 @@ impl ByteBudget {
     }
 
     /// Raise the rate to that of an identity with grants. A higher rate stays.
-    pub(crate) fn raise_for_grants(&self, rate: u32) {
+    pub fn raise_for_grants(&self, rate: u32) {
         let present = self.rate.load(Relaxed);
         if present != 0 && (rate == 0 || rate > present) {
             self.rate.store(rate, Relaxed);

@@ -9,15 +9,15 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 use tonic::body::Body;
 use tonic::{Code, Status};
+use zlayer_net::refusal::{Refused, SessionRefusal};
 use zlayer_wire::v1::{control_plane_service_server, coordination_service_server};
 
 use super::connection::{CallSource, Connection};
 use super::state::Sessions;
-use crate::refusal::{Refused, SessionRefusal};
 
 /// A service of the port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CalledService {
+pub enum CalledService {
     /// Sessions of workers.
     ControlPlane,
     /// Locks, values and watches.
@@ -69,23 +69,26 @@ pub(crate) const QUOTED_MAX: usize = 100;
 
 /// The deadline that the caller has set for a call.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Deadline(Instant);
+pub struct Deadline(Instant);
 
 impl Deadline {
     /// Return a timer that fires at the deadline.
-    pub(crate) fn sleep(self) -> Pin<Box<Sleep>> {
+    pub fn sleep(self) -> Pin<Box<Sleep>> {
         Box::pin(sleep_until(self.0))
     }
 }
 
 /// Whether the deadline of a call has passed. If not, the task is woken at the deadline.
-pub(crate) fn is_over(deadline: &mut Option<Pin<Box<Sleep>>>, cx: &mut Context<'_>) -> bool {
+pub fn is_over(deadline: &mut Option<Pin<Box<Sleep>>>, cx: &mut Context<'_>) -> bool {
     deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready())
 }
 
 /// Wait for the response of a call, but not beyond its deadline. A stream continues after its
 /// initial response.
-pub(crate) async fn until_deadline<E>(
+///
+/// # Errors
+/// The call's own error. A missed deadline is a response with that status.
+pub async fn until_deadline<E>(
     answer: impl Future<Output = Result<Response<Body>, E>>,
     deadline: Deadline,
 ) -> Result<Response<Body>, E> {
@@ -93,13 +96,13 @@ pub(crate) async fn until_deadline<E>(
 }
 
 /// Make the status that ends a call at its deadline.
-pub(crate) fn deadline_exceeded() -> Status {
+pub fn deadline_exceeded() -> Status {
     Status::deadline_exceeded("the call's grpc-timeout is over")
 }
 
 /// Why a call is refused.
 #[derive(Debug)]
-pub(crate) enum CallError {
+pub enum CallError {
     /// The content type is not gRPC's.
     ContentType,
     /// There is no such method here; the text names it.
@@ -110,7 +113,7 @@ pub(crate) enum CallError {
 
 impl CallError {
     /// Return the response that refuses the call.
-    pub(crate) fn response(self) -> Response<Body> {
+    pub fn response(self) -> Response<Body> {
         match self {
             // HTTP 415 is what gRPC asks for.
             Self::ContentType => {
@@ -131,7 +134,7 @@ impl CallError {
 ///
 /// # Errors
 /// The caller's connection is refusing all requests.
-pub(crate) fn caller<T>(
+pub fn caller<T>(
     sessions: &Sessions,
     request: &mut tonic::Request<T>,
 ) -> Result<CallSource, Status> {
@@ -167,9 +170,7 @@ pub(crate) fn refuse(sessions: &Sessions, refused: Refused) -> Status {
 ///
 /// # Errors
 /// [`CallError`] if the content type, the method or the timeout is invalid.
-pub(crate) fn check<B>(
-    request: &Request<B>,
-) -> Result<(CalledService, Option<Deadline>), CallError> {
+pub fn check<B>(request: &Request<B>) -> Result<(CalledService, Option<Deadline>), CallError> {
     if !is_grpc(request.headers()) {
         return Err(CallError::ContentType);
     }
@@ -224,7 +225,7 @@ fn parse_timeout(text: &[u8]) -> Option<Duration> {
 
 /// Map tonic's status for an unreadable message to this protocol's refusal; `None` for any other
 /// status.
-pub(crate) fn unreadable(status: &Status) -> Option<Refused> {
+pub fn unreadable(status: &Status) -> Option<Refused> {
     let text = status.message().to_owned();
     match status.code() {
         Code::OutOfRange => Some(SessionRefusal::TooLarge.with_text(text)),

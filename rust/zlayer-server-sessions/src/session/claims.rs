@@ -10,27 +10,31 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep};
 use zlayer_core::node::machine::Machine;
 use zlayer_core::record::NodeId;
+use zlayer_net::refusal::Refused;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{BeatRequest, Hello};
 
 use super::connection::Connection;
 use super::registry::Registry;
-use crate::refusal::Refused;
 
 /// Timeout for a worker to send a requested heartbeat. A machine that has rebooted behind a proxy
 /// has to wait this long.
-pub(crate) const BEAT_LIMIT: Duration = Duration::from_secs(1);
+pub const BEAT_LIMIT: Duration = Duration::from_secs(1);
 
 /// Interval between checks for the requested heartbeat.
 const BEAT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A machine's claim to be a certain node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Claim {
-    pub(crate) node_id: NodeId,
-    pub(crate) incarnation: u64,
-    pub(crate) machine: Machine,
-    pub(crate) address: IpAddr,
+pub struct Claim {
+    /// The id that is claimed.
+    pub node_id: NodeId,
+    /// The id of the worker's process.
+    pub incarnation: u64,
+    /// The machine that the worker runs on.
+    pub machine: Machine,
+    /// The address from which the worker connected.
+    pub address: IpAddr,
 }
 
 impl Claim {
@@ -51,11 +55,11 @@ impl Claim {
 }
 
 /// Whether the session of a claim may be opened.
-pub(crate) type Ruling = Result<(), Refused>;
+pub type Ruling = Result<(), Refused>;
 
 /// The claims that are waiting to be judged. Bounded by the rate limit on each node's reports.
 #[derive(Default)]
-pub(crate) struct Claims {
+pub struct Claims {
     waiting: Mutex<Vec<(Claim, oneshot::Sender<Ruling>)>>,
     notify: Notify,
 }
@@ -70,7 +74,7 @@ impl Claims {
     }
 
     /// Wait for claims, and take them.
-    pub(crate) async fn take(&self) -> Vec<(Claim, oneshot::Sender<Ruling>)> {
+    pub async fn take(&self) -> Vec<(Claim, oneshot::Sender<Ruling>)> {
         self.notify.notified().await;
         std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -78,7 +82,7 @@ impl Claims {
 
 /// Whether a node has a session here whose worker responds. TCP can't show that, because a proxy
 /// keeps responding for a dead host.
-pub(crate) async fn is_session_responsive(registry: &Registry, node_id: NodeId) -> bool {
+pub async fn is_session_responsive(registry: &Registry, node_id: NodeId) -> bool {
     let Some(connection) =
         registry.in_session(node_id).filter(|connection| connection.was_answered())
     else {

@@ -12,15 +12,15 @@ use zlayer_core::liveness::{Ack, ConnectionEnd, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_net::limits::SharedRate;
+use zlayer_net::peer_identity::WorkerIdentity;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_requests::options::ServerLimits;
 use zlayer_wire::v1::Resources;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 
 use super::meter::SocketState;
 use super::nudge::Nudge;
-use crate::limits::SharedRate;
-use crate::options::ServerLimits;
-use crate::peer_identity::WorkerIdentity;
-use crate::refusal::SessionRefusal;
 
 /// Maximum number of one connection's batched transactions that run concurrently; further batches
 /// wait. It is a small share of a leader's pending proposals, so that one caller can't crowd out
@@ -32,26 +32,26 @@ const REQUESTS_MAX: usize = 1_024;
 
 /// A worker connection. It carries at most one session at a time.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// Unique in this process, from 1.
-    pub(crate) id: u64,
+    pub id: u64,
     /// Node id of the certificate.
-    pub(crate) node_id: NodeId,
+    pub node_id: NodeId,
     /// Fence of the replica, if the certificate is that of a replica on this node. It counts as a
     /// client.
-    pub(crate) replica: Option<u64>,
+    pub replica: Option<u64>,
     /// End of the certificate's validity.
-    pub(crate) not_after: UnixMs,
+    pub not_after: UnixMs,
     /// Address of the peer.
-    pub(crate) address: SocketAddr,
+    pub address: SocketAddr,
     /// Whether the certificate is a client's.
-    pub(crate) is_client: AtomicBool,
+    pub is_client: AtomicBool,
     /// Whether the node drains; sent to the worker in each ack.
-    pub(crate) draining: AtomicBool,
+    pub draining: AtomicBool,
     /// Whether the worker runs on the machine that is recorded for the node.
     pub(crate) is_holder: AtomicBool,
     /// The state shared with the connection's socket.
-    pub(crate) socket: Arc<SocketState>,
+    pub socket: Arc<SocketState>,
     /// Number of the refusal that ends the connection; 0 while it is open.
     ending: AtomicU8,
     /// Number of the refusal that answers every request; 0 while requests are served.
@@ -83,20 +83,20 @@ pub(crate) struct Connection {
     /// Allocated on first use.
     extras: OnceLock<Box<Extras>>,
     /// Wakes the task that drives the connection.
-    pub(crate) nudge: Nudge,
+    pub nudge: Nudge,
 }
 
 /// The state of a connection that heartbeats and assignments do not need.
 #[derive(Debug)]
-pub(crate) struct Extras {
+pub struct Extras {
     /// Requests for logs or streams that the worker's watch has not sent yet.
     requests: Mutex<VecDeque<Kind>>,
     /// Number of reports since this struct was allocated.
     reports: AtomicU32,
     /// Permits for the connection's batched transactions that are running.
-    pub(crate) batched: Semaphore,
+    pub batched: Semaphore,
     /// Fences of the locks that were acquired on this connection, and not released.
-    pub(crate) acquired: Mutex<SortedSet<u64>>,
+    pub acquired: Mutex<SortedSet<u64>>,
 }
 
 /// A connection is the waker of its own socket, timers and streams.
@@ -111,7 +111,8 @@ impl Wake for Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(
+    /// Create the state of a connection whose handshake has succeeded.
+    pub fn new(
         id: u64,
         identity: WorkerIdentity,
         address: SocketAddr,
@@ -147,7 +148,7 @@ impl Connection {
     }
 
     /// Return the state for locks, batches and requests for output.
-    pub(crate) fn extras(&self) -> &Extras {
+    pub fn extras(&self) -> &Extras {
         self.extras.get_or_init(|| {
             Box::new(Extras {
                 requests: Mutex::default(),
@@ -160,7 +161,7 @@ impl Connection {
 
     /// End every stream with this refusal, and close the connection soon after. Only the first call
     /// has an effect.
-    pub(crate) fn end(&self, refusal: SessionRefusal) {
+    pub fn end(&self, refusal: SessionRefusal) {
         let first =
             self.ending.compare_exchange(0, refusal as u8, Ordering::AcqRel, Ordering::Relaxed);
         if first.is_ok() {
@@ -170,7 +171,7 @@ impl Connection {
 
     /// Refuse every request, but keep the connection open so that the peer gets the status. Without
     /// a stream that keeps it open, the connection is closed as idle.
-    pub(crate) fn refuse_all(&self, refusal: SessionRefusal) {
+    pub fn refuse_all(&self, refusal: SessionRefusal) {
         let _ =
             self.refused.compare_exchange(0, refusal as u8, Ordering::AcqRel, Ordering::Relaxed);
     }
@@ -186,7 +187,7 @@ impl Connection {
     }
 
     /// Why the connection ends, if it does.
-    pub(crate) fn ending(&self) -> Option<SessionRefusal> {
+    pub fn ending(&self) -> Option<SessionRefusal> {
         SessionRefusal::from_u8(self.ending.load(Ordering::Acquire))
     }
 
@@ -202,7 +203,7 @@ impl Connection {
     }
 
     /// Wake the connection's task, because there is something to send.
-    pub(crate) fn wake(&self) {
+    pub fn wake(&self) {
         self.nudge.wake();
     }
 
@@ -262,7 +263,7 @@ impl Connection {
     }
 
     /// Ask the worker, in its next ack, to move to `server`.
-    pub(crate) fn ask_to_move(&self, server: NodeId) {
+    pub fn ask_to_move(&self, server: NodeId) {
         // The ids of servers are below 1,000.
         self.move_to.store(server.try_into().unwrap_or(0), Ordering::Relaxed);
     }
@@ -281,18 +282,18 @@ impl Connection {
     }
 
     /// Record that the node's departure has been committed.
-    pub(crate) fn mark_left(&self) {
+    pub fn mark_left(&self) {
         self.left.store(true, Ordering::Release);
         self.nudge.wake();
     }
 
     /// Whether the node's departure has been committed.
-    pub(crate) fn has_left(&self) -> bool {
+    pub fn has_left(&self) -> bool {
         self.left.load(Ordering::Acquire)
     }
 
     /// Flag the node's assignments as changed, and wake the watch.
-    pub(crate) fn notify_assignments_changed(&self) {
+    pub fn notify_assignments_changed(&self) {
         self.assignments_changed.store(true, Ordering::Release);
         self.nudge.wake();
     }
@@ -320,7 +321,7 @@ impl Connection {
     }
 
     /// Raise the connection's byte budget to cover reports of the replicas assigned to the node.
-    pub(crate) fn expect_reports(&self, state: &State, limits: &ServerLimits) {
+    pub fn expect_reports(&self, state: &State, limits: &ServerLimits) {
         let assigned = state.assignments(self.node_id);
         let replicas = assigned.map_or(0, |assignments| assignments.fences().len());
         let has_lanes = assigned.is_some_and(|assignments| assignments.has_lanes());
@@ -344,40 +345,40 @@ impl Connection {
     }
 
     /// Record a call on locks or values.
-    pub(crate) fn record_call(&self) {
+    pub fn record_call(&self) {
         self.makes_calls.store(true, Ordering::Relaxed);
         self.called.store(true, Ordering::Release);
     }
 
     /// Whether calls on locks and values were made.
-    pub(crate) fn makes_calls(&self) -> bool {
+    pub fn makes_calls(&self) -> bool {
         self.makes_calls.load(Ordering::Relaxed)
     }
 
     /// Whether a call on locks or values was made since this method was last called.
-    pub(crate) fn take_called(&self) -> bool {
+    pub fn take_called(&self) -> bool {
         self.called.load(Ordering::Relaxed) && self.called.swap(false, Ordering::AcqRel)
     }
 
     /// Count a stream that keeps the connection open.
-    pub(crate) fn hold_open(&self) {
+    pub fn hold_open(&self) {
         self.held_open.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Undo one [`Connection::hold_open`].
-    pub(crate) fn release_hold(&self) {
+    pub fn release_hold(&self) {
         self.held_open.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Whether a stream keeps the connection open.
-    pub(crate) fn is_held_open(&self) -> bool {
+    pub fn is_held_open(&self) -> bool {
         self.held_open.load(Ordering::Relaxed) > 0
     }
 }
 
 /// State of a node that outlives its connections, so that a new connection does not reset it.
 #[derive(Debug, Default)]
-pub(crate) struct NodeUsage {
+pub struct NodeUsage {
     /// The resources that the node reported last.
     pub(crate) resources: LastResources,
     /// Rate limit of all its reports.
@@ -386,9 +387,11 @@ pub(crate) struct NodeUsage {
 
 /// The connection that a request came on.
 #[derive(Clone)]
-pub(crate) struct CallSource {
-    pub(crate) connection: Arc<Connection>,
-    pub(crate) usage: Arc<NodeUsage>,
+pub struct CallSource {
+    /// The connection that carries the call.
+    pub connection: Arc<Connection>,
+    /// The node's use of its limits, across all its connections.
+    pub usage: Arc<NodeUsage>,
 }
 
 /// The resources that a node reported last. Written by a beat's thread and read by the API without

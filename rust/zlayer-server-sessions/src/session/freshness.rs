@@ -14,7 +14,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Counts the requested confirmations, and publishes the newest that was completed.
 #[derive(Debug)]
-pub(crate) struct Freshness {
+pub struct Freshness {
     requested: AtomicU64,
     wake: Notify,
     confirmed: watch::Sender<u64>,
@@ -28,7 +28,7 @@ impl Default for Freshness {
 
 impl Freshness {
     /// Wait until the control state includes every write that was acknowledged before the call.
-    pub(crate) fn confirm(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub fn confirm(&self) -> impl Future<Output = ()> + Send + use<> {
         let ticket = self.requested.fetch_add(1, Ordering::AcqRel) + 1;
         let mut confirmed = self.confirmed.subscribe();
         self.wake.notify_one();
@@ -39,7 +39,7 @@ impl Freshness {
     }
 
     /// Serve the requested confirmations until the server stops.
-    pub(crate) async fn run(&self, log: &dyn ControlLog, stopping: &CancellationToken) {
+    pub async fn run(&self, log: &dyn ControlLog, stopping: &CancellationToken) {
         loop {
             // Requests that arrive after this load are served by the next round.
             let newest = self.requested.load(Ordering::Acquire);

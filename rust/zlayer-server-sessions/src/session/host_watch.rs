@@ -123,8 +123,8 @@ mod tests {
 
     use super::super::meter::Metered;
     use super::*;
-    use crate::clock::Clock;
-    use crate::peer_identity::WorkerIdentity;
+    use zlayer_net::clock::Clock;
+    use zlayer_net::peer_identity::WorkerIdentity;
 
     /// A watched connection that the kernel would keep for ten minutes, with the server's and the
     /// worker's socket.
@@ -132,7 +132,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let worker = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (socket, address) = listener.accept().unwrap();
-        crate::accept::set_up(&socket, Duration::from_secs(600)).unwrap();
+        zlayer_net::accept::set_up(&socket, Duration::from_secs(600)).unwrap();
         let socket = Metered::new(socket, Clock::default(), 0).attached();
         let identity = WorkerIdentity { node_id: id, replica: None, not_after: UnixMs(0) };
         let connection = Arc::new(Connection::new(id, identity, address, socket.state()));

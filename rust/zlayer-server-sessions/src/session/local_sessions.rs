@@ -40,29 +40,33 @@ struct LocalSession {
 
 /// The progress of a session.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct SessionFlags {
+pub struct SessionFlags {
     /// A leader has answered one of its reports.
-    pub(crate) acked: bool,
+    pub acked: bool,
     /// Number of reports that wait for the leader's answer.
-    pub(crate) awaited: usize,
+    pub awaited: usize,
     /// The worker has said that it is leaving.
-    pub(crate) leaving: bool,
+    pub leaving: bool,
 }
 
 /// The details of a session that a new leader needs.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SessionInfo {
-    pub(crate) session: SessionId,
-    pub(crate) node: NodeId,
-    pub(crate) incarnation: u64,
-    pub(crate) flags: SessionFlags,
+pub struct SessionInfo {
+    /// The session's id.
+    pub session: SessionId,
+    /// The worker's id.
+    pub node: NodeId,
+    /// The id of the worker's process.
+    pub incarnation: u64,
+    /// The session's state, such as whether the worker is leaving.
+    pub flags: SessionFlags,
     /// The lease that earlier acks granted to the session.
-    pub(crate) granted: Granted,
+    pub granted: Granted,
 }
 
 /// The table of sessions.
 #[derive(Default)]
-pub(crate) struct LocalSessions {
+pub struct LocalSessions {
     inner: Mutex<Inner>,
     /// Notified when there may be updates to send.
     notify: Notify,
@@ -192,7 +196,7 @@ impl LocalSessions {
     }
 
     /// Whether the session's worker has said that it is leaving.
-    pub(crate) fn is_leaving(&self, session: SessionId) -> bool {
+    pub fn is_leaving(&self, session: SessionId) -> bool {
         self.inner().sessions.get(&session).is_some_and(|entry| entry.flags.leaving)
     }
 
@@ -229,12 +233,12 @@ impl LocalSessions {
     }
 
     /// The sessions that their workers closed in the last seconds, for this server's own engine.
-    pub(crate) fn recently_closed_sessions(&self, now: MonoMs) -> Vec<ClosedSession> {
+    pub fn recently_closed_sessions(&self, now: MonoMs) -> Vec<ClosedSession> {
         self.inner().recently_closed_sessions(now)
     }
 
     /// Pass the leader's ack to the session's stream. The ack is dropped if no report waits for it.
-    pub(crate) fn deliver_ack(&self, session: SessionId, ack: Ack) {
+    pub fn deliver_ack(&self, session: SessionId, ack: Ack) {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.get_mut(&session) else { return };
         entry.flags.acked = true;
@@ -252,17 +256,17 @@ impl LocalSessions {
     }
 
     /// The connection of a session.
-    pub(crate) fn connection(&self, session: SessionId) -> Option<Arc<Connection>> {
+    pub fn connection(&self, session: SessionId) -> Option<Arc<Connection>> {
         self.inner().sessions.get(&session).map(|entry| Arc::clone(&entry.connection))
     }
 
     /// The node of each session.
-    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+    pub fn nodes(&self) -> Vec<NodeId> {
         self.inner().sessions.values().map(|entry| entry.connection.node_id).collect()
     }
 
     /// All sessions, for this server's own engine.
-    pub(crate) fn all(&self, now: MonoMs) -> Vec<SessionInfo> {
+    pub fn all(&self, now: MonoMs) -> Vec<SessionInfo> {
         let inner = self.inner();
         let infos = inner.sessions.iter().map(|(session, entry)| SessionInfo {
             session: *session,
@@ -280,7 +284,7 @@ impl LocalSessions {
 
     /// Start queueing updates for a new leader, and return the initial messages that describe all
     /// sessions.
-    pub(crate) fn begin_relay(&self, now: MonoMs) -> Vec<RelaySessionsRequest> {
+    pub fn begin_relay(&self, now: MonoMs) -> Vec<RelaySessionsRequest> {
         let mut inner = self.inner();
         inner.is_relaying = true;
         inner.updates = RelaySessionsRequest::default();
@@ -321,7 +325,7 @@ impl LocalSessions {
     }
 
     /// Stop queueing updates, because no leader receives them.
-    pub(crate) fn end_relay(&self) {
+    pub fn end_relay(&self) {
         let mut inner = self.inner();
         inner.is_relaying = false;
         inner.updates = RelaySessionsRequest::default();
@@ -329,12 +333,12 @@ impl LocalSessions {
     }
 
     /// Whether a leader receives updates.
-    pub(crate) fn is_relaying(&self) -> bool {
+    pub fn is_relaying(&self) -> bool {
         self.inner().is_relaying
     }
 
     /// Wait until there may be updates.
-    pub(crate) async fn updated(&self) {
+    pub async fn updated(&self) {
         self.notify.notified().await;
     }
 
@@ -344,12 +348,12 @@ impl LocalSessions {
     }
 
     /// Wait for a call of [`Self::hurry`].
-    pub(crate) async fn hurried(&self) {
+    pub async fn hurried(&self) {
         self.hurried.notified().await;
     }
 
     /// Take the updates gathered so far; `None` if there are none.
-    pub(crate) fn take_updates(&self) -> Option<RelaySessionsRequest> {
+    pub fn take_updates(&self) -> Option<RelaySessionsRequest> {
         let updates = std::mem::take(&mut self.inner().updates);
         (updates != RelaySessionsRequest::default()).then_some(updates)
     }
@@ -362,7 +366,7 @@ mod tests {
     use zlayer_core::time::UnixMs;
 
     use super::*;
-    use crate::peer_identity::WorkerIdentity;
+    use zlayer_net::peer_identity::WorkerIdentity;
 
     const ACK: Ack = Ack { ttl_ms: 7, grace_ms: 1, next_beat_in_ms: 5, reconnect_spread_ms: 0 };
     const SESSION: SessionId = SessionId(3);

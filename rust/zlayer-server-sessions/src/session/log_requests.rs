@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use zlayer_core::record::{NodeId, Value};
+use zlayer_requests::LogsQuery;
+use zlayer_requests::answers::logs::{LogLine, LogsPart};
+use zlayer_requests::options::ServerLimits;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{LogRecord, LogRequest, SendLogsRequest};
 
 use super::registry::Registry;
-use crate::answers::logs::{LogLine, LogsPart};
-use crate::options::ServerLimits;
-use crate::requests::LogsQuery;
 
 /// Maximum number of pending requests: more than users read at a time.
 const WAITING_MAX: usize = 1_024;
@@ -24,7 +24,7 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Requests that have no answer yet.
 #[derive(Debug, Default)]
-pub(crate) struct LogRequests {
+pub struct LogRequests {
     last_id: AtomicU64,
     waiting: Mutex<HashMap<u64, (NodeId, oneshot::Sender<SendLogsRequest>)>>,
 }
@@ -36,7 +36,7 @@ impl LogRequests {
 
     /// Request a replica's output from its worker; `None` if the worker has no session with this
     /// server.
-    pub(crate) async fn ask(
+    pub async fn ask(
         &self,
         registry: &Registry,
         limits: &ServerLimits,

@@ -8,8 +8,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
-
-use crate::answers::material::{MaterialOrder, MaterialRequest};
+use zlayer_requests::answers::material::{MaterialOrder, MaterialRequest};
 
 /// Maximum number of pending requests. Each holds up to 64 KiB, and takes the event loop well under
 /// a millisecond.
@@ -26,7 +25,7 @@ pub(crate) type Produced = Result<Vec<u8>, String>;
 
 /// Requests that have no answer yet.
 #[derive(Default)]
-pub(crate) struct MaterialRequests {
+pub struct MaterialRequests {
     queue: Mutex<Queue>,
     arrived: Notify,
 }
@@ -51,12 +50,7 @@ impl MaterialRequests {
 
     /// Request material from the embedding program; `None` if too many requests are pending, or on
     /// a timeout.
-    pub(crate) async fn ask(
-        &self,
-        node_id: NodeId,
-        fence: u64,
-        order: MaterialOrder,
-    ) -> Option<Produced> {
+    pub async fn ask(&self, node_id: NodeId, fence: u64, order: MaterialOrder) -> Option<Produced> {
         let (answer, answered) = oneshot::channel();
         {
             let mut queue = self.queue();
@@ -76,7 +70,7 @@ impl MaterialRequests {
     }
 
     /// Wait for the oldest request that was not taken yet.
-    pub(crate) async fn next(&self) -> MaterialRequest {
+    pub async fn next(&self) -> MaterialRequest {
         loop {
             let oldest =
                 self.queue().waiting.values_mut().find_map(|waiting| waiting.request.take());
@@ -88,7 +82,7 @@ impl MaterialRequests {
     }
 
     /// Deliver the response to a request. It is dropped if no request waits for it.
-    pub(crate) fn answer(&self, id: u64, produced: Produced) {
+    pub fn answer(&self, id: u64, produced: Produced) {
         if let Some(waiting) = self.queue().waiting.remove(&id) {
             let _ = waiting.answer.send(produced);
         }

@@ -12,17 +12,17 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use zlayer_core::liveness::ConnectionEnd;
+use zlayer_net::clock::Clock;
 
 use super::byte_budget::ByteBudget;
 use super::tcp_handle::TcpHandle;
-use crate::clock::Clock;
 
 /// The state that a connection's socket shares with the tasks that serve the connection.
 #[derive(Debug, Default)]
-pub(crate) struct SocketState {
+pub struct SocketState {
     clock: Clock,
     /// The limit on the bytes that the peer may send.
-    pub(crate) budget: ByteBudget,
+    pub budget: ByteBudget,
     /// The socket itself.
     pub(crate) tcp: TcpHandle,
     /// Number of the [`ConnectionEnd`] that ended the socket; 0 while it is open.
@@ -31,12 +31,12 @@ pub(crate) struct SocketState {
 
 impl SocketState {
     /// Return how long the answer to a call has to wait because the peer sends too fast.
-    pub(crate) fn call_delay(&self) -> Duration {
+    pub fn call_delay(&self) -> Duration {
         self.budget.delay(self.clock.now())
     }
 
     /// Record how the socket ended. Only the first call has an effect.
-    pub(crate) fn record_end(&self, end: ConnectionEnd) {
+    pub fn record_end(&self, end: ConnectionEnd) {
         let _ = self.end.compare_exchange(0, end.number(), Ordering::Relaxed, Ordering::Relaxed);
     }
 
@@ -53,7 +53,7 @@ impl SocketState {
     }
 
     /// How the socket ended, if it has.
-    pub(crate) fn end(&self) -> Option<ConnectionEnd> {
+    pub fn end(&self) -> Option<ConnectionEnd> {
         Some(ConnectionEnd::numbered(self.end.load(Ordering::Relaxed)))
             .filter(|end| *end != ConnectionEnd::Unknown)
     }
@@ -61,14 +61,14 @@ impl SocketState {
 
 /// A stream whose reads fail once the peer has sent more than its budget.
 #[derive(Debug)]
-pub(crate) struct Metered<T> {
+pub struct Metered<T> {
     inner: T,
     state: Arc<SocketState>,
 }
 
 impl<T> Metered<T> {
     /// Limit the reads of `inner`; a rate of 0 sets no limit.
-    pub(crate) fn new(inner: T, clock: Clock, bytes_per_second: u32) -> Self {
+    pub fn new(inner: T, clock: Clock, bytes_per_second: u32) -> Self {
         let budget = ByteBudget::new(bytes_per_second);
         let end = AtomicU32::new(0);
         let tcp = TcpHandle::default();
@@ -76,7 +76,8 @@ impl<T> Metered<T> {
     }
 
     /// Give the tasks that serve the connection access to the socket, until it is dropped.
-    pub(crate) fn attached(self) -> Self
+    #[must_use]
+    pub fn attached(self) -> Self
     where
         T: AsRawFd,
     {
@@ -85,7 +86,7 @@ impl<T> Metered<T> {
     }
 
     /// The state that is shared with the tasks that serve the connection.
-    pub(crate) fn state(&self) -> Arc<SocketState> {
+    pub fn state(&self) -> Arc<SocketState> {
         Arc::clone(&self.state)
     }
 

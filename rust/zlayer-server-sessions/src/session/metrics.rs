@@ -4,69 +4,70 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use zlayer_collections::SortedMap;
-
-use crate::port_metrics::{ByReason, PortMetrics};
+use zlayer_net::port_metrics::{ByReason, PortMetrics};
 
 /// A monotonic counter.
 #[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
+pub struct Counter(AtomicU64);
 
 impl Counter {
-    pub(crate) fn add(&self, n: u64) {
+    /// Add `n` to the count.
+    pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    pub(crate) fn get(&self) -> u64 {
+    /// The current count.
+    pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 /// The counters of the worker port.
 #[derive(Debug, Default)]
-pub(crate) struct Metrics {
+pub struct Metrics {
     /// Reports that renewed a lease.
-    pub(crate) beats: Counter,
+    pub beats: Counter,
     /// Reports that were answered.
-    pub(crate) acks: Counter,
+    pub acks: Counter,
     /// Accepted sockets.
-    pub(crate) accepted: Counter,
+    pub accepted: Counter,
     /// Finished handshakes of workers.
-    pub(crate) connections_opened: Counter,
+    pub connections_opened: Counter,
     /// Worker connections that chose the compact transport.
-    pub(crate) compact_connections: Counter,
+    pub compact_connections: Counter,
     /// Ended worker connections.
-    pub(crate) connections_closed: Counter,
+    pub connections_closed: Counter,
     /// Sessions that got their first ack.
-    pub(crate) sessions_opened: Counter,
+    pub sessions_opened: Counter,
     /// Sessions that ended.
-    pub(crate) sessions_closed: Counter,
+    pub sessions_closed: Counter,
     /// Connections that went to the Enrollment service.
-    pub(crate) join_connections: Counter,
+    pub join_connections: Counter,
     /// Rejections by the worker port.
-    pub(crate) port: PortMetrics,
+    pub port: PortMetrics,
     /// Rejections by the raft port; stays empty on a single server.
-    pub(crate) raft_port: Arc<PortMetrics>,
+    pub raft_port: Arc<PortMetrics>,
     /// Rejections by the DNS port: connections, and queries above the rate limits.
-    pub(crate) dns_port: PortMetrics,
+    pub dns_port: PortMetrics,
     /// DNS queries that were answered, by response code.
-    pub(crate) dns_answers: ByReason,
+    pub dns_answers: ByReason,
     /// Join connections, by how they ended.
-    pub(crate) joins_ended: ByReason,
-    /// Requests and sessions refused, by [`crate::refusal::SessionRefusal::name`].
-    pub(crate) sessions_refused: ByReason,
+    pub joins_ended: ByReason,
+    /// Requests and sessions refused, by [`zlayer_net::refusal::SessionRefusal::name`].
+    pub sessions_refused: ByReason,
     /// Sessions closed because another process uses the same identity.
-    pub(crate) duplicate_sessions: Counter,
+    pub duplicate_sessions: Counter,
     /// Transitions that were committed.
-    pub(crate) transitions: Counter,
+    pub transitions: Counter,
     /// Batches of transitions that could not be committed.
-    pub(crate) transitions_failed: Counter,
+    pub transitions_failed: Counter,
     /// Ticks of the engine: several a second while the core works.
-    pub(crate) ticks: Counter,
+    pub ticks: Counter,
 }
 
 impl Metrics {
     /// Every counter by its metric name; those by reason carry it as a suffix.
-    pub(crate) fn read(&self) -> SortedMap<String, u64> {
+    pub fn read(&self) -> SortedMap<String, u64> {
         let mut all: SortedMap<String, u64> = [
             ("beats_total", &self.beats),
             ("acks_total", &self.acks),

@@ -15,14 +15,14 @@ const DIRTY: u8 = 2;
 
 /// State shared by the task and the wakers of the futures inside it.
 #[derive(Debug, Default)]
-pub(crate) struct Nudge {
+pub struct Nudge {
     state: AtomicU8,
     task: AtomicWaker,
 }
 
 impl Nudge {
     /// Start a polling round. Until it ends, a wake-up only sets a flag.
-    pub(crate) fn begin(&self, task: &Waker) {
+    pub fn begin(&self, task: &Waker) {
         self.task.register(task);
         // Use a swap and not a store, to acquire the writes that preceded any wake-up that is
         // cleared here.
@@ -31,7 +31,7 @@ impl Nudge {
 
     /// End a round. Returns true if nothing was woken meanwhile, so that the task may sleep;
     /// otherwise another round has begun.
-    pub(crate) fn try_sleep(&self) -> bool {
+    pub fn try_sleep(&self) -> bool {
         let may_sleep =
             self.state.compare_exchange(POLLING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if !may_sleep {
@@ -49,7 +49,7 @@ impl Nudge {
 
     /// Drop the waker of a task that has ended: the task's memory is freed only with its last
     /// waker.
-    pub(crate) fn release(&self) {
+    pub fn release(&self) {
         drop(self.task.take());
     }
 }

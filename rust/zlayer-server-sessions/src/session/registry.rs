@@ -8,18 +8,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zlayer_core::liveness::SessionId;
 use zlayer_core::record::NodeId;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::v1::Resources;
 
 use super::connection::{Connection, NodeUsage};
 use super::replica_connections::ReplicaConnections;
-use crate::refusal::SessionRefusal;
 
 /// The connections of this server.
 #[derive(Debug, Default)]
-pub(crate) struct Registry {
+pub struct Registry {
     last_id: AtomicU64,
     nodes: Mutex<HashMap<NodeId, Entry>>,
-    pub(crate) replicas: ReplicaConnections,
+    pub replicas: ReplicaConnections,
 }
 
 /// A node's connections, and the state that outlives them.
@@ -32,11 +32,11 @@ struct Entry {
 
 /// What this server observes of a node, for the API.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ObservedNode {
+pub struct ObservedNode {
     /// The node's source address, while it has a session here.
-    pub(crate) address: Option<SocketAddr>,
+    pub address: Option<SocketAddr>,
     /// The resources that the node last reported to this process.
-    pub(crate) resources: Option<Resources>,
+    pub resources: Option<Resources>,
 }
 
 impl Entry {
@@ -55,17 +55,13 @@ impl Registry {
     }
 
     /// Allocate an id for a connection or session. Both use one increasing sequence.
-    pub(crate) fn next_id(&self) -> u64 {
+    pub fn next_id(&self) -> u64 {
         self.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// Add a connection. If the node then has more than `per_node_max`, its oldest connections are
     /// closed.
-    pub(crate) fn insert(
-        &self,
-        connection: &Arc<Connection>,
-        per_node_max: usize,
-    ) -> Arc<NodeUsage> {
+    pub fn insert(&self, connection: &Arc<Connection>, per_node_max: usize) -> Arc<NodeUsage> {
         if let Some(fence) = connection.replica {
             self.replicas.insert(connection, fence, per_node_max);
             return Arc::default();
@@ -86,7 +82,7 @@ impl Registry {
 
     /// Remove a connection. A member's usage is retained until [`Registry::forget_node`]. A
     /// non-member's is dropped, because the number of such ids is unbounded.
-    pub(crate) fn remove(&self, connection: &Connection) {
+    pub fn remove(&self, connection: &Connection) {
         if let Some(fence) = connection.replica {
             self.replicas.remove(connection, fence);
             return;
@@ -101,7 +97,7 @@ impl Registry {
     }
 
     /// End every connection of a node, and forget its usage.
-    pub(crate) fn forget_node(&self, node_id: NodeId, refusal: SessionRefusal) {
+    pub fn forget_node(&self, node_id: NodeId, refusal: SessionRefusal) {
         self.replicas.end_on_node(Some(node_id), refusal);
         if let Some(entry) = self.nodes().remove(&node_id) {
             entry.connections.iter().for_each(|connection| connection.end(refusal));
@@ -109,19 +105,19 @@ impl Registry {
     }
 
     /// The ids of all nodes and clients that were connected since the start and are not forgotten.
-    pub(crate) fn nodes_seen(&self) -> Vec<NodeId> {
+    pub fn nodes_seen(&self) -> Vec<NodeId> {
         self.nodes().keys().copied().collect()
     }
 
     /// Call `visit` for each open connection of a node.
-    pub(crate) fn for_each_of_node(&self, node_id: NodeId, visit: impl Fn(&Connection)) {
+    pub fn for_each_of_node(&self, node_id: NodeId, visit: impl Fn(&Connection)) {
         if let Some(entry) = self.nodes().get(&node_id) {
             entry.connections.iter().for_each(|connection| visit(connection));
         }
     }
 
     /// Call `visit` for each open connection of a worker or client.
-    pub(crate) fn each(&self, visit: impl Fn(&Connection)) {
+    pub fn each(&self, visit: impl Fn(&Connection)) {
         let nodes = self.nodes();
         nodes
             .values()
@@ -135,7 +131,7 @@ impl Registry {
     }
 
     /// End the connection that carries this session, if it is open.
-    pub(crate) fn end_session(&self, node_id: NodeId, session: SessionId, refusal: SessionRefusal) {
+    pub fn end_session(&self, node_id: NodeId, session: SessionId, refusal: SessionRefusal) {
         self.for_each_of_node(node_id, |connection| {
             if connection.session() == Some(session) {
                 connection.end(refusal);
@@ -144,13 +140,13 @@ impl Registry {
     }
 
     /// End all connections.
-    pub(crate) fn end_all(&self, refusal: SessionRefusal) {
+    pub fn end_all(&self, refusal: SessionRefusal) {
         self.each(|connection| connection.end(refusal));
         self.replicas.end_on_node(None, refusal);
     }
 
     /// Store the resources that a node reported through another server.
-    pub(crate) fn record_resources(&self, node_id: NodeId, resources: &Resources) {
+    pub fn record_resources(&self, node_id: NodeId, resources: &Resources) {
         self.nodes().entry(node_id).or_default().usage.resources.store(resources);
     }
 
@@ -162,7 +158,7 @@ impl Registry {
     }
 
     /// What this server observes of a node.
-    pub(crate) fn observed(&self, node_id: NodeId) -> ObservedNode {
+    pub fn observed(&self, node_id: NodeId) -> ObservedNode {
         let nodes = self.nodes();
         let Some(entry) = nodes.get(&node_id) else { return ObservedNode::default() };
         let newest = entry.in_session();
@@ -178,7 +174,7 @@ mod tests {
     use zlayer_core::time::UnixMs;
 
     use super::*;
-    use crate::peer_identity::WorkerIdentity;
+    use zlayer_net::peer_identity::WorkerIdentity;
 
     fn connection(registry: &Registry, node_id: NodeId) -> Arc<Connection> {
         let identity = WorkerIdentity { node_id, replica: None, not_after: UnixMs(0) };

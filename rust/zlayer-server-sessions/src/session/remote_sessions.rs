@@ -8,30 +8,29 @@ use tokio::sync::mpsc::UnboundedSender;
 use tonic::Status;
 use zlayer_core::liveness::SessionId;
 use zlayer_core::record::NodeId;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::raft::{EndedSession, RelaySessionsResponse};
 
-use crate::refusal::SessionRefusal;
-
 /// The channel for responses to a follower.
-pub(crate) type Answers = UnboundedSender<Result<RelaySessionsResponse, Status>>;
+pub type Answers = UnboundedSender<Result<RelaySessionsResponse, Status>>;
 
 /// A session that a follower serves.
-pub(crate) struct RemoteSession {
+pub struct RemoteSession {
     /// Id of the follower.
-    pub(crate) server: NodeId,
+    pub server: NodeId,
     /// Id of the worker.
-    pub(crate) node: NodeId,
+    pub node: NodeId,
     /// The session's id at the follower.
-    pub(crate) remote_id: u64,
+    pub remote_id: u64,
     /// Address of the worker, as the follower sees it.
-    pub(crate) address: Option<SocketAddr>,
+    pub address: Option<SocketAddr>,
     /// The channel to the follower.
-    pub(crate) answers: Answers,
+    pub answers: Answers,
 }
 
 /// The table of sessions that followers serve.
 #[derive(Default)]
-pub(crate) struct RemoteSessions(Mutex<HashMap<SessionId, RemoteSession>>);
+pub struct RemoteSessions(Mutex<HashMap<SessionId, RemoteSession>>);
 
 impl RemoteSessions {
     fn sessions(&self) -> MutexGuard<'_, HashMap<SessionId, RemoteSession>> {
@@ -39,7 +38,7 @@ impl RemoteSessions {
     }
 
     /// End a session at its follower, if a follower serves it.
-    pub(crate) fn end_session(&self, session: SessionId, refusal: SessionRefusal) {
+    pub fn end_session(&self, session: SessionId, refusal: SessionRefusal) {
         let ended_session = self.sessions().remove(&session);
         if let Some(RemoteSession { remote_id, answers, .. }) = ended_session {
             // Fails only if the follower is gone, and the session with it.
@@ -51,32 +50,32 @@ impl RemoteSessions {
     }
 
     /// Add a session that a follower serves.
-    pub(crate) fn insert(&self, session: SessionId, served: RemoteSession) {
+    pub fn insert(&self, session: SessionId, served: RemoteSession) {
         self.sessions().insert(session, served);
     }
 
     /// Forget a session.
-    pub(crate) fn remove(&self, session: SessionId) {
+    pub fn remove(&self, session: SessionId) {
         self.sessions().remove(&session);
     }
 
     /// Address of a session's worker.
-    pub(crate) fn address(&self, session: SessionId) -> Option<SocketAddr> {
+    pub fn address(&self, session: SessionId) -> Option<SocketAddr> {
         self.sessions().get(&session)?.address
     }
 
     /// The server and the node of each session.
-    pub(crate) fn nodes(&self) -> Vec<(NodeId, NodeId)> {
+    pub fn nodes(&self) -> Vec<(NodeId, NodeId)> {
         self.sessions().values().map(|session| (session.server, session.node)).collect()
     }
 
     /// Number of sessions.
-    pub(crate) fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.sessions().len()
     }
 }
 
 /// Make the message that ends a session at its follower.
-pub(crate) fn ended(remote_id: u64, refusal: SessionRefusal) -> EndedSession {
+pub fn ended(remote_id: u64, refusal: SessionRefusal) -> EndedSession {
     EndedSession { session: remote_id, reason: refusal.name().into() }
 }

@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
+use zlayer_net::refusal::SessionRefusal;
 
 use super::connection::Connection;
-use crate::refusal::SessionRefusal;
 
 /// Connections by node and fence, oldest first.
 type ByReplica = SortedMap<(NodeId, u64), Vec<Arc<Connection>>>;
 
 /// The connections of replicas to this server.
 #[derive(Debug, Default)]
-pub(crate) struct ReplicaConnections(Mutex<ByReplica>);
+pub struct ReplicaConnections(Mutex<ByReplica>);
 
 impl ReplicaConnections {
     fn all(&self) -> MutexGuard<'_, ByReplica> {
@@ -43,13 +43,13 @@ impl ReplicaConnections {
     }
 
     /// Return node and fence of the connected replicas of one node, or of all nodes.
-    pub(crate) fn connected(&self, node: Option<NodeId>) -> Vec<(NodeId, u64)> {
+    pub fn connected(&self, node: Option<NodeId>) -> Vec<(NodeId, u64)> {
         let range = (node.unwrap_or(0), 0)..=(node.unwrap_or(NodeId::MAX), u64::MAX);
         self.all().range(range).map(|(replica, _)| *replica).collect()
     }
 
     /// End the connections of a replica.
-    pub(crate) fn end(&self, replica: (NodeId, u64), refusal: SessionRefusal) {
+    pub fn end(&self, replica: (NodeId, u64), refusal: SessionRefusal) {
         self.all()
             .get(&replica)
             .into_iter()

@@ -18,6 +18,9 @@ use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Handover, SessionId};
 use zlayer_core::node::address::Origin;
 use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_core::time::MonoMs;
+use zlayer_net::compat::FirstRelease;
+use zlayer_net::refusal::{Refused, SessionRefusal};
+use zlayer_net::wire_records::{inventory_from_wire, report_from_wire};
 use zlayer_scheduler::scheduling::NodeReport;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
@@ -25,12 +28,9 @@ use super::call::{self, Deadline, QUOTED_MAX};
 use super::claims::{Claim, Ruling};
 use super::connection::CallSource;
 use super::state::Sessions;
-use crate::compat::FirstRelease;
-use crate::refusal::{Refused, SessionRefusal};
-use crate::server::leases::engine::EngineLease;
-use crate::server::leases::open_error::SessionOpenError;
-use crate::server::software::Software;
-use crate::wire_records::{inventory_from_wire, report_from_wire};
+use crate::leases::engine::EngineLease;
+use crate::leases::open_error::SessionOpenError;
+use crate::software::Software;
 
 /// Burst of reports, in seconds of the allowed rate. It allows an unanswered heartbeat to be
 /// repeated immediately.
@@ -46,14 +46,15 @@ const AWAITED_MAX: usize = 64;
 
 /// Timeout for a departure to become durable. It exceeds a proposal's timeout, so that the
 /// departure can be proposed twice.
-const LEAVING_LIMIT: Duration = Duration::from_secs(15);
+pub const LEAVING_LIMIT: Duration = Duration::from_secs(15);
 
 /// One session of a worker, whose transport yields the reports as `I`.
-pub(crate) struct ReportStream<I = Streaming<ReportStatusRequest>> {
+pub struct ReportStream<I = Streaming<ReportStatusRequest>> {
     sessions: Arc<Sessions>,
     caller: CallSource,
     session: SessionId,
-    pub(crate) inbound: I,
+    /// The worker's reports.
+    pub inbound: I,
     phase: SessionPhase,
     deadline: Option<Pin<Box<Sleep>>>,
     /// Timer that ends the stream if the worker's departure is not committed in time.
@@ -89,7 +90,8 @@ enum SessionPhase {
 }
 
 impl<I> ReportStream<I> {
-    pub(crate) fn new(
+    /// Create a stream that has not read its first report yet.
+    pub fn new(
         sessions: Arc<Sessions>,
         caller: CallSource,
         session: SessionId,
@@ -556,6 +558,3 @@ impl<I> Drop for ReportStream<I> {
         self.finish(false);
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -13,7 +13,7 @@ use zlayer_core::state::State;
 
 /// Addresses at which workers reach the servers, by server id.
 #[derive(Debug)]
-pub(crate) struct ServerList {
+pub struct ServerList {
     node_id: NodeId,
     /// This server's address for workers and its fallback; each empty if there is none. They are
     /// known here before the log has recorded them.
@@ -39,12 +39,12 @@ impl ServerList {
     }
 
     /// Address of this server; empty where it has none.
-    pub(crate) fn own(&self) -> &str {
+    pub fn own(&self) -> &str {
         &self.own[0]
     }
 
     /// Return the command that records this server's addresses, unless the log has them already.
-    pub(crate) fn announcement(&self, state: &State) -> Option<Command> {
+    pub fn announcement(&self, state: &State) -> Option<Command> {
         let server = state.server(self.node_id).filter(|server| !server.removed)?;
         let note = |address: &str, fallback: &str| Command::NoteWorkerAddress {
             id: self.node_id,
@@ -72,7 +72,7 @@ impl ServerList {
     }
 
     /// Return the list; the same allocation until it changes.
-    pub(crate) fn load(&self) -> Arc<Vec<String>> {
+    pub fn load(&self) -> Arc<Vec<String>> {
         self.addresses.load_full()
     }
 

@@ -5,6 +5,8 @@ use std::sync::atomic::Ordering;
 
 use tonic::{Status, Streaming};
 use zlayer_core::liveness::SessionId;
+use zlayer_net::compat::FirstRelease;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::v1::control_plane_service_server::{
     ControlPlaneService, ControlPlaneServiceServer,
 };
@@ -17,16 +19,14 @@ use super::connection::CallSource;
 use super::report::ReportStream;
 use super::state::Sessions;
 use super::watch::AssignmentStream;
-use crate::compat::FirstRelease;
-use crate::refusal::SessionRefusal;
 
 /// The implementation of `ControlPlaneService`, shared by all connections.
-pub(crate) struct WorkerService {
+pub struct WorkerService {
     sessions: Arc<Sessions>,
 }
 
 /// Make the service, with its limits on message sizes.
-pub(crate) fn control_plane(sessions: &Arc<Sessions>) -> ControlPlaneServiceServer<WorkerService> {
+pub fn control_plane(sessions: &Arc<Sessions>) -> ControlPlaneServiceServer<WorkerService> {
     let limit = sessions.common.limits.message_bytes_max;
     ControlPlaneServiceServer::new(WorkerService { sessions: Arc::clone(sessions) })
         .max_decoding_message_size(limit)
@@ -47,7 +47,7 @@ fn check_worker(sessions: &Sessions, caller: &CallSource) -> Result<(), Status> 
 ///
 /// # Errors
 /// The caller is not a worker, or its connection is refusing requests or already has a session.
-pub(crate) fn open_session<I>(
+pub fn open_session<I>(
     sessions: &Arc<Sessions>,
     caller: CallSource,
     inbound: I,
@@ -67,7 +67,7 @@ pub(crate) fn open_session<I>(
 ///
 /// # Errors
 /// The caller is not a worker, or its connection is refusing requests.
-pub(crate) fn open_watch(
+pub fn open_watch(
     sessions: &Arc<Sessions>,
     caller: &CallSource,
     last_revision: u64,

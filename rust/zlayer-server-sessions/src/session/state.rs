@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use zlayer_core::feature_level::FeatureLevel;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_requests::StreamQuery;
+use zlayer_requests::options::ServerOptions;
 use zlayer_wire::v1::StreamRequest;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 
@@ -20,52 +23,55 @@ use super::registry::Registry;
 use super::remote_sessions::RemoteSessions;
 use super::server_list::ServerList;
 use super::worker_reports::WorkerReports;
-use crate::options::ServerOptions;
-use crate::refusal::SessionRefusal;
-use crate::requests::StreamQuery;
-use crate::server::common::Common;
-use crate::server::leases::state::Leases;
-use crate::server::mode::Mode;
+use crate::common::Common;
+use crate::leases::state::Leases;
+use crate::mode::Mode;
 
 /// Feature level from which workers can deliver streams.
 const STREAMS_FROM: FeatureLevel = 5;
 
 /// The connections of workers and clients, and their sessions. It contains `common` and `leases` by
 /// value: a heartbeat reaches all that it needs through one pointer.
-pub(crate) struct Sessions {
-    pub(crate) common: Common,
-    pub(crate) mode: Arc<dyn Mode>,
-    pub(crate) leases: Leases,
-    pub(crate) metrics: Metrics,
-    pub(crate) registry: Registry,
+pub struct Sessions {
+    /// The state that all parts of a server share.
+    pub common: Common,
+    /// How the cluster finds its leader.
+    pub mode: Arc<dyn Mode>,
+    /// The leases of nodes and locks.
+    pub leases: Leases,
+    /// Counters of connections, sessions and heartbeats.
+    pub metrics: Metrics,
+    /// The open connections, by node.
+    pub registry: Registry,
     /// Chooses the addresses of workers.
-    pub(crate) addresses: Addresses,
+    pub addresses: Addresses,
     /// Hellos that wait for a ruling on which machine may use their node's identity.
-    pub(crate) claims: Claims,
+    pub claims: Claims,
     /// Detects dead hosts.
     pub(crate) hosts: HostWatch,
     /// The server addresses that are sent to workers.
-    pub(crate) server_list: ServerList,
+    pub server_list: ServerList,
     /// Sessions on this server's connections.
-    pub(crate) local: LocalSessions,
+    pub local: LocalSessions,
     /// Sessions that followers serve, on the leader.
-    pub(crate) remote: RemoteSessions,
+    pub remote: RemoteSessions,
     /// Confirms that the control state is as new as the cluster's.
-    pub(crate) freshness: Freshness,
+    pub freshness: Freshness,
     /// Requests for the output of replicas.
-    pub(crate) log_requests: LogRequests,
+    pub log_requests: LogRequests,
     /// Requests for the private material of replicas.
-    pub(crate) material_requests: MaterialRequests,
+    pub material_requests: MaterialRequests,
     /// Number of open watches of values and events.
-    pub(crate) watches: AtomicU32,
+    pub watches: AtomicU32,
     /// The reports of this server's workers, queued for the leader.
-    pub(crate) worker_reports: WorkerReports,
+    pub worker_reports: WorkerReports,
     /// Whether there has been no leader for a long time, so that no worker is served here.
     outage: AtomicBool,
 }
 
 impl Sessions {
-    pub(crate) fn new(
+    /// Create the state of a server without sessions.
+    pub fn new(
         common: Common,
         mode: Arc<dyn Mode>,
         options: &ServerOptions,
@@ -98,12 +104,12 @@ impl Sessions {
     }
 
     /// Record whether there has been no leader for a long time; return true when the outage begins.
-    pub(crate) fn set_outage(&self, lasts: bool) -> bool {
+    pub fn set_outage(&self, lasts: bool) -> bool {
         !self.outage.swap(lasts, Ordering::AcqRel) && lasts
     }
 
     /// Whether there has been no leader for a long time.
-    pub(crate) fn has_outage(&self) -> bool {
+    pub fn has_outage(&self) -> bool {
         self.outage.load(Ordering::Acquire)
     }
 
@@ -111,7 +117,7 @@ impl Sessions {
     ///
     /// # Errors
     /// [`SessionRefusal::Removed`] or [`SessionRefusal::Unknown`].
-    pub(crate) fn prepare(&self, connection: &Connection) -> Result<(), SessionRefusal> {
+    pub fn prepare(&self, connection: &Connection) -> Result<(), SessionRefusal> {
         if connection.replica.is_some() {
             // A replica needs no check here: each of its calls is checked against its assignment.
             return Ok(());
@@ -135,7 +141,7 @@ impl Sessions {
 
     /// Ask a worker to deliver a stream; return whether it supports that, or `None` if it has no
     /// session with this server.
-    pub(crate) fn ask_for_stream(&self, query: StreamQuery) -> Option<bool> {
+    pub fn ask_for_stream(&self, query: StreamQuery) -> Option<bool> {
         let StreamQuery { node_id, server, id } = query;
         let connection = self.registry.in_session(node_id)?;
         let level = self
@@ -151,13 +157,13 @@ impl Sessions {
 
     /// Probe the hosts of workers that have gone silent, and close the connections of those that
     /// stay so.
-    pub(crate) fn watch_hosts(&self) {
+    pub fn watch_hosts(&self) {
         let nodes = self.common.state.with_state(zlayer_core::state::State::node_count);
         self.hosts.tick(self.common.clock.now(), nodes, self.common.limits.tcp_user_timeout_ms);
     }
 
     /// Tell all workers where the servers are, if that has changed.
-    pub(crate) fn refresh_server_list(&self) {
+    pub fn refresh_server_list(&self) {
         if self.common.state.with_state(|state| self.server_list.refresh(state)) {
             self.registry.each(Connection::wake);
         }

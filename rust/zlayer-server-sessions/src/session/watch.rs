@@ -11,6 +11,7 @@ use futures_core::Stream;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 use zlayer_core::record::Liveness;
+use zlayer_net::compat::{self, FirstRelease};
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{RenewalRequest, ServerList, WatchAssignmentsResponse};
 
@@ -18,7 +19,6 @@ use super::assignments::responses;
 use super::call::{self, Deadline};
 use super::connection::Connection;
 use super::state::Sessions;
-use crate::compat::{self, FirstRelease};
 
 /// Interval for checking whether this server has applied the revision that the worker has seen.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
@@ -51,7 +51,7 @@ enum Progress {
 }
 
 /// The assignments of one worker.
-pub(crate) struct AssignmentStream {
+pub struct AssignmentStream {
     sessions: Arc<Sessions>,
     connection: Arc<Connection>,
     deadline: Option<Pin<Box<Sleep>>>,

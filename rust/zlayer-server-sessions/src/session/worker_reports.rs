@@ -11,7 +11,7 @@ use zlayer_core::record::{Inventory, NodeId};
 
 use zlayer_scheduler::scheduling::{DETAIL_MAX, NodeReport};
 
-use crate::server::software::SoftwareTable;
+use crate::software::SoftwareTable;
 
 /// Maximum number of reports in one request to the leader: about 300 KiB with ten replicas each.
 const BATCH_MAX: usize = 500;
@@ -31,11 +31,11 @@ const NODE_ID_BYTES: usize = 21;
 
 /// The newest report of each worker with a session here.
 #[derive(Debug, Default)]
-pub(crate) struct WorkerReports {
+pub struct WorkerReports {
     inner: Mutex<Inner>,
     notify: Notify,
     /// Software of workers that differs from the recorded one.
-    pub(crate) software: SoftwareTable,
+    pub software: SoftwareTable,
 }
 
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ impl WorkerReports {
     }
 
     /// Queue an inventory to be recorded.
-    pub(crate) fn queue_inventory(&self, node: NodeId, inventory: Option<Inventory>) {
+    pub fn queue_inventory(&self, node: NodeId, inventory: Option<Inventory>) {
         self.inner().inventories.insert(node, inventory);
         self.notify.notify_one();
     }
@@ -97,13 +97,13 @@ impl WorkerReports {
     }
 
     /// Whether inventories wait for a higher feature level.
-    pub(crate) fn has_deferred(&self) -> bool {
+    pub fn has_deferred(&self) -> bool {
         !self.inner().deferred.is_empty()
     }
 
     /// Queue the deferred inventories that gain fields at the active feature level. Fields of higher
     /// levels stay deferred, because an older leader rejects an inventory that has them.
-    pub(crate) fn release_deferred(&self, level: FeatureLevel) {
+    pub fn release_deferred(&self, level: FeatureLevel) {
         let Inner { deferred, inventories, .. } = &mut *self.inner();
         deferred.retain(|node, waiting| {
             if level <= waiting.queued_level {
@@ -131,19 +131,19 @@ impl WorkerReports {
     }
 
     /// Wait until there may be something to send.
-    pub(crate) async fn changed(&self) {
+    pub async fn changed(&self) {
         self.notify.notified().await;
     }
 
     /// Queue all reports again, because the leader may not have them.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         let mut inner = self.inner();
         inner.unsent = inner.newest.keys().copied().collect();
         self.notify.notify_one();
     }
 
     /// Take the next reports for the leader.
-    pub(crate) fn take(&self) -> Vec<(NodeId, NodeReport)> {
+    pub fn take(&self) -> Vec<(NodeId, NodeReport)> {
         let mut inner = self.inner();
         let mut taken = Vec::new();
         let mut bytes = 0;
@@ -176,12 +176,12 @@ impl WorkerReports {
 
     /// Requeue reports that did not reach the leader. If a node has a newer report by now, that one
     /// is sent.
-    pub(crate) fn put_back(&self, reports: &[(NodeId, NodeReport)]) {
+    pub fn put_back(&self, reports: &[(NodeId, NodeReport)]) {
         self.inner().unsent.extend(reports.iter().map(|(node, _)| *node));
     }
 
     /// Take the inventories that are to be recorded.
-    pub(crate) fn take_inventories(&self) -> Vec<(NodeId, Option<Inventory>)> {
+    pub fn take_inventories(&self) -> Vec<(NodeId, Option<Inventory>)> {
         let mut inner = self.inner();
         let taken = std::mem::take(&mut inner.inventories);
         inner.refused.retain(|node, _| !taken.contains_key(node));
@@ -189,12 +189,12 @@ impl WorkerReports {
     }
 
     /// Hold a rejected inventory for a retry, until a newer inventory is taken.
-    pub(crate) fn hold_refused(&self, node: NodeId, inventory: Option<Inventory>) {
+    pub fn hold_refused(&self, node: NodeId, inventory: Option<Inventory>) {
         self.inner().refused.insert(node, inventory);
     }
 
     /// Try a refused inventory again, unless there is a newer one or the node is gone.
-    pub(crate) fn retry_refused(&self, node: NodeId, is_member: bool) {
+    pub fn retry_refused(&self, node: NodeId, is_member: bool) {
         let mut inner = self.inner();
         if let Some(inventory) = inner.refused.remove(&node).filter(|_| is_member) {
             inner.inventories.entry(node).or_insert(inventory);

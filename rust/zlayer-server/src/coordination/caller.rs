@@ -11,17 +11,16 @@ use std::time::Duration;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 use tonic::{Request, Status};
+use zlayer_client::call_refusal;
 use zlayer_core::access::grant::{Grant, allows};
 use zlayer_core::command::Refusal;
 use zlayer_core::project::{DEFAULT, project_of};
 use zlayer_core::record::NodeId;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_raft::ProposeError;
-
-use crate::call_refusal;
-use crate::refusal::SessionRefusal;
-use crate::server::session::call::{self, Deadline};
-use crate::server::session::connection::Connection;
-use crate::server::session::state::Sessions;
+use zlayer_server_sessions::session::call::{self, Deadline};
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::state::Sessions;
 
 /// Maximum wait for a leader before a read fails. It covers several elections, as for writes.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);

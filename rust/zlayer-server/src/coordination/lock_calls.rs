@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use zlayer_client::locks::{Answer, LockRequest, LockService};
 use zlayer_core::command::{Command, HeldLock};
+use zlayer_requests::answers::coordination::LockTurn;
+use zlayer_requests::{AdminRequest, AdminResponse};
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_sessions::common::Common;
 
-pub(crate) use crate::answers::coordination::Claim;
-use crate::answers::coordination::LockTurn;
-use crate::locks::{Answer, LockRequest, LockService};
-use crate::requests::{AdminRequest, AdminResponse};
-use crate::server::common::Common;
-use crate::server::control_request::ControlRequest;
-use crate::server::relay::forward::Forwarder;
+use crate::relay::forward::Forwarder;
+pub(crate) use zlayer_requests::answers::coordination::Claim;
 
 /// Sends lock requests to the leader, through this server's forwarder.
 pub(crate) struct ServerLocks(Arc<Forwarder>);

@@ -3,19 +3,19 @@
 
 use serde_json::json;
 use tonic::Status;
+use zlayer_client::call_refusal::{status_from_error, status_from_refusal};
 use zlayer_collections::SortedMap;
 use zlayer_core::command::Refusal;
 use zlayer_core::project::sibling;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::ProposeError;
+use zlayer_requests::answers::material::MaterialOrder;
+use zlayer_server_admin::services::state::Services;
 use zlayer_wire::v1::GetReplicaMaterialRequest;
 use zlayer_wire::v1::get_replica_material_request::Wanted;
 
 use super::caller::Caller;
-use crate::answers::material::MaterialOrder;
-use crate::call_refusal::{status_from_error, status_from_refusal};
-use crate::server::services::state::Services;
 
 /// Maximum outputs in one response. With the longest names, it stays below 100 KiB.
 const OUTPUTS_PER_PAGE: usize = 500;

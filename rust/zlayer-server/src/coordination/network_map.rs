@@ -8,17 +8,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
+use zlayer_client::call_refusal;
 use zlayer_collections::SortedSet;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::ProposeError;
+use zlayer_requests::ServiceSelection;
 use zlayer_scheduler::network_map::{Neighbourhood, NetworkMap};
+use zlayer_server_admin::services::state::Services;
 use zlayer_wire::v1::NetworkMapRequest;
 
 use super::caller::Caller;
-use crate::call_refusal;
-use crate::requests::ServiceSelection;
-use crate::server::services::state::Services;
 
 /// Maximum wait for a change: half of a call's timeout.
 const WAIT_LIMIT: Duration = Duration::from_secs(5);

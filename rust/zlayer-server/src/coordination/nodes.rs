@@ -2,9 +2,8 @@
 
 use zlayer_core::record::NodeRecord;
 use zlayer_core::state::State;
+use zlayer_server_admin::admin::views::{node_state, replicas_on};
 use zlayer_wire::v1;
-
-use crate::server::admin::views::{node_state, replicas_on};
 
 /// Return the name of an enum variant as it appears in JSON.
 pub(super) fn name(variant: &impl serde::Serialize) -> String {

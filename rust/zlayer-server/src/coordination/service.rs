@@ -6,11 +6,20 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
+use zlayer_client::call_refusal;
+use zlayer_client::locks::LOCKS_PER_CALL;
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::events::record::EventClass;
 use zlayer_core::selector::Selector;
 use zlayer_core::state::{State, TRANSACTION_BYTES_MAX, ValueListing};
+use zlayer_net::batcher;
+use zlayer_requests::options::ServerLimits;
+use zlayer_requests::{AdminError, AdminResponse};
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_admin::services::state::Services;
+use zlayer_server_sessions::session::call;
+use zlayer_server_sessions::session::state::Sessions;
 use zlayer_wire::v1;
 use zlayer_wire::v1::coordination_service_server::{
     CoordinationService, CoordinationServiceServer,
@@ -25,15 +34,7 @@ use super::value_watch::ValueWatch;
 use super::values::{lock_from_message, lock_message, transaction};
 use super::watching::{Responses, watch};
 use super::{material, nodes, unlisted_lanes, values};
-use crate::locks::LOCKS_PER_CALL;
-use crate::options::ServerLimits;
-use crate::requests::{AdminError, AdminResponse};
-use crate::server::control_request::ControlRequest;
-use crate::server::relay::forward::Forwarder;
-use crate::server::services::state::Services;
-use crate::server::session::call;
-use crate::server::session::state::Sessions;
-use crate::{batcher, call_refusal};
+use crate::relay::forward::Forwarder;
 
 /// Maximum number of locks with the prefix of one session.
 const SESSION_LOCKS_MAX: usize = 256;

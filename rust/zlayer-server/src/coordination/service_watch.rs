@@ -6,14 +6,14 @@ use tonic::Status;
 use zlayer_core::access::grant::Grant;
 use zlayer_core::access::scope::Scope;
 use zlayer_core::project::local_name;
+use zlayer_requests::{ServiceSelection, TablePosition};
+use zlayer_server_admin::services::feed_reader::{FeedReader, Shown};
+use zlayer_server_admin::services::state::Services;
+use zlayer_server_admin::services::table::{Item, ItemChange, TablePage};
 use zlayer_wire::v1::{self, service_item::Now};
 
 use super::caller::Caller;
 use super::watching::Cursor;
-use crate::requests::{ServiceSelection, TablePosition};
-use crate::server::services::feed_reader::{FeedReader, Shown};
-use crate::server::services::state::Services;
-use crate::server::services::table::{Item, ItemChange, TablePage};
 
 /// Maximum number of names in one request.
 pub(super) const NAMES_MAX: usize = 100;

@@ -8,8 +8,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Weak};
 
 use tokio::sync::watch::{Receiver, Sender};
-
-use crate::task::boxed;
+use zlayer_net::task::boxed;
 
 /// A channel, and its copy for this thread.
 struct Mirror {

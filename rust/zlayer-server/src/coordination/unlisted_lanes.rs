@@ -1,12 +1,12 @@
 //! Tells a worker which of its ended lanes no run lists any more.
 
 use tonic::Status;
+use zlayer_client::call_refusal::status_from_refusal;
 use zlayer_core::command::Refusal;
 use zlayer_core::state::State;
 use zlayer_wire::v1::{EndedLane, FindUnlistedLanesResponse};
 
 use super::caller::Caller;
-use crate::call_refusal::status_from_refusal;
 
 /// Maximum number of lanes in one request: the control state is locked while they are looked up.
 const LANES_MAX: usize = 1_000;

@@ -9,12 +9,11 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_peers::PeerTransport;
 use zlayer_raft::{Replicated, Target};
-
-use crate::peers::PeerTransport;
-use crate::requests::{AdminError, AdminRequest, AdminResponse};
-use crate::server::common::Common;
-use crate::server::control_request::ControlRequest;
+use zlayer_requests::{AdminError, AdminRequest, AdminResponse};
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_sessions::common::Common;
 
 /// Sampling interval while the clocks agree. A wrong clock is reported within seconds, at almost no
 /// cost.

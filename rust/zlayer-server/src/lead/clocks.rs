@@ -2,10 +2,9 @@
 
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
-
-use crate::cluster_clock::{ClockChange, TOLERANCE_MS};
-use crate::server::common::Common;
-use crate::server::mode::Mode;
+use zlayer_server_sessions::cluster_clock::{ClockChange, TOLERANCE_MS};
+use zlayer_server_sessions::common::Common;
+use zlayer_server_sessions::mode::Mode;
 
 /// The log's newest timestamp is corrected when it is more than this many milliseconds ahead of the
 /// cluster's time: twice the tolerance between clocks that agree.

@@ -9,12 +9,12 @@ use tokio::time::{Instant, sleep_until};
 use zlayer_core::events::record::{EventKind, EventRecord};
 use zlayer_core::liveness::Event;
 use zlayer_core::record::NodeId;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::state::Sessions;
 
 use super::wake_batches::WakeBatches;
-use crate::refusal::SessionRefusal;
-use crate::server::port::state::Port;
-use crate::server::session::connection::Connection;
-use crate::server::session::state::Sessions;
+use crate::port::state::Port;
 
 /// Maximum number of events read from the control state at once.
 const EVENTS_MAX: usize = 1_000;

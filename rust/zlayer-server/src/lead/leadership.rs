@@ -5,10 +5,9 @@ use std::pin::Pin;
 use zlayer_core::liveness::Event;
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
 use zlayer_raft::{LeaderId, ProposeError};
-
-use crate::server::leases::open_error::SessionOpenError;
-use crate::server::session::local_sessions::SessionInfo;
-use crate::server::session::state::Sessions;
+use zlayer_server_sessions::leases::open_error::SessionOpenError;
+use zlayer_server_sessions::session::local_sessions::SessionInfo;
+use zlayer_server_sessions::session::state::Sessions;
 
 /// Resolves once a quorum confirms this leader and everything acknowledged before is applied.
 type Confirmation = Pin<Box<dyn Future<Output = Result<(), ProposeError>> + Send>>;
@@ -92,3 +91,6 @@ pub(crate) fn adopt_session(sessions: &Sessions, info: SessionInfo) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

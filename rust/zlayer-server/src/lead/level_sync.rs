@@ -9,11 +9,11 @@ use zlayer_core::feature_level::{FeatureLevel, LevelRange};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::Replicated;
+use zlayer_requests::AdminResponse;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_sessions::common::Common;
 
-use crate::requests::AdminResponse;
-use crate::server::common::Common;
-use crate::server::control_request::ControlRequest;
-use crate::server::relay::forward::Forwarder;
+use crate::relay::forward::Forwarder;
 
 /// Interval between checks, too short for an operator to notice.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

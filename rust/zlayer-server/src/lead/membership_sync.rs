@@ -13,9 +13,8 @@ use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{NodeId, ServerRecord};
 use zlayer_core::state::State;
 use zlayer_raft::{ControlLog, LogHealth, Members, MembershipError, Replicated, VOTER_LAG_MAX};
-
-use crate::server::admin::members::is_responsive;
-use crate::server::session::state::Sessions;
+use zlayer_server_admin::admin::members::is_responsive;
+use zlayer_server_sessions::session::state::Sessions;
 
 /// Interval between checks, too short for an operator to notice.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -10,8 +10,7 @@ use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::retention::{Moment, Overdue, Retention};
 use zlayer_raft::{LeaderId, ProposeError};
-
-use crate::server::session::state::Sessions;
+use zlayer_server_sessions::session::state::Sessions;
 
 /// Time between two checks, unless the retention is shorter; it is usually hours or days.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -9,14 +9,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
+use zlayer_peers::PeerTransport;
 use zlayer_raft::{ControlLog, Replicated};
+use zlayer_requests::AdminResponse;
+use zlayer_requests::options::MemberOptions;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_sessions::session::state::Sessions;
 
-use crate::options::MemberOptions;
-use crate::peers::PeerTransport;
-use crate::requests::AdminResponse;
-use crate::server::control_request::ControlRequest;
-use crate::server::relay::forward::{Forwarder, announce};
-use crate::server::session::state::Sessions;
+use crate::relay::forward::{Forwarder, announce};
 
 /// Interval between checks, and so the time that a removed server takes to stop.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

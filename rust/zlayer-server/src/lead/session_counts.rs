@@ -4,8 +4,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
 use zlayer_core::servers::session_balance::{SessionMoves, session_moves};
 use zlayer_raft::VOTER_LAG_MAX;
-
-use crate::server::session::state::Sessions;
+use zlayer_server_sessions::session::state::Sessions;
 
 /// No workers are moved to a server that has not responded for this many milliseconds: a few
 /// heartbeats.

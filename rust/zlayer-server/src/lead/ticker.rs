@@ -15,19 +15,19 @@ use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::liveness::host_probe::QUICK_PROBE_MS;
 use zlayer_core::liveness::{CloseReason, Effect, Event};
 use zlayer_core::record::{Liveness, NodeId, Reason};
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_net::task::boxed;
 use zlayer_raft::{ControlLog, LeaderId, Leadership, ProposeError};
+use zlayer_server_sessions::leases::engine::EngineEffect;
+use zlayer_server_sessions::leases::silence::{self, AwaitedServers};
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::state::Sessions;
 
 use super::clocks;
 use super::event_follower::EventFollower;
 use super::leadership::{LeadershipState, adopt_session, load_events, server_nodes};
 use super::session_counts::{next_moves, update_server_count};
-use crate::refusal::SessionRefusal;
-use crate::server::leases::engine::EngineEffect;
-use crate::server::leases::silence::{self, AwaitedServers};
-use crate::server::port::state::Port;
-use crate::server::session::connection::Connection;
-use crate::server::session::state::Sessions;
-use crate::task::boxed;
+use crate::port::state::Port;
 
 /// Interval between ticks. This is the engine's default, from which its time bounds are derived.
 const TICK: Duration = Duration::from_millis(100);

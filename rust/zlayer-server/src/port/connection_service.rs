@@ -14,14 +14,14 @@ use tokio::time::sleep;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service as _;
+use zlayer_net::compat;
+use zlayer_server_sessions::session::call::{self, CalledService};
+use zlayer_server_sessions::session::connection::CallSource;
+use zlayer_server_sessions::session::service::WorkerService;
 use zlayer_wire::v1::control_plane_service_server::ControlPlaneServiceServer;
 use zlayer_wire::v1::coordination_service_server::CoordinationServiceServer;
 
-use crate::compat;
-use crate::server::coordination::service::Coordination;
-use crate::server::session::call::{self, CalledService};
-use crate::server::session::connection::CallSource;
-use crate::server::session::service::WorkerService;
+use crate::coordination::service::Coordination;
 
 /// The services of the port, shared by all connections.
 pub(crate) struct PortServices {

@@ -7,12 +7,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
+use zlayer_net::limits::Permit;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::state::Sessions;
 
 use super::transport::Transport;
-use crate::limits::Permit;
-use crate::refusal::SessionRefusal;
-use crate::server::session::connection::Connection;
-use crate::server::session::state::Sessions;
 
 /// Time to flush the last statuses of a connection that ends, before it is closed. It is well below
 /// the second in which a removed node's connection has to be closed.

@@ -12,11 +12,11 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use zlayer_core::liveness::ConnectionEnd;
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::state::Sessions;
 
 use super::connection_service::ConnectionService;
 use super::transport::Transport;
-use crate::server::session::connection::Connection;
-use crate::server::session::state::Sessions;
 
 type StreamFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 

@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::admission::{Admission, SOURCE_LIMIT, Slot};
-use crate::clock::Clock;
-use crate::descriptors;
-use crate::limits::{ConnectionLimit, RateLimits};
-use crate::options::ServerLimits;
+use zlayer_net::admission::{Admission, SOURCE_LIMIT, Slot};
+use zlayer_net::clock::Clock;
+use zlayer_net::descriptors;
+use zlayer_net::limits::{ConnectionLimit, RateLimits};
+use zlayer_requests::options::ServerLimits;
 
 /// Each class of join connections may use `1 / DESCRIPTORS_SHARE` of the process's descriptors. A
 /// connection takes two or three.

@@ -6,6 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use zlayer_net::handshakes::{Handshake, HandshakeError};
+use zlayer_net::peer_identity::{self, WorkerIdentity};
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_net::{accept, client_verifier, tls};
+use zlayer_server_sessions::session::connection::{CallSource, Connection};
+use zlayer_server_sessions::session::meter::Metered;
+
 use super::compact::Compact;
 use super::connection_service::{ConnectionService, PortServices};
 use super::drive::ConnectionDriver;
@@ -15,14 +22,8 @@ use super::state::Port;
 use super::tls_socket::TlsSocket;
 use super::transport::WorkerSocket;
 use super::{joins, transfer};
-use crate::handshakes::{Handshake, HandshakeError};
-use crate::peer_identity::{self, WorkerIdentity};
-use crate::refusal::SessionRefusal;
-use crate::server::port::sni::{self, Route};
-use crate::server::port::splice::{SpliceEnd, SpliceLimits, splice};
-use crate::server::session::connection::{CallSource, Connection};
-use crate::server::session::meter::Metered;
-use crate::{accept, client_verifier, tls};
+use crate::port::sni::{self, Route};
+use crate::port::splice::{SpliceEnd, SpliceLimits, splice};
 
 /// A connection after routing.
 enum Routed {

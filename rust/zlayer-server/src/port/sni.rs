@@ -9,8 +9,7 @@ use std::io;
 use rustls::server::{Accepted, Acceptor, ClientHello};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-
-use crate::tls;
+use zlayer_net::tls;
 
 /// Bytes read from the socket at once. A hello with a post-quantum key share has 1.5 to 2 KiB.
 const CHUNK_BYTES: usize = 2048;

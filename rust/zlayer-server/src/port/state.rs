@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
+use zlayer_net::handshakes::{Handshake, HandshakeLimits, Handshakes};
+use zlayer_net::limits::ConnectionLimit;
+use zlayer_requests::options::ServerOptions;
+use zlayer_server_admin::streams::Streams;
+use zlayer_server_sessions::common::Common;
+use zlayer_server_sessions::session::state::Sessions;
 
 use super::joins::Joins;
 use super::sni::Names;
-use crate::handshakes::{Handshake, HandshakeLimits, Handshakes};
-use crate::limits::ConnectionLimit;
-use crate::options::ServerOptions;
-use crate::server::common::Common;
-use crate::server::session::state::Sessions;
-use crate::server::streams::Streams;
 
 /// The state that the worker port needs to admit a connection.
 pub(crate) struct Port {

@@ -3,10 +3,10 @@
 
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
+use zlayer_net::{client_verifier, peer_identity};
+use zlayer_server_admin::artifacts::serve::Caller;
 
 use super::state::Port;
-use crate::server::artifacts::serve::Caller;
-use crate::{client_verifier, peer_identity};
 
 /// Finish the handshake that began with the bytes `first`, and hand the connection over.
 pub(super) async fn accept(

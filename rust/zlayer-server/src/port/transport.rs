@@ -3,10 +3,10 @@
 use std::task::{Context, Poll};
 
 use tokio::net::TcpStream;
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::meter::Metered;
 
 use super::tls_socket::TlsSocket;
-use crate::server::session::connection::Connection;
-use crate::server::session::meter::Metered;
 
 /// A worker's socket after its handshake.
 pub(crate) type WorkerSocket = TlsSocket<Metered<TcpStream>>;

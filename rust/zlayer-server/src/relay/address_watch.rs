@@ -7,8 +7,7 @@ use tokio::net::lookup_host;
 use zlayer_core::events::record::EventKind;
 use zlayer_core::record::NodeRecord;
 use zlayer_core::state::State;
-
-use crate::server::services::state::Services;
+use zlayer_server_admin::services::state::Services;
 
 /// Maximum number of events read at a time. After more than that, all members are scanned instead.
 const EVENTS_MAX: usize = 1_000;

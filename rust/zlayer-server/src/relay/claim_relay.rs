@@ -14,12 +14,12 @@ use zlayer_core::command::Command;
 use zlayer_core::node::machine::{ClaimStep, HolderSession, MACHINES_LEVEL, judge_claim};
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::state::State;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_requests::{AdminRequest, AdminResponse};
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_sessions::session::claims::{BEAT_LIMIT, Claim, Ruling};
 
 use super::forward::Forwarder;
-use crate::refusal::SessionRefusal;
-use crate::requests::{AdminRequest, AdminResponse};
-use crate::server::control_request::ControlRequest;
-use crate::server::session::claims::{BEAT_LIMIT, Claim, Ruling};
 
 /// Time after which a worker is told to retry. It is shorter than the worker's own time limit for a
 /// hello.

@@ -8,15 +8,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use zlayer_raft::LeaderId;
+use zlayer_requests::{AdminRequest, AdminResponse, SelectedNewsQuery, TablePosition};
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_admin::services::feed::CopyProgress;
+use zlayer_server_admin::services::news::leader_supports_selection;
+use zlayer_server_admin::services::scheduler::{leader, plan};
+use zlayer_server_admin::services::state::Services;
+use zlayer_server_sessions::common::Common;
 
 use super::forward::Forwarder;
-use crate::requests::{AdminRequest, AdminResponse, SelectedNewsQuery, TablePosition};
-use crate::server::common::Common;
-use crate::server::control_request::ControlRequest;
-use crate::server::services::feed::CopyProgress;
-use crate::server::services::news::leader_supports_selection;
-use crate::server::services::scheduler::{leader, plan};
-use crate::server::services::state::Services;
 
 /// Delay before a failed request is retried. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

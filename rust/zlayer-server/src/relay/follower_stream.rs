@@ -11,16 +11,15 @@ use tonic::{Status, Streaming};
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Granted, Handover, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
+use zlayer_net::task::boxed;
+use zlayer_peers::ResponseStream;
+use zlayer_server_sessions::leases::engine::EngineLease;
+use zlayer_server_sessions::leases::open_error::SessionOpenError;
+use zlayer_server_sessions::leases::silence::{self, Silence};
+use zlayer_server_sessions::session::remote_sessions::{Answers, RemoteSession, ended};
+use zlayer_server_sessions::session::state::Sessions;
 use zlayer_wire::raft::{OpenSession, RelaySessionsRequest, RelaySessionsResponse, SessionAck};
 use zlayer_wire::v1::Resources;
-
-use crate::peers::ResponseStream;
-use crate::server::leases::engine::EngineLease;
-use crate::server::leases::open_error::SessionOpenError;
-use crate::server::leases::silence::{self, Silence};
-use crate::server::session::remote_sessions::{Answers, RemoteSession, ended};
-use crate::server::session::state::Sessions;
-use crate::task::boxed;
 
 /// Interval between checks whether a quorum has confirmed the leader again. The log checks at the
 /// same interval.
@@ -341,7 +340,7 @@ mod tests {
     use zlayer_core::servers::session_balance::SessionMoves;
 
     use super::*;
-    use crate::server::tests::Fixture;
+    use crate::tests::Fixture;
 
     /// The stream of server 2, with its own session and that of worker 1000.
     fn follower(fixture: &Fixture) -> FollowerStream {
@@ -375,7 +374,7 @@ mod tests {
         fixture.shared.sessions.leases.engine.end_leadership();
         assert!(follower.beat(1_000, &mut RelaySessionsResponse::default()).is_err());
         drop(follower);
-        assert_eq!(fixture.shared.sessions.remote.len(), 0);
+        assert_eq!(fixture.shared.sessions.remote.count(), 0);
     }
 
     #[tokio::test]

@@ -18,19 +18,19 @@ use zlayer_core::job::{JobVerb, KILL_LEVEL};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
+use zlayer_peers::PeerTransport;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
+use zlayer_requests::options::MemberOptions;
+use zlayer_requests::{AdminError, AdminRequest, AdminResponse, Effect, Route};
 use zlayer_scheduler::scheduling::ServiceRequest;
+use zlayer_server_admin::admin::health;
+use zlayer_server_admin::admin::state::Admin;
+use zlayer_server_admin::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_response};
+use zlayer_server_admin::services::{news, node_replicas};
+use zlayer_server_admin::static_cluster::cluster::StaticCluster;
 
 use super::handle::handle_request;
 use super::{job_wait, service_watch, static_requests};
-use crate::options::MemberOptions;
-use crate::peers::PeerTransport;
-use crate::requests::{AdminError, AdminRequest, AdminResponse, Effect, Route};
-use crate::server::admin::health;
-use crate::server::admin::state::Admin;
-use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_response};
-use crate::server::services::{news, node_replicas};
-use crate::server::static_cluster::cluster::StaticCluster;
 
 /// Time to wait for a leader: several elections, and less than a user would wait.
 const LEADER_WAIT: Duration = Duration::from_secs(5);

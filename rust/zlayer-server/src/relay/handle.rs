@@ -6,12 +6,11 @@ use zlayer_collections::SortedSet;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_raft::{Replicated, SERVERS_MAX};
-
-use crate::requests::{AdminError, AdminResponse};
-use crate::server::admin::handler::Handler;
-use crate::server::admin::state::Admin;
-use crate::server::control_request::ControlRequest;
-use crate::server::services::scheduler;
+use zlayer_requests::{AdminError, AdminResponse};
+use zlayer_server_admin::admin::handler::Handler;
+use zlayer_server_admin::admin::state::Admin;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_admin::services::scheduler;
 
 /// Handle a request on this server, after routing has chosen it.
 pub(crate) async fn handle_request(
@@ -29,7 +28,7 @@ pub(crate) async fn handle_request(
             }
             Ok(admin.common.log.propose(command).await?.into())
         }
-        ControlRequest::Admin(request) => request.dispatch(&Handler { admin, replicated }).await,
+        ControlRequest::Admin(request) => Handler { admin, replicated }.handle(request).await,
         ControlRequest::WorkerReports(request) => {
             scheduler::take_reports(&admin.services, request.reports).await
         }

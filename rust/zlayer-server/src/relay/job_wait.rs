@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep_until};
-
-use crate::requests::JobQuery;
-use crate::server::services::job_queries::WAIT_MAX;
-use crate::server::services::state::Services;
+use zlayer_requests::JobQuery;
+use zlayer_server_admin::services::job_queries::WAIT_MAX;
+use zlayer_server_admin::services::state::Services;
 
 /// Interval at which a wait beyond the limit checks its job.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -10,12 +10,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Status;
 use zlayer_core::liveness::{Ack, SessionId};
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_peers::PeerTransport;
 use zlayer_raft::{ControlLog, Replicated, Target};
+use zlayer_server_sessions::session::state::Sessions;
 use zlayer_wire::raft::{RelaySessionsRequest, RelaySessionsResponse};
-
-use crate::peers::PeerTransport;
-use crate::refusal::SessionRefusal;
-use crate::server::session::state::Sessions;
 
 /// Time for which updates are collected into a batch: too short for a worker to notice, and long
 /// enough for many heartbeats to share a message.

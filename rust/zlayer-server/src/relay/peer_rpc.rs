@@ -7,16 +7,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tonic::{Status, Streaming};
+use zlayer_net::batcher::ITEMS_MAX;
+use zlayer_peers::{BatchAnswers, PeerTransport, RequestHandler, ResponseStream};
 use zlayer_raft::{AppendRequests, Replicated};
+use zlayer_requests::{AdminError, AdminResponse, Route};
+use zlayer_server_admin::admin::state::Admin;
+use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_wire::raft::{RelaySessionsRequest, RelaySessionsResponse};
 
 use super::follower_stream::serve_follower;
 use super::handle::handle_request;
-use crate::batcher::ITEMS_MAX;
-use crate::peers::{BatchAnswers, PeerTransport, RequestHandler, ResponseStream};
-use crate::requests::{AdminError, AdminResponse, Route};
-use crate::server::admin::state::Admin;
-use crate::server::control_request::ControlRequest;
 
 /// Handler of the other servers' RPCs. Its references are weak, so that an RPC in flight keeps
 /// neither the log nor the server alive.

@@ -14,13 +14,13 @@ use zlayer_core::record::network_report::NETWORK_REPORTS_LEVEL;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::service::VOLUME_IDENTITY_LEVEL;
 use zlayer_core::state::State;
+use zlayer_net::task::boxed;
+use zlayer_requests::{AdminResponse, WorkerReportsRequest};
 use zlayer_scheduler::scheduling::PACKED_LEVEL;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_admin::services::state::Services;
 
 use super::forward::Forwarder;
-use crate::requests::{AdminResponse, WorkerReportsRequest};
-use crate::server::control_request::ControlRequest;
-use crate::server::services::state::Services;
-use crate::task::boxed;
 
 /// Delay before a failed request is retried. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

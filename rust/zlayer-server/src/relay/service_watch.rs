@@ -6,12 +6,11 @@
 //! stale.
 
 use tokio::time::timeout;
-
-use crate::requests::{
+use zlayer_requests::{
     AdminError, AdminRequest, AdminResponse, SelectedNewsQuery, ServiceWatchQuery, TablePosition,
 };
-use crate::server::services::news::{self, CATCH_UP_LIMIT};
-use crate::server::services::state::Services;
+use zlayer_server_admin::services::news::{self, CATCH_UP_LIMIT};
+use zlayer_server_admin::services::state::Services;
 
 /// Wait for the feed if the watch is new or asks to catch up, and set `query.is_behind`.
 pub(super) async fn catch_up<Response: Future<Output = Result<AdminResponse, AdminError>>>(

@@ -8,10 +8,10 @@ use zlayer_core::command::Command;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_sessions::software::Software;
 
 use super::forward::Forwarder;
-use crate::server::control_request::ControlRequest;
-use crate::server::software::Software;
 
 /// First feature level at which the log records a worker's software.
 const RECORDED_FROM: FeatureLevel = 5;

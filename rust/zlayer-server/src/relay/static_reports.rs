@@ -4,9 +4,8 @@
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::NodeReport;
-
-use crate::server::common::Common;
-use crate::server::control_request::ControlRequest;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_sessions::common::Common;
 
 /// Convert this node's revisions in a report to those that all nodes share.
 pub(super) fn outgoing(common: &Common, request: ControlRequest) -> ControlRequest {

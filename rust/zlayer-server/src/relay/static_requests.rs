@@ -20,17 +20,17 @@ use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::desired_key_of;
 use zlayer_raft::ProposeError;
+use zlayer_requests::{
+    AdminError, AdminRequest, AdminResponse, Effect, InStaticMode, Route, classify_command,
+};
+use zlayer_server_admin::admin::state::Admin;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_admin::static_cluster::cluster::StaticCluster;
+use zlayer_server_admin::static_cluster::copying::Answer;
+use zlayer_server_admin::static_cluster::desired;
 
 use super::handle::handle_request;
 use super::static_reports;
-use crate::requests::{
-    AdminError, AdminRequest, AdminResponse, Effect, InStaticMode, Route, classify_command,
-};
-use crate::server::admin::state::Admin;
-use crate::server::control_request::ControlRequest;
-use crate::server::static_cluster::cluster::StaticCluster;
-use crate::server::static_cluster::copying::Answer;
-use crate::server::static_cluster::desired;
 
 /// Time to wait for an acting leader: less than a user would wait.
 const LEADER_WAIT: Duration = Duration::from_secs(5);

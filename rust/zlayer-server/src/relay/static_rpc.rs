@@ -7,15 +7,15 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures_util::stream;
 use tonic::{Status, Streaming};
+use zlayer_peers::{RequestHandler, ResponseStream};
 use zlayer_raft::AppendRequests;
+use zlayer_server_admin::admin::state::Admin;
+use zlayer_server_admin::control_request::ControlRequest;
+use zlayer_server_admin::static_cluster::cluster::StaticCluster;
+use zlayer_server_admin::static_cluster::health::HealthDocument;
 use zlayer_wire::raft::{RelaySessionsRequest, RelaySessionsResponse};
 
 use super::static_requests::answer;
-use crate::peers::{RequestHandler, ResponseStream};
-use crate::server::admin::state::Admin;
-use crate::server::control_request::ControlRequest;
-use crate::server::static_cluster::cluster::StaticCluster;
-use crate::server::static_cluster::health::HealthDocument;
 
 /// Handler of the other nodes' requests. Its reference to the server is weak, so that a request in
 /// flight does not keep it alive.

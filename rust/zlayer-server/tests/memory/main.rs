@@ -20,11 +20,11 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Runtime;
+use zlayer_client::session::{Link, LinkEvent, Transport, Trust};
 use zlayer_core::command::Outcome;
 use zlayer_core::events::record::EventRecord;
 use zlayer_core::record::TokenRole;
-use zlayer_node::AdminResponse;
-use zlayer_node::session::{Link, LinkEvent, Transport, Trust};
+use zlayer_requests::AdminResponse;
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 use zlayer_wire::v1::{AcquireLockRequest, Hello, ReportStatusRequest, WatchValuesRequest};
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tonic::Code;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::EventsQuery;
-use zlayer_node::ServerLimits;
+use zlayer_requests::options::ServerLimits;
 use zlayer_wire::v1::{ReplicaReport, ReplicaStatus, ReportStatusRequest, TransactRequest, Write};
 
 use crate::assignments::Service;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tonic::Code;
+use zlayer_client::session::{H2Client, H2ConnectionTask, Trust, dial};
 use zlayer_core::record::NodeId;
-use zlayer_node::session::{H2Client, H2ConnectionTask, Trust, dial};
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 use zlayer_wire::v1::transact_result::Result::Revision;
 use zlayer_wire::v1::{TransactBatchRequest, TransactRequest, Write};

@@ -8,14 +8,17 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::Value;
 use tempfile::TempDir;
+use zlayer_client::completions::Completion;
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{CertificateRecord, Labels, NodeId, Profile, TokenRole};
 use zlayer_core::state::EventsQuery;
 use zlayer_core::time::UnixMs;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
-use zlayer_node::clock::Clock;
-use zlayer_node::{AdminResponse, Completion, ServerLimits, ServerNode, ServerOptions};
+use zlayer_net::clock::Clock;
+use zlayer_requests::AdminResponse;
+use zlayer_requests::options::{ServerLimits, ServerOptions};
+use zlayer_server::ServerNode;
 
 use crate::pki::{CLUSTER, Ca, Leaf};
 use crate::ports::ReservedPort;
@@ -63,7 +66,7 @@ impl Cluster {
             node_id: 1,
             listen: port.address().to_string(),
             join_socket: dir.path().join("join.sock"),
-            artifacts: zlayer_node::ArtifactOptions::default(),
+            artifacts: zlayer_requests::options::ArtifactOptions::default(),
             control_dir: dir.path().join("control"),
             certificate_pem: server.cert,
             key_pem: server.key,

@@ -6,13 +6,12 @@ use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Value, json};
+use zlayer_client::client::{ClientOptions, ClientRequest, ClusterClient, Watched};
+use zlayer_client::locks::LockRequest;
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, HeldLock, Outcome, Refusal, Write};
 use zlayer_core::record::{NodeId, TokenRole};
-use zlayer_node::{
-    AdminError, AdminResponse, ClientOptions, ClientRequest, ClusterClient, LockRequest,
-    ValueAnswer, ValueWrite, Watched,
-};
+use zlayer_requests::{AdminError, AdminResponse, ValueAnswer, ValueWrite};
 
 use crate::cluster::{Cluster, PATIENCE};
 use crate::paused_time::PausedTime;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-use zlayer_node::session::Transport;
+use zlayer_client::session::Transport;
 
 use crate::cluster::Cluster;
 use crate::tls::{

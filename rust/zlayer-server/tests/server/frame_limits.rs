@@ -3,7 +3,7 @@
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
-use zlayer_node::refusal::SessionRefusal;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::Message;
 use zlayer_wire::v1::ReportStatusRequest;
 

@@ -9,8 +9,8 @@ use rcgen::{
 };
 use rustls::HandshakeKind;
 use rustls::client::Resumption;
-use zlayer_node::clock::Clock;
-use zlayer_node::refusal::SessionRefusal;
+use zlayer_net::clock::Clock;
+use zlayer_net::refusal::SessionRefusal;
 
 use crate::cluster::Cluster;
 use crate::pki::{CLUSTER, Ca, Leaf, Profile, uri};

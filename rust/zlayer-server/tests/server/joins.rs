@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::Labels;
 use zlayer_core::time::UnixMs;
-use zlayer_node::ServerLimits;
-use zlayer_node::clock::Clock;
+use zlayer_net::clock::Clock;
+use zlayer_requests::options::ServerLimits;
 
 use crate::cluster::{Cluster, PATIENCE};
 use crate::tls::{answer, client, connect, connect_from, join_name, with_client_hello};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use zlayer_client::session::{H2Client, Link, LinkEvent, Transport, Trust, dial_for_calls};
 use zlayer_core::command::Outcome;
 use zlayer_core::record::TokenRole;
-use zlayer_node::session::{H2Client, Link, LinkEvent, Transport, Trust, dial_for_calls};
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{

@@ -20,6 +20,7 @@ mod framed;
 mod hello;
 mod identity;
 mod joins;
+mod keepalive;
 mod limits;
 mod links;
 mod operations;

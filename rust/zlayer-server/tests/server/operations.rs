@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use zlayer_core::command::Command;
-use zlayer_node::refusal::SessionRefusal;
-use zlayer_node::{AdminError, ProposeError, ServerNode, ServerOptions};
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_raft::ProposeError;
+use zlayer_requests::AdminError;
+use zlayer_requests::options::ServerOptions;
+use zlayer_server::ServerNode;
 
 use crate::cluster::{Cluster, PATIENCE};
 use crate::pki::{Ca, Leaf};

@@ -4,8 +4,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::Value;
-use zlayer_node::ServerNode;
-use zlayer_node::clock::Clock;
+use zlayer_net::clock::Clock;
+use zlayer_server::ServerNode;
 
 /// The server's tick interval, in milliseconds. A server treats a much longer gap as a pause of its
 /// own process, and extends every lease by that gap.

@@ -4,7 +4,7 @@ use futures_util::stream;
 use http::StatusCode;
 use tonic::Code;
 use zlayer_core::command::{Command, Outcome};
-use zlayer_node::refusal::SessionRefusal;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, Resources};
 
 use crate::cluster::Cluster;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use zlayer_node::ServerLimits;
-use zlayer_node::refusal::SessionRefusal;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_requests::options::ServerLimits;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 
 use crate::cluster::Cluster;

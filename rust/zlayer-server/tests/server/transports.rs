@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use zlayer_node::session::Transport;
+use zlayer_client::session::Transport;
 
 thread_local! {
     static TRANSPORT: Cell<Transport> = const { Cell::new(Transport::Grpc) };

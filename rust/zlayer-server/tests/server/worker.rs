@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::{Code, Response, Status, Streaming};
-use zlayer_node::refusal::SessionRefusal;
-use zlayer_node::session::{Failure, FailureKind, H2Client, Transport, Trust, dial};
+use zlayer_client::session::{Failure, FailureKind, H2Client, Transport, Trust, dial};
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::v1::control_plane_service_client::ControlPlaneServiceClient;
 use zlayer_wire::v1::{
     Hello, ReportStatusRequest, ReportStatusResponse, WatchAssignmentsRequest,

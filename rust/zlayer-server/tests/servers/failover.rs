@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use zlayer_client::session::WorkerSession;
 use zlayer_core::command::Outcome;
-use zlayer_node::session::WorkerSession;
 
 use crate::fleet::{Fleet, PATIENCE, session, until};
 
@@ -149,7 +149,7 @@ fn the_workers_of_a_dead_follower_move_to_other_servers() {
         assert!(*at == dead || !story.contains(&"suspect".to_owned()), "{node}: {story:?}");
     }
     assert_eq!(
-        fleet.admin_request(leader, zlayer_node::AdminRequest::Barrier {}),
+        fleet.admin_request(leader, zlayer_requests::AdminRequest::Barrier {}),
         Ok(Outcome::Done)
     );
 }

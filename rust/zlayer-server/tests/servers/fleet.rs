@@ -9,17 +9,16 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::Value;
 use tempfile::TempDir;
+use zlayer_client::session::{SessionOptions, Timing, WorkerSession};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{CertificateRecord, Inventory, Labels, NodeId, Profile};
 use zlayer_core::state::EventsQuery;
 use zlayer_core::time::UnixMs;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
-use zlayer_node::clock::Clock;
-use zlayer_node::session::{SessionOptions, Timing, WorkerSession};
-use zlayer_node::{
-    AdminError, AdminRequest, AdminResponse, MemberOptions, RaftOptions, ServerLimits, ServerNode,
-    ServerOptions,
-};
+use zlayer_net::clock::Clock;
+use zlayer_requests::options::{MemberOptions, RaftOptions, ServerLimits, ServerOptions};
+use zlayer_requests::{AdminError, AdminRequest, AdminResponse};
+use zlayer_server::ServerNode;
 
 use crate::paused_time::PausedTime;
 use crate::pki::{CLUSTER, Ca, Leaf};
@@ -240,7 +239,7 @@ impl Fleet {
             node_id: id,
             listen,
             join_socket: dir.join("join.sock"),
-            artifacts: zlayer_node::ArtifactOptions::default(),
+            artifacts: zlayer_requests::options::ArtifactOptions::default(),
             control_dir: dir.join("control"),
             certificate_pem: leaf.cert,
             key_pem: leaf.key,

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{CertificateRecord, Labels, Profile};
 use zlayer_core::time::UnixMs;
-use zlayer_node::clock::Clock;
-use zlayer_node::{AdminError, AdminRequest, MembershipError, ProposeError};
+use zlayer_net::clock::Clock;
+use zlayer_raft::{MembershipError, ProposeError};
+use zlayer_requests::{AdminError, AdminRequest};
 
 use crate::fleet::{Fleet, PATIENCE, json, until};
 

@@ -8,10 +8,12 @@ use std::time::Duration;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{AlertDescription, ClientConfig, ClientConnection};
+use zlayer_client::session::{Failure, Trust, dial};
 use zlayer_core::command::Outcome;
 use zlayer_core::state::EventsQuery;
-use zlayer_node::session::{Failure, Trust, dial};
-use zlayer_node::{AdminError, AdminRequest, MemberOptions, MembershipError};
+use zlayer_raft::MembershipError;
+use zlayer_requests::options::MemberOptions;
+use zlayer_requests::{AdminError, AdminRequest};
 use zlayer_wire::raft::peer_service_client::PeerServiceClient;
 use zlayer_wire::raft::{CallRequest, ForwardRequest};
 
@@ -47,7 +49,7 @@ fn ask(
         };
         drop(carrier);
         answered.map_err(|status| Failure {
-            kind: zlayer_node::session::FailureKind::Lost,
+            kind: zlayer_client::session::FailureKind::Lost,
             why: status.to_string(),
             by_server: false,
         })

@@ -8,7 +8,8 @@ use zlayer_core::record::Value as Bytes;
 use zlayer_core::resources::Affinity;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::EventsQuery;
-use zlayer_node::{AdminRequest, JobQuery, ServerNode, TokensQuery};
+use zlayer_requests::{AdminRequest, JobQuery, TokensQuery};
+use zlayer_server::ServerNode;
 
 use crate::fleet::{Fleet, json, until};
 use crate::services::{ask, spec};

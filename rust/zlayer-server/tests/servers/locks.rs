@@ -1,7 +1,8 @@
 //! Locks that are acquired and held through any server.
 
+use zlayer_client::locks::LockRequest;
 use zlayer_core::command::{HeldLock, Outcome, Refusal};
-use zlayer_node::{AdminError, AdminResponse, LockRequest};
+use zlayer_requests::{AdminError, AdminResponse};
 
 use crate::fleet::{Fleet, until};
 

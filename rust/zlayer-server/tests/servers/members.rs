@@ -3,8 +3,11 @@
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::record::{CertificateRecord, Labels, TokenRole};
 use zlayer_core::time::UnixMs;
-use zlayer_node::clock::Clock;
-use zlayer_node::{AdminError, AdminRequest, MemberOptions, MembershipError, ServerNode};
+use zlayer_net::clock::Clock;
+use zlayer_raft::MembershipError;
+use zlayer_requests::options::MemberOptions;
+use zlayer_requests::{AdminError, AdminRequest};
+use zlayer_server::ServerNode;
 
 use crate::fleet::{Fleet, json, until};
 

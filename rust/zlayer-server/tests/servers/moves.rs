@@ -1,7 +1,7 @@
 //! Servers that change their addresses while others run.
 
 use zlayer_core::command::Outcome;
-use zlayer_node::AdminRequest;
+use zlayer_requests::AdminRequest;
 
 use crate::fleet::{Fleet, json, until};
 

@@ -1,9 +1,9 @@
 //! Partitions between servers whose workers still reach all of them.
 
+use zlayer_client::session::WorkerSession;
 use zlayer_core::command::Outcome;
-use zlayer_node::AdminRequest;
-use zlayer_node::refusal::SessionRefusal;
-use zlayer_node::session::WorkerSession;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_requests::AdminRequest;
 
 use crate::fleet::{Fleet, json, session, until};
 use crate::proxy::Proxy;

@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
-use zlayer_node::session::{Trust, dial};
+use zlayer_client::session::{Trust, dial};
 use zlayer_wire::v1::control_plane_service_client::ControlPlaneServiceClient;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 

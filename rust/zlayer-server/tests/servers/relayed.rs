@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use zlayer_client::session::Resources;
 use zlayer_core::command::{Command, Outcome};
-use zlayer_node::refusal::SessionRefusal;
-use zlayer_node::session::Resources;
+use zlayer_net::refusal::SessionRefusal;
 
 use crate::fleet::{Fleet, session, until};
 use crate::raw_session::RawSession;
@@ -71,7 +71,7 @@ fn a_follower_reports_its_role_and_proposes_nothing() {
     assert_eq!((&status["role"], &status["consistency"]), (&"follower".into(), &"stale".into()));
     assert_eq!(fleet.status(leader)["role"], "leader");
     let page = crate::fleet::json(
-        &fleet.server(follower).tokens_json(&zlayer_node::TokensQuery::default()),
+        &fleet.server(follower).tokens_json(&zlayer_requests::TokensQuery::default()),
     );
     assert_eq!(page["consistency"], "stale");
     let jti = fleet.token();

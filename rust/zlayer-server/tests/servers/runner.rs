@@ -1,11 +1,11 @@
 //! A worker that carries out its assignments in memory: a replica is a number in a set.
 
 use serde_json::Value;
+use zlayer_client::session::{Running, WorkerSession};
 use zlayer_collections::SortedMap;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
-use zlayer_node::session::{Running, WorkerSession};
-use zlayer_node::{NodeReport, ReplicaState, ReplicaStatus};
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 
 use crate::fleet::{Fleet, json};
 use crate::pki::Leaf;

@@ -6,7 +6,7 @@ use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::resources::Demand;
 use zlayer_core::rollout::UpdatePolicy;
 use zlayer_core::service::{Disconnect, Run, ServiceVerb, Spec};
-use zlayer_node::{AdminRequest, ServiceQuery, ServiceRequest, ServicesQuery};
+use zlayer_requests::{AdminRequest, ServiceQuery, ServiceRequest, ServicesQuery};
 
 use crate::fleet::{Fleet, until};
 use crate::runner::Runner;
@@ -24,7 +24,7 @@ pub(crate) fn with_workers(mut fleet: Fleet, workers: usize) -> (Fleet, Vec<Runn
     let runners = (0..workers).map(|at| Runner::start(&mut fleet, &jti, at % 3)).collect();
     fleet.pass_until("their inventories", || {
         let page = crate::fleet::json(
-            &fleet.server(fleet.leader()).nodes_json(&zlayer_node::NodesQuery::default()),
+            &fleet.server(fleet.leader()).nodes_json(&zlayer_requests::NodesQuery::default()),
         );
         let nodes = page["items"].as_array().unwrap();
         nodes.iter().filter(|node| node["state"] == "Ready" && !node["inventory"].is_null()).count()

@@ -7,8 +7,9 @@ use std::net::TcpStream;
 use serde_json::{Value, json};
 use zlayer_core::resources::Affinity;
 use zlayer_core::service::ServiceVerb;
-use zlayer_node::{
-    AdminError, AdminRequest, AdminResponse, JobQuery, ProposeError, ServiceQuery, ServiceRequest,
+use zlayer_raft::ProposeError;
+use zlayer_requests::{
+    AdminError, AdminRequest, AdminResponse, JobQuery, ServiceQuery, ServiceRequest,
 };
 
 use crate::fleet::{PATIENCE, json};

@@ -8,10 +8,9 @@ use tempfile::TempDir;
 use zlayer_core::service::{Run, ServiceVerb, Spec};
 use zlayer_core::state::EventsQuery;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
-use zlayer_node::{
-    AdminError, AdminRequest, AdminResponse, ServerLimits, ServerNode, ServerOptions, ServiceQuery,
-    ServiceRequest, StaticOptions, StaticPeerOptions,
-};
+use zlayer_requests::options::{ServerLimits, ServerOptions, StaticOptions, StaticPeerOptions};
+use zlayer_requests::{AdminError, AdminRequest, AdminResponse, ServiceQuery, ServiceRequest};
+use zlayer_server::ServerNode;
 
 use crate::fleet::{PATIENCE, json, until};
 use crate::paused_time::PausedTime;
@@ -87,7 +86,7 @@ impl Nodes {
                 node_id: id,
                 listen: "127.0.0.1:0".into(),
                 join_socket: dir.join("join.sock"),
-                artifacts: zlayer_node::ArtifactOptions::default(),
+                artifacts: zlayer_requests::options::ArtifactOptions::default(),
                 control_dir: dir.join("control"),
                 certificate_pem: leaf.cert,
                 key_pem: leaf.key,

@@ -1,8 +1,9 @@
 //! Tests that workers and clients learn the servers' addresses, so that they need only one
 //! configured address.
 
-use zlayer_node::session::{SessionEvent, WorkerSession};
-use zlayer_node::{AdminResponse, ClientOptions, ClientRequest, ClusterClient};
+use zlayer_client::client::{ClientOptions, ClientRequest, ClusterClient};
+use zlayer_client::session::{SessionEvent, WorkerSession};
+use zlayer_requests::AdminResponse;
 
 use crate::fleet::{Fleet, session, until};
 use crate::pki::CLUSTER;

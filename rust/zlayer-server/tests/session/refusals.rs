@@ -4,8 +4,8 @@ use std::io::Read;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use zlayer_node::refusal::SessionRefusal;
-use zlayer_node::session::SessionEvent;
+use zlayer_client::session::SessionEvent;
+use zlayer_net::refusal::SessionRefusal;
 
 use crate::pki::{CLUSTER, Ca, Leaf};
 use crate::ports::ReservedPort;

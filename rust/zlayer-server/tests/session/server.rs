@@ -25,7 +25,7 @@ use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
-use zlayer_node::refusal::SessionRefusal;
+use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::codec::SmallCodec;
 use zlayer_wire::v1::control_plane_service_server::{
     ControlPlaneService, ControlPlaneServiceServer,

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
-use zlayer_node::clock::Clock;
-use zlayer_node::session::{
+use zlayer_client::session::{
     Control, Observer, Prepared, Resources, SessionEvent, WorkerSession, run,
 };
+use zlayer_net::clock::Clock;
 
 use crate::pki::Ca;
 use crate::server::{PATIENCE, Server, Tls};
@@ -74,9 +74,9 @@ fn a_server_without_batches_gets_each_transaction_once_and_no_further_batches() 
     const AT_ONCE: u64 = 100;
     let (_, server, mut worker) = start();
     worker.wait_connected();
-    let client = zlayer_node::ClusterClient::of_worker(&worker.session).unwrap();
+    let client = zlayer_client::client::ClusterClient::of_worker(&worker.session).unwrap();
     let value = zlayer_core::record::Value::default();
-    let put = zlayer_node::ValueWrite::Put { key: "k".into(), value, if_revision: None };
+    let put = zlayer_requests::ValueWrite::Put { key: "k".into(), value, if_revision: None };
     let mut rounds = 0;
     let mut round = || {
         // Send half of the writes individually, and half as one group.
@@ -238,7 +238,7 @@ fn many_sessions_share_one_runtime() {
             let leaf = ca.worker(node_id);
             let options = options(&[server.address()], &ca, &leaf);
             let prepared =
-                Prepared::new(&zlayer_node::session::SessionOptions { node_id, ..options });
+                Prepared::new(&zlayer_client::session::SessionOptions { node_id, ..options });
             let (control, observer) = (Control::default(), Forward(events.clone()));
             let session = run(prepared.unwrap(), Clock::new(), control.clone(), observer);
             running.push((control, tokio::spawn(session)));

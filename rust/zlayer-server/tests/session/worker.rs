@@ -4,7 +4,7 @@ use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use zlayer_node::session::{SessionEvent, SessionOptions, Timing, WorkerSession};
+use zlayer_client::session::{SessionEvent, SessionOptions, Timing, WorkerSession};
 
 use crate::pki::{CLUSTER, Ca, Leaf};
 use crate::server::PATIENCE;

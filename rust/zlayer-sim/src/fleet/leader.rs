@@ -15,7 +15,7 @@ use crate::Ms;
 use crate::event_queue::EventQueue;
 
 /// Maximum number of consecutive ticks while the engine has a backlog, as in the ticker of
-/// `zlayer-node`.
+/// `zlayer-server`.
 const CATCH_UP_MAX: u32 = 20;
 
 /// The server that leads.

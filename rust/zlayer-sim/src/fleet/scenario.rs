@@ -60,7 +60,7 @@ pub(super) enum Action {
 
 impl FleetSettings {
     /// Make the settings of a fleet whose servers have the default `connections_max` of
-    /// `zlayer-node`.
+    /// `zlayer-server`.
     pub fn new(seed: u64, workers: u32, servers: u32) -> Self {
         Self { seed, workers, servers, connections_max: 20_000 }
     }

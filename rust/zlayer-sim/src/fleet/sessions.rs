@@ -13,7 +13,7 @@ use crate::Ms;
 
 /// Maximum number of handshakes per server and step: one per millisecond.
 const HANDSHAKES_MAX: u32 = 100;
-// The next two constants match `zlayer-node`.
+// The next two constants match `zlayer-server`.
 /// Initial and maximum backoff after a failed dial.
 const BACKOFF_MS: (Ms, Ms) = (250, 15_000);
 /// Time until the probes of a large fleet detect that a host is gone.

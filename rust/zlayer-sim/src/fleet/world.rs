@@ -22,7 +22,7 @@ use crate::rng::{SimRng, Stream};
 
 /// Minimum and maximum duration of an election: after a killed process, and after a lost host.
 const ELECTION_MS: (Ms, Ms) = (100, 1_300);
-// The next two constants match `zlayer-node`. A step sends one such batch of each kind.
+// The next two constants match `zlayer-server`. A step sends one such batch of each kind.
 /// Maximum number of transitions in one command.
 const TRANSITIONS_MAX: usize = 1_000;
 /// Maximum number of reports in one request to the leader.

@@ -6,7 +6,7 @@ use crate::Ms;
 /// TTL.
 pub(super) const GAVE_UP_MS: Ms = 660_000;
 
-// The defaults of `zlayer-node/src/session/options.rs`.
+// The defaults of `zlayer-client/src/session/options.rs`.
 pub(super) const ACK_TIMEOUT_MS: Ms = 2_000;
 pub(super) const DIAL_TIMEOUT_MS: Ms = 5_000;
 pub(super) const DIAL_MIN_MS: Ms = 1_000;

@@ -11,7 +11,7 @@ use crate::journal::Waiter;
 
 /// Usual range of a commit's latency.
 const COMMIT_MS: (Ms, Ms) = (1, 8);
-/// Maximum number of transitions in one command, as in the ticker of `zlayer-node`.
+/// Maximum number of transitions in one command, as in the ticker of `zlayer-server`.
 const BATCH_MAX: usize = 1_000;
 
 impl World {

@@ -1,4 +1,4 @@
-//! Runs the liveness engine as the ticker of `zlayer-node` does: feeds it events and performs its
+//! Runs the liveness engine as the ticker of `zlayer-server` does: feeds it events and performs its
 //! effects.
 
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ const TICK_LATE_MS: Ms = 3;
 /// count as a sleep.
 const LATE_TICK: (u64, Ms) = (500, 400);
 /// Maximum number of consecutive ticks while the engine has a backlog, as in the ticker of
-/// `zlayer-node`.
+/// `zlayer-server`.
 const CATCH_UP_MAX: u32 = 20;
 /// Time between two ticks with the planted bug of slow ticks.
 const SLOW_TICK_MS: Ms = 1_500;

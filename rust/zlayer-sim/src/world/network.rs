@@ -12,7 +12,7 @@ const LATENCY_MS: (Ms, Ms) = (1, 8);
 /// than the grace.
 const LATE_MS: (Ms, Ms) = (100, 8_000);
 /// Time after which a kernel gives up a silent connection: `TCP_USER_TIMEOUT` and keepalive
-/// (`zlayer-node`, accept).
+/// (`zlayer-net`, accept).
 const GIVE_UP_MS: (Ms, Ms) = (12_000, 15_000);
 /// Longest network cut that a connection survives through retransmission.
 pub(super) const BRIDGED_MS: Ms = 12_000;

@@ -14,7 +14,7 @@ use crate::worker::{Answer, Ending, Report};
 const HANDSHAKE_MS: Ms = 1;
 /// Round trips of a handshake.
 const ROUND_TRIPS: u64 = 2;
-// The next three constants match `ServerLimits` of `zlayer-node`.
+// The next three constants match `ServerLimits` of `zlayer-requests`.
 /// Maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: u32 = 64;
 /// Maximum number of connections per node.

@@ -75,7 +75,7 @@ fn features_of_core(package: &str, edges: &str) -> String {
 #[test]
 fn planted_bugs_are_compiled_into_these_tests_but_not_into_releases() {
     assert!(features_of_core("zlayer-sim", "all,features").contains("planted-bugs"));
-    for package in ["zlayer-py", "zlayer-node", "zlayer-load", "zlayer-sim"] {
+    for package in ["zlayer-py", "zlayer-server", "zlayer-load", "zlayer-sim"] {
         let features = features_of_core(package, "normal,build,features");
         assert!(features.contains("zlayer-core feature"), "{features}");
         assert!(!features.contains("planted-bugs"), "{package}: {features}");

@@ -35,7 +35,7 @@ async def start_static(
 
 
 def static_options(config: Config, cluster: Static) -> StaticOptions:
-    """Return `zlayer_node::StaticOptions` as a dict."""
+    """Return `zlayer_requests::options::StaticOptions` as a dict."""
     own_peer = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
     return {
         "listen": own_peer.api_addr,

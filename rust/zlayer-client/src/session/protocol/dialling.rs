@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use zlayer_core::time::MonoMs;
+use zlayer_net::wire_records::in_long_form;
 use zlayer_wire::v1::{Hello, ReportStatusRequest, ReportStatusResponse};
 
 use super::candidate::{Candidate, HelloSent};
@@ -12,7 +13,6 @@ use super::state_machine::Protocol;
 use crate::session::backoff::{Backoff, Jitter};
 use crate::session::event::SessionState;
 use crate::session::failure::{Failure, FailureKind};
-use crate::wire_records::in_long_form;
 
 /// Minimum timeout of a dial, however near the lease's end is: enough for a handshake over a slow
 /// network.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use zlayer_core::time::MonoMs;
+use zlayer_net::wire_records::in_long_form;
 use zlayer_wire::v1::{ReplicaReport, ReportStatusRequest, ReportStatusResponse, Resources};
 
 use super::candidate::Candidate;
@@ -12,7 +13,6 @@ use crate::session::backoff::{Backoff, Jitter};
 use crate::session::event::{SessionEvent, SessionState, SessionStatus};
 use crate::session::failure::{Failure, FailureKind};
 use crate::session::servers::Servers;
-use crate::wire_records::in_long_form;
 
 /// One session: its state, and the decisions about it.
 #[derive(Debug)]

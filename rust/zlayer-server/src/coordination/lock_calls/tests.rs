@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
+use zlayer_client::completions::{Completion, Completions};
+use zlayer_client::locks::{HoldClock, LockClient};
 use zlayer_core::command::{Outcome, Refusal};
 
 use super::*;
-use crate::completions::{Completion, Completions};
-use crate::locks::{HoldClock, LockClient};
-use crate::server::lead::ticker::Ticker;
-use crate::server::shared::Shared;
-use crate::server::tests::Fixture;
+use crate::lead::ticker::Ticker;
+use crate::shared::Shared;
+use crate::tests::Fixture;
 
 const TTL: Duration = Duration::from_secs(60);
 

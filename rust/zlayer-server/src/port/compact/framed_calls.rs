@@ -14,15 +14,15 @@ use hyper::body::Body as _;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::GRPC_CONTENT_TYPE;
-
-use super::watch_waker::WatchWaker;
-use crate::frames::{
+use zlayer_net::frames::{
     CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WATCHES_MAX, WINDOW_BYTES,
     encode_trailers,
 };
-use crate::options::ServerLimits;
-use crate::server::coordination::service::request_bytes_max;
-use crate::server::port::connection_service::{Answer, ConnectionService};
+use zlayer_requests::options::ServerLimits;
+
+use super::watch_waker::WatchWaker;
+use crate::coordination::service::request_bytes_max;
+use crate::port::connection_service::{Answer, ConnectionService};
 
 /// Bytes of a request besides its message: the method's path and gRPC's prefix.
 const HEAD_BYTES_MAX: usize = 256;
@@ -137,10 +137,10 @@ impl FramedCalls {
 
     /// Drive the calls, and queue about one part of their responses if `accepts_bulk`.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter, accepts_bulk: bool) {
-        let full = if accepts_bulk { out.len() + PART_BYTES } else { 0 };
+        let full = if accepts_bulk { out.queued_bytes() + PART_BYTES } else { 0 };
         let mut served = 0;
         self.calls.retain_mut(|call| {
-            let has_turn = out.len() < full;
+            let has_turn = out.queued_bytes() < full;
             let Poll::Ready(trailers) = call.poll(cx, out, full) else {
                 served += usize::from(has_turn);
                 return true;
@@ -167,7 +167,7 @@ impl Call {
         }
         let waker = Waker::from(Arc::clone(watch));
         let polled = self.stage.poll(&mut Context::from_waker(&waker), self.number, out, full);
-        if out.len() >= full {
+        if out.queued_bytes() >= full {
             watch.mark_due();
         }
         polled
@@ -196,7 +196,7 @@ impl Stage {
             *self = Self::Sending { body, rest: Bytes::new(), unconfirmed: 0 };
         }
         let Self::Sending { body, rest, unconfirmed } = self else { return Poll::Pending };
-        while out.len() < full && *unconfirmed < WINDOW_BYTES {
+        while out.queued_bytes() < full && *unconfirmed < WINDOW_BYTES {
             if rest.is_empty() {
                 let next = ready!(Pin::new(&mut *body).poll_frame(cx));
                 let next =

@@ -6,13 +6,12 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use tonic::Status;
+use zlayer_net::frames::{Frame, FrameKind, FrameReader, FrameWriter, encode_status};
+use zlayer_server_sessions::session::connection::CallSource;
+use zlayer_server_sessions::session::report::ReportStream;
+use zlayer_server_sessions::session::service::open_session;
+use zlayer_server_sessions::session::state::Sessions;
 use zlayer_wire::v1::ReportStatusRequest;
-
-use crate::frames::{Frame, FrameKind, FrameReader, FrameWriter, encode_status};
-use crate::server::session::connection::CallSource;
-use crate::server::session::report::ReportStream;
-use crate::server::session::service::open_session;
-use crate::server::session::state::Sessions;
 
 /// Reports that the session has not read yet. They are buffered separately, so that they do not
 /// block other frames.
@@ -71,7 +70,7 @@ impl FramedSession {
 
     /// Return the number of bytes of buffered reports.
     pub(super) fn unread(&self) -> usize {
-        self.0.as_ref().map_or(0, |stream| stream.inbound.reports.len())
+        self.0.as_ref().map_or(0, |stream| stream.inbound.reports.unread_bytes())
     }
 
     /// Queue the acks that are ready, or the session's end.

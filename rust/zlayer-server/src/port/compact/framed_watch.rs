@@ -8,18 +8,17 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures_core::Stream;
 use tonic::Status;
-use zlayer_wire::Message;
-use zlayer_wire::v1::WatchAssignmentsRequest;
-
-use crate::frames::{
+use zlayer_net::frames::{
     CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WINDOW_BYTES, encode_status,
 };
-use crate::refusal::Refused;
-use crate::server::session::call;
-use crate::server::session::connection::CallSource;
-use crate::server::session::service::open_watch;
-use crate::server::session::state::Sessions;
-use crate::server::session::watch::AssignmentStream;
+use zlayer_net::refusal::Refused;
+use zlayer_server_sessions::session::call;
+use zlayer_server_sessions::session::connection::CallSource;
+use zlayer_server_sessions::session::service::open_watch;
+use zlayer_server_sessions::session::state::Sessions;
+use zlayer_server_sessions::session::watch::AssignmentStream;
+use zlayer_wire::Message;
+use zlayer_wire::v1::WatchAssignmentsRequest;
 
 /// The watch of one connection. A connection has at most one watch at a time.
 #[derive(Default)]

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use zlayer_core::liveness::ConnectionEnd;
+use zlayer_net::frames::{FrameKind, FrameReader, FrameWriter, Pipe};
+use zlayer_net::limits::TokenBucket;
+use zlayer_net::tls::CALLS_ALPN;
+use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::state::Sessions;
 
 use super::framed_calls::FramedCalls;
 use super::framed_session::FramedSession;
 use super::framed_watch::FramedWatch;
-use crate::frames::{FrameKind, FrameReader, FrameWriter, Pipe};
-use crate::limits::TokenBucket;
-use crate::server::port::connection_service::ConnectionService;
-use crate::server::port::grpc::Grpc;
-use crate::server::port::transport::{Transport, WorkerSocket};
-use crate::server::session::connection::Connection;
-use crate::server::session::state::Sessions;
-use crate::tls::CALLS_ALPN;
+use crate::port::connection_service::ConnectionService;
+use crate::port::grpc::Grpc;
+use crate::port::transport::{Transport, WorkerSocket};
 
 /// Queued bytes in either direction at which reading from the socket stops. It is twice what
 /// assignments and calls can queue, so only a peer that does not wait for responses reaches it.
@@ -108,7 +108,7 @@ impl Compact {
     /// Whether more may be read from the socket.
     fn has_room(&self) -> bool {
         let tunnel_bytes = self.tunnel.as_deref().map_or(0, |(pipe, _)| pipe.unread());
-        self.outgoing.len().max(self.session.unread()).max(tunnel_bytes) < BACKLOG_BYTES
+        self.outgoing.queued_bytes().max(self.session.unread()).max(tunnel_bytes) < BACKLOG_BYTES
     }
 
     /// Read from the socket. Returns true if it has nothing more, and so will wake the task.

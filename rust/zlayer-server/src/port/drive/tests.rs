@@ -7,20 +7,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Wake;
 
 use hyper::rt::Executor;
+use zlayer_server_sessions::session::connection::{CallSource, NodeUsage};
+use zlayer_server_sessions::session::meter::Metered;
+use zlayer_server_sessions::session::service::control_plane;
+use zlayer_server_sessions::session::watch::AssignmentStream;
 
 use super::*;
-use crate::server::coordination::service::coordination;
-use crate::server::port::compact::Compact;
-use crate::server::port::connection_service::{ConnectionService, PortServices};
-use crate::server::port::grpc::Grpc;
-use crate::server::port::tls_socket::tests::{connected_over, pair};
-use crate::server::relay::forward::Forwarder;
-use crate::server::session::connection::{CallSource, NodeUsage};
-use crate::server::session::meter::Metered;
-use crate::server::session::service::control_plane;
-use crate::server::session::watch::AssignmentStream;
-use crate::server::shared::Shared;
-use crate::server::tests::Fixture;
+use crate::coordination::service::coordination;
+use crate::port::compact::Compact;
+use crate::port::connection_service::{ConnectionService, PortServices};
+use crate::port::grpc::Grpc;
+use crate::port::tls_socket::tests::{connected_over, pair};
+use crate::relay::forward::Forwarder;
+use crate::shared::Shared;
+use crate::tests::Fixture;
 
 fn services(shared: &Shared) -> PortServices {
     let forwarder = Arc::new(Forwarder {

@@ -11,9 +11,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use zlayer_net::tls::provider;
 
 use super::*;
-use crate::tls::provider;
 
 struct Pki {
     server: Arc<ServerConfig>,
@@ -65,7 +65,7 @@ async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(socket)
 }
 
-pub(in crate::server::port) async fn pair() -> (TcpStream, TcpStream) {
+pub(in crate::port) async fn pair() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     (listener.accept().await.unwrap().0, dialled)
@@ -83,7 +83,7 @@ async fn connected() -> (TlsSocket<TcpStream>, TlsStream<TcpStream>) {
     connected_over(accepted, dialled).await
 }
 
-pub(in crate::server::port) async fn connected_over<S: AsyncRead + AsyncWrite + Unpin>(
+pub(in crate::port) async fn connected_over<S: AsyncRead + AsyncWrite + Unpin>(
     accepted: S,
     dialled: S,
 ) -> (TlsSocket<S>, TlsStream<S>) {

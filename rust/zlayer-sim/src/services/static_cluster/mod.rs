@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The rules are the core's (`peer_view`, `desired`, `State::lowest_alive`); the messages and their
-//! timing follow `zlayer-node/src/server/static_cluster`. Every node accepts changes of services
+//! timing follow `zlayer-server-admin/src/static_cluster`. Every node accepts changes of services
 //! while links are cut in one or both directions, and while nodes are killed. Then all faults end.
 
 mod bug;

@@ -2,22 +2,27 @@
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+use std::sync::Arc;
+
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::time::Instant;
+use tonic::Streaming;
 use tonic::codec::{Codec, EncodeBody};
+use zlayer_core::liveness::{Event, SessionId};
 use zlayer_core::record::Liveness;
+use zlayer_net::refusal::SessionRefusal;
+use zlayer_server_sessions::session::connection::{CallSource, Connection, NodeUsage};
+use zlayer_server_sessions::session::report::{LEAVING_LIMIT, ReportStream};
 use zlayer_wire::codec::SmallCodec;
-use zlayer_wire::v1::Hello;
+use zlayer_wire::v1::{Hello, ReportStatusRequest};
 
-use super::*;
-use crate::server::lead::leadership::adopt_session;
-use crate::server::session::connection::NodeUsage;
-use crate::server::tests::Fixture;
+use super::adopt_session;
+use crate::tests::Fixture;
 
 const NODE: u64 = 1_000;
 
-/// The stream of a worker whose only report says that it leaves.
-fn goodbye(fixture: &Fixture) -> ReportStream {
+/// The stream of a worker whose only report says that it leaves, its session and its connection.
+fn goodbye(fixture: &Fixture) -> (ReportStream, SessionId, Arc<Connection>) {
     let liveness = Liveness::Suspect;
     let epoch = 0;
     fixture.shared.sessions.leases.engine.handle(Event::Enrolled { node: NODE, liveness, epoch });
@@ -26,17 +31,19 @@ fn goodbye(fixture: &Fixture) -> ReportStream {
     let mut codec = SmallCodec::<ReportStatusRequest, ReportStatusRequest>::default();
     let body = EncodeBody::new_client(codec.encoder(), stream::iter([Ok(report)]), None, None);
     let inbound = Streaming::new_request(codec.decoder(), body, None, None);
+    let connection = fixture.connect(NODE);
     let caller =
-        CallSource { connection: fixture.connect(NODE), usage: Arc::<NodeUsage>::default() };
+        CallSource { connection: Arc::clone(&connection), usage: Arc::<NodeUsage>::default() };
     let session = SessionId(fixture.shared.sessions.registry.next_id());
-    ReportStream::new(Arc::clone(&fixture.shared.sessions), caller, session, inbound, None, None)
+    let sessions = Arc::clone(&fixture.shared.sessions);
+    (ReportStream::new(sessions, caller, session, inbound, None, None), session, connection)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_departure_that_is_never_committed_times_out() {
     let (fixture, _effects) = Fixture::new();
     // No ticker runs, so the engine's proposals are never committed.
-    let mut stream = goodbye(&fixture);
+    let (mut stream, ..) = goodbye(&fixture);
     let start = Instant::now();
     let refused = stream.next().await.unwrap().unwrap_err();
     // Time is paused, and advances only to the next timer.
@@ -49,9 +56,7 @@ async fn a_departure_that_is_never_committed_times_out() {
 async fn a_departure_reaches_a_leader_that_is_elected_concurrently() {
     let (fixture, _effects) = Fixture::new();
     let shared = &fixture.shared;
-    let mut stream = goodbye(&fixture);
-    let session = stream.session;
-    let connection = Arc::clone(&stream.caller.connection);
+    let (mut stream, session, connection) = goodbye(&fixture);
     shared.sessions.leases.engine.end_leadership();
     assert!(stream.next().now_or_never().is_none(), "there is no leader");
 
