@@ -93,6 +93,12 @@ _OF_CAUSE = (
         "make {0} executable with chmod +x, or start {key} with its interpreter",
     ),
     _Rule(
+        r"could not start: (\S+): it is not an executable file in the image",
+        "exec",
+        "if {0} is a mounted file, make your copy executable with chmod +x; otherwise check {key}",
+        only_with=("artifact",),
+    ),
+    _Rule(
         r"could not start: (\S+): Exec format error",
         "exec",
         "give {0} a #! line, or start {key} with its interpreter",
@@ -221,7 +227,9 @@ def remedy_for(
     has_crashed = has_exited or "exit code" in cause or re.search(_TRACEBACK_LINE, written)
     # A program that has crashed listens on no port at all, and its output has the reason.
     # One that is told its port is just slow to start.
-    has_right_port = has_crashed or "${PORT_" in f"{declared.get('exec')}"
+    has_right_port = has_crashed or any(
+        "${PORT_" in str(declared.get(key)) for key in ("exec", "args", "env")
+    )
     searches = [
         (rule, cause)
         for rule in _OF_CAUSE

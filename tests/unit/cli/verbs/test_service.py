@@ -543,6 +543,21 @@ def test_a_program_that_has_exited_gets_no_advice_on_ports() -> None:
     assert remedy_for(cause, ["starting"], {}, has_exited=True) is None
 
 
+@pytest.mark.parametrize("declared", [{"env": {"PORT": "${PORT_HTTP}"}}, {"args": ["${PORT_A}"]}])
+def test_a_program_that_is_told_its_port_gets_no_advice_on_ports(
+    declared: dict[str, object],
+) -> None:
+    cause = "waiting for the program to listen on 127.0.0.1:20001"
+    assert remedy_for(cause, ["starting"], declared) is None
+
+
+def test_a_mounted_script_that_is_not_executable_gets_advice() -> None:
+    cause = "could not start: /start.sh: it is not an executable file in the image"
+    remedy = remedy_for(cause, [], {"image": "web", "artifact": {"name": "folder.tar"}})
+    assert remedy is not None
+    assert "chmod +x" in remedy.text
+
+
 def test_a_fix_is_shown_once(zlayerd: Zlayerd, services: FakeServices, file: Path) -> None:
     services.replicas = {0: {"version": 2, "state": "unhealthy", "detail": "exit code 1"}}
     services.output = {0: [(1, "stderr", "ModuleNotFoundError: No module named 'oops'\n")]}
