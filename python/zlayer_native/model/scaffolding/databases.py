@@ -7,7 +7,13 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from zlayer_native.model.scaffolding.sources import Source, argument, dotted_name, texts_in
+from zlayer_native.model.scaffolding.sources import (
+    Source,
+    argument,
+    dotted_name,
+    last_name,
+    texts_in,
+)
 from zlayer_native.model.scaffolding.variables import Read, reads_in
 
 _SQLITE_URL = re.compile(r"(sqlite(?:\+\w+)?)://(?!$|/?:memory:)")
@@ -15,6 +21,7 @@ _SQLITE_FILE = re.compile(r"[^:]*\.(?:db|sqlite3?)")
 _SQLITE_ENGINE = re.compile(r"django\.(?:contrib\.gis\.)?db\.backends\.(?:sqlite3|spatialite)")
 _SQLITE_OPENER = re.compile(r"(?:aio)?sqlite3?\.connect|(?:\w+\.)?Sqlite(?:Ext)?Database")
 _URL_VARIABLE = re.compile(r"\w*(?:DATABASE|DB)_UR[LI]")
+_TEXT_METHODS = ("partition", "removeprefix", "replace", "split", "startswith")
 _SERVER = re.compile(
     r"(?:django\.db\.backends\.(?=\w+$)|(?=[\w+]+://))(postgres|mysql|mariadb|mongodb|redis)"
 )
@@ -45,7 +52,9 @@ def find_sqlite(sources: Sequence[Source], given: Mapping[str, str]) -> Sqlite:
     opened_by_name: list[str] = []
     for source in sources:
         uses = [
-            node for node in source.nodes if _is_sqlite(node) and not _is_for_tests(source, node)
+            node
+            for node in source.nodes
+            if _is_sqlite(node) and not (_is_for_tests(source, node) or _is_pattern(source, node))
         ]
         moved: list[ast.AST] = []
         for read in reads_in(source):
@@ -85,9 +94,7 @@ def is_database_url(read: Read) -> bool:
 def _server_of(source: Source, node: ast.AST) -> str | None:
     match node:
         case ast.Constant(value=str(text)) if match := _SERVER.match(text):
-            # A bare scheme is usually the argument of `replace` or `startswith`.
-            is_argument = dotted_name(next(source.around(node))).endswith(("replace", "startswith"))
-            return None if is_argument else _SERVER_NAMES[match[1]]
+            return None if _is_pattern(source, node) else _SERVER_NAMES[match[1]]
         case ast.Import(names=[ast.alias(name=module), *_]) | ast.ImportFrom(module=str(module)):
             return _SERVER_OF_DRIVER.get(module.partition(".")[0])
     return None
@@ -99,7 +106,8 @@ def _prefix(read: Read, nearby: Sequence[ast.AST]) -> str | None:
     if read.conditions or needs_tls or "TEST" in read.name:
         return None
     defaults = texts_in(read.default)
-    if url := next(filter(None, map(_SQLITE_URL.match, defaults)), None):
+    behind = _texts_behind(read.source, read.default) if _URL_VARIABLE.fullmatch(read.name) else ()
+    if url := next(filter(None, map(_SQLITE_URL.match, (*defaults, *behind))), None):
         return f"{url[1]}:///"
     if _URL_VARIABLE.fullmatch(read.name) and not any(defaults):
         texts = [node.value for node in nearby if isinstance(node, ast.Constant)]
@@ -112,6 +120,23 @@ def _prefix(read: Read, nearby: Sequence[ast.AST]) -> str | None:
         if is_opened or _is_django_name(read) or any(map(_SQLITE_FILE.fullmatch, defaults))
         else None
     )
+
+
+def _texts_behind(source: Source, expression: ast.expr | None) -> Iterator[str]:
+    """Yield the string literals of the file's variables and functions that an expression uses."""
+    inside = ast.walk(expression or ast.Pass())
+    names = {node.id for node in inside if isinstance(node, ast.Name)}
+    for node in source.nodes:
+        match node:
+            case ast.FunctionDef(name=name) | ast.Assign(targets=[ast.Name(id=name)]):
+                yield from texts_in(node) if name in names else ()
+
+
+def _is_pattern(source: Source, node: ast.AST) -> bool:
+    """Whether a text serves to recognise or rewrite a URL, and so addresses no database."""
+    outer = next(item for item in source.around(node) if not isinstance(item, ast.Tuple))
+    is_test = isinstance(outer, ast.Compare) or last_name(outer) in _TEXT_METHODS
+    return isinstance(node, ast.Constant) and is_test
 
 
 def _is_django_name(read: Read) -> bool:

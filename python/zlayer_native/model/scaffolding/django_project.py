@@ -30,6 +30,17 @@ from {module} import application
 from django.contrib.staticfiles.handlers import StaticFilesHandler
 application = StaticFilesHandler(application)
 """
+#: The same for names with a hash, which exist only among the collected files.
+_WITH_COLLECTED = """\
+from {module} import application
+from django.conf import settings
+from django.contrib.staticfiles.handlers import StaticFilesHandler
+from django.views.static import serve
+class Handler(StaticFilesHandler):
+    def serve(self, request):
+        return serve(request, self.file_path(request.path), settings.STATIC_ROOT)
+application = Handler(application)
+"""
 
 
 class _Settings:
@@ -146,7 +157,12 @@ def _with_server(
         raise Unsure(f"{manage.path} has no wsgi.py or asgi.py below it", manage)
     elif lacks_static and "web" not in project.processes:
         words = gunicorn("with_static:application", "${REPLICA_FILES}")
-        launch = replace(launch, files={"with_static.py": _WITH_STATIC.format(module=wsgi)})
+        storages = [*settings.texts("STORAGES"), *settings.texts("STATICFILES_STORAGE")]
+        is_hashed = launch.assets and any("Manifest" in text for text in storages)
+        module = (_WITH_COLLECTED if is_hashed else _WITH_STATIC).format(module=wsgi)
+        # Otherwise nothing reads the collected files, and `STATIC_ROOT` may even be None.
+        assets = launch.assets if is_hashed else None
+        launch = replace(launch, files={"with_static.py": module}, assets=assets)
     else:
         words = gunicorn(f"{wsgi}:application")
     if lacks_static and not launch.files:

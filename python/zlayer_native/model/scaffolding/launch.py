@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -43,8 +44,11 @@ class Command:
         return [f"cd {shlex.quote(str(self.folder))}"] if self.folder.parts else []
 
     def _as_step(self, current: PurePosixPath) -> str:
-        """Return the command for a shell that is in this command's folder, or else in the root."""
-        return str(self) if self.folder == current else f"({self._enter()[0]} && {self})"
+        """Return the command for a shell that is in the folder `current`."""
+        if self.folder == current:
+            return str(self)
+        path = posixpath.relpath(f"/{self.folder}", f"/{current}")
+        return f"(cd {shlex.quote(path)} && {self})"
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from zlayer_native.model.scaffolding.launch import Command
 from zlayer_native.model.scaffolding.packages import find_packages
 from zlayer_native.model.scaffolding.project import Project
-from zlayer_native.model.scaffolding.sources import last_name
+from zlayer_native.model.scaffolding.sources import Source, last_name
 from zlayer_native.model.scaffolding.web_apps import WebApp
 
 _CREATES_TABLES = re.compile(r"(?:create|init|setup)_?(?:all|tables?|db|database)\w*")
@@ -42,7 +42,7 @@ class Import(NamedTuple):
 def find_migration(project: Project, app: WebApp, imported: Import) -> Command | None:
     """Return the command that prepares the database, if the application does not do so itself."""
     used = project.modules.reached_from(app.source)
-    if calls := [ast.unparse(call) for call in _main_calls(app) if _is_safe(app, call)]:
+    if calls := [ast.unparse(call) for call in _main_calls(app.source) if _is_safe(app, call)]:
         statements = [f"from {imported.module} import *"]
         if "flask" in app.origin.imports:
             statements += [f"app = {imported.expression}"] * (imported.expression != "app")
@@ -60,22 +60,29 @@ def find_migration(project: Project, app: WebApp, imported: Import) -> Command |
 
 
 def setup_warnings(project: Project, app: WebApp) -> Iterator[str]:
-    """Warn of code such as `flask init-db`, which is not run because it may drop the tables."""
+    """Warn of code such as `flask init-db` or `init_db.py`, which may drop the tables."""
+    used = project.modules.reached_from(app.source)
+    scripts = [
+        str(source.path)
+        for source in project.sources
+        if source not in used
+        and (_CREATES_TABLES.fullmatch(source.path.stem) or any(_main_calls(source)))
+    ]
     commands = [
         source.place(node)
-        for source in project.modules.reached_from(app.source)
+        for source in used
         for node in source.nodes
         if isinstance(node, ast.FunctionDef)
         and _CREATES_TABLES.fullmatch(node.name)
         and "command" in map(last_name, node.decorator_list)
     ]
-    for place in (*commands, *map(app.source.place, _main_calls(app))):
+    for place in (*scripts, *commands, *map(app.source.place, _main_calls(app.source))):
         yield f"{place} creates the tables, but is not run: if it keeps the data, add it to `exec`"
 
 
-def _main_calls(app: WebApp) -> Iterator[ast.Call]:
+def _main_calls(source: Source) -> Iterator[ast.Call]:
     """Yield the calls that create tables under `if __name__ == "__main__"`, which servers skip."""
-    for node in (node for statement in app.source.main_block for node in ast.walk(statement)):
+    for node in (node for statement in source.main_block for node in ast.walk(statement)):
         if isinstance(node, ast.Call) and _CREATES_TABLES.fullmatch(last_name(node)):
             yield node
 

@@ -18,6 +18,8 @@ from zlayer_native.model.workload.python_files import PythonWish, python_wishes
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*")
 _INCLUDE = re.compile(r"(?:-r|--requirement)[\s=]*(\S+)")
 _INCLUDES_MAX = 20
+_OLD_GUNICORN = re.compile(r"(?i)gunicorn *[=~]= *(19|20)\.")
+_PYTHON_WITH_SETUPTOOLS = re.compile(r"3\.(?:[0-9]|10|11)(?:\.[0-9]+)?")
 #: Files of tools that workers don't run.
 _NOT_FOLLOWED = ("pdm.lock", "pixi.lock", "conda-lock.yml", "environment.yml", "environment.yaml")
 #: The packages of well-known modules, for a project that declares none. Other names are never
@@ -61,7 +63,10 @@ def _names(lines: Iterable[object]) -> list[str]:
 def _of_pyproject(project: Project, file: PurePosixPath) -> list[str]:
     declared = project.toml(file)
     lines = [*map(str, setting(declared, "project.dependencies", list))]
-    lines += setting(declared, "tool.poetry.dependencies", dict).keys() - {"python"}
+    for name, rule in setting(declared, "tool.poetry.dependencies", dict).items():
+        # Poetry installs an optional package only as part of an extra.
+        if name != "python" and not setting(rule, "optional", bool):
+            lines.append(name)
     # Only the build backend knows dynamic dependencies, so the project stands for them.
     is_dynamic = "dependencies" in setting(declared, "project.dynamic", list)
     return [*lines, "."] if is_dynamic else lines
@@ -142,12 +147,31 @@ def _declarations(project: Project, source: Source | None) -> Iterator[Packages]
 
 def missing_packages(packages: Packages, needed: Iterable[str]) -> list[str]:
     """Return those of the needed packages that a project does not declare."""
-    missing = [package for package in dict.fromkeys(needed) if not packages.has(package)]
-    # Before version 21, gunicorn imports pkg_resources, which setuptools has since dropped.
-    is_old = any(re.match(r"(?i)gunicorn *[=~]= *(19|20)\.", line) for line in packages.lines)
-    if is_old and "gunicorn" in needed and not packages.has("setuptools"):
-        missing.append("setuptools<81")
-    return missing
+    return [package for package in dict.fromkeys(needed) if not packages.has(package)]
+
+
+def old_setuptools(project: Project, packages: Packages, wish: PythonWish | None) -> list[str]:
+    """Return a setuptools that still has `pkg_resources`, if the packages may count on that.
+
+    Before Python 3.12, every virtual environment had it. gunicorn imports it before version 21.
+    """
+    locked = _locked_pins(project, packages)
+    pins = [*packages.lines, *(f"{name}{pin}" for name, pin in locked.items())]
+    is_expected = any(map(_OLD_GUNICORN.match, pins)) or (
+        packages.lines and wish and _PYTHON_WITH_SETUPTOOLS.fullmatch(wish.version)
+    )
+    return ["setuptools<81"] if is_expected and "setuptools" not in _names(pins) else []
+
+
+def _locked_pins(project: Project, packages: Packages) -> dict[str, str]:
+    """Return the versions in the lock file, such as `==1.0`, by package."""
+    if packages.lock is None:
+        return {}
+    if packages.lock.name == "Pipfile.lock":
+        entries = setting(project.json(packages.lock), "default", dict)
+        return {name: setting(entry, "version", str) for name, entry in entries.items()}
+    locked = setting(project.toml(packages.lock), "package", list)
+    return {setting(item, "name", str): f"=={setting(item, 'version', str)}" for item in locked}
 
 
 def used_dev_packages(
@@ -168,13 +192,12 @@ def used_dev_packages(
         setting(declared, key, dict) for key in ("dev-packages", "tool.poetry.dev-dependencies")
     ]
     groups += [setting(declared, "tool.uv.dev-dependencies", list)]
+    groups += setting(declared, "tool.poetry.extras", dict).values()
     names = _names(item for group in groups if isinstance(group, list | dict) for item in group)
     lists = (node for source in used for node in source.nodes if isinstance(node, ast.List))
     modules = {name for source in used for name in source.imports}
     modules |= {text.partition(".")[0] for node in lists for text in texts_in(node) if "_" in text}
-    is_toml = packages.lock is not None and packages.file.name != "Pipfile"
-    locked = setting(project.toml(str(packages.lock)), "package", list) if is_toml else []
-    pins = {setting(item, "name", str): f"=={setting(item, 'version', str)}" for item in locked}
+    pins = _locked_pins(project, packages)
     return [
         f"{name}{pins.get(name, '')}"
         for name in dict.fromkeys(names)

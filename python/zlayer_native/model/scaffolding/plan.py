@@ -11,6 +11,7 @@ from typing import Any
 from zlayer_native.model.documents.env_files import secret_name
 from zlayer_native.model.scaffolding import packages
 from zlayer_native.model.scaffolding.databases import find_servers, find_sqlite, is_database_url
+from zlayer_native.model.scaffolding.front_end import find_missing_assets
 from zlayer_native.model.scaffolding.launch import Command, listed
 from zlayer_native.model.scaffolding.programs import main_launch, procfile_command
 from zlayer_native.model.scaffolding.project import Project
@@ -81,9 +82,10 @@ class Plan:
                 self.warnings.append(
                     f"the code imports {listed(unknown)}: list the packages in `requirements`"
                 )
+        wish = python_wish([*map(Path, (declared.file or Path("-")).parents)], project.content)
         missing = packages.missing_packages(declared, needed)
         missing += packages.used_dev_packages(project, declared, self._settings, needed)
-        wish = python_wish([*map(Path, (declared.file or Path("-")).parents)], project.content)
+        missing += packages.old_setuptools(project, declared, wish)
         if declared.file:
             self.main["requirements"] = str(declared.file)
             self.main |= {"extra_requirements": missing} if missing else {}
@@ -176,14 +178,16 @@ class Plan:
             elif not _MIGRATES.search(release):
                 needs.append(self._add_other("migrate", launch.migration, "job"))
         healthy_within = launch.healthy_within
+        build = self._front_end_build() if launch.port is not None else []
         if launch.assets and "collectstatic" not in own_line:
             # A build runs only once, but does not get the variables that the settings may read.
             if any(map(reads_in, self._settings)):
                 before.append(launch.assets)
                 healthy_within = "1m"
             else:
-                self.main["build"] = launch.assets.after()
-                self.notes.append(f"build: {launch.assets}")
+                build.append(launch.assets)
+        self.main |= {"build": build[-1].after(build[:-1])} if build else {}
+        self.notes += [f"build: {step}" for step in build]
         self.notes += [f"at each start: {step}" for step in before]
         self.main["exec"] = launch.command.after(before) if launch.command else []
         self.main |= {"needs": needs} if needs else {}
@@ -193,6 +197,19 @@ class Plan:
         for kind, line in processes.items():
             if kind not in (launch.process, "release", "web"):
                 self._add_other(kind, procfile_command(line), "service", needs)
+
+    def _front_end_build(self) -> list[Command]:
+        """Return the commands that build missing scripts and style sheets, and warn of those."""
+        missing = find_missing_assets(self._project, self._settings)
+        if missing is None:
+            return []
+        advice = (
+            f"`build` makes it, so the workers need {missing.tool}"
+            if missing.build
+            else "make it with `build`, or if git ignores it, write !PATH into .zlayerignore"
+        )
+        self.warnings.append(f"{missing.example}, which the workers don't get: {advice}")
+        return [*missing.build]
 
     def _add_other(
         self, suffix: str, command: Command, kind: str, needs: Iterable[str] = ()

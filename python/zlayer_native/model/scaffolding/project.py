@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import json
 import re
 import tomllib
 from pathlib import Path, PurePath
@@ -94,6 +95,13 @@ class Project:
         except (tomllib.TOMLDecodeError, RecursionError) as error:
             raise ConfigError(f"{path}: {error}") from None
 
+    def json(self, path: PurePath | str) -> object:
+        """Parse a JSON file; empty if there is no such file."""
+        try:
+            return json.loads(self.text(path).strip() or "{}")
+        except (ValueError, RecursionError) as error:
+            raise ConfigError(f"{path}: {error}") from None
+
     def variables(self, path: PurePath | str) -> dict[str, str]:
         """Return the variables of a file such as `.env`; none if there is no such file."""
         try:
@@ -103,7 +111,7 @@ class Project:
 
 
 def setting(document: object, path: str, kind: type) -> Any:
-    """Return a value of a TOML document; an empty one if it is missing or of another type."""
+    """Return a value of a parsed file; an empty one if it is missing or of another type."""
     for key in path.split("."):
         document = document.get(key) if isinstance(document, dict) else None
     return document if isinstance(document, kind) else kind()

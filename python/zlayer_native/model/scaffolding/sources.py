@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import functools
 import os
+import sys
 import warnings
 from collections import deque
 from collections.abc import Iterator
@@ -42,7 +43,10 @@ class Source:
             with warnings.catch_warnings(action="ignore"):
                 return ast.parse(self.text)
         except SyntaxError as error:
-            return f"{self.path}:{error.lineno or 1}: {error.msg}"
+            python = f"Python {sys.version_info.major}.{sys.version_info.minor}"
+            return (
+                f"{self.path}:{error.lineno or 1}: {error.msg} in {python}, so `new` skips the file"
+            )
         except (ValueError, RecursionError, MemoryError):
             return f"{self.path}: this is not Python, or is nested too deeply"
 
@@ -122,7 +126,7 @@ def argument(call: ast.Call, keyword: str, position: int | None = None) -> ast.e
     return next((item.value for item in call.keywords if item.arg == keyword), None)
 
 
-def _read(file: Path) -> str:
+def read_leniently(file: Path) -> str:
     """Return the text of a regular file; nothing if it is unreadable or too large."""
     try:
         content = read_limited(file.absolute(), _FILE_BYTES_MAX) if file.is_file() else b""
@@ -146,7 +150,7 @@ def find_sources(folder: Path) -> list[Source]:
                 if len(path.parts) < _DEPTH_MAX and entry.name not in _SKIPPED:
                     pending.append(path)
             elif _is_own_source(entry.name):
-                sources.append(Source(path, _read(folder / path)))
+                sources.append(Source(path, read_leniently(folder / path)))
                 if len(sources) == _FILES_MAX:
                     return sources
     return sources

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from pathlib import Path
 
 import pytest
@@ -186,6 +187,43 @@ def test_a_development_package_that_the_settings_use_is_added(tmp_path: Path) ->
     files = {"pyproject.toml": pyproject, "uv.lock": lock}
     main = new(tmp_path, django("INSTALLED_APPS = ['debug_toolbar']", **files)).main
     assert main["extra_requirements"] == ["django-debug-toolbar==4.1"]
+
+
+def test_optional_packages_of_poetry_are_added_if_they_are_needed(tmp_path: Path) -> None:
+    pyproject = "[tool.poetry.dependencies]\nflask = '*'\n"
+    pyproject += "".join(f"{name} = {{optional = true}}\n" for name in ("gunicorn", "redis", "rq"))
+    pyproject += "[tool.poetry.extras]\nall = ['gunicorn', 'redis', 'rq']"
+    main = new(tmp_path, {"app.py": f"{FLASK}import redis", "pyproject.toml": pyproject}).main
+    assert main["extra_requirements"] == ["gunicorn", "redis"]
+
+
+@pytest.mark.parametrize(
+    ("files", "is_added"),
+    [
+        ({"requirements.txt": "flask\ngunicorn==20.1.0"}, True),
+        (
+            {
+                "Pipfile": "[packages]\nflask = '*'\ngunicorn = '*'",
+                "Pipfile.lock": '{"default": {"gunicorn": {"version": "==20.0.4"}}}',
+            },
+            True,
+        ),
+        ({"requirements.txt": "flask\ngunicorn", "runtime.txt": "python-3.9.1"}, True),
+        ({"requirements.txt": "flask\ngunicorn", ".python-version": "3.12"}, False),
+        ({"requirements.txt": "flask\ngunicorn\nsetuptools", ".python-version": "3.9"}, False),
+    ],
+)
+def test_an_older_project_gets_pkg_resources(
+    tmp_path: Path, files: dict[str, str], is_added: bool
+) -> None:
+    main = new(tmp_path, {"app.py": FLASK, **files}).main
+    assert main.get("extra_requirements", []) == ["setuptools<81"] * is_added
+
+
+def test_a_syntax_error_names_the_python_that_has_found_it(tmp_path: Path) -> None:
+    warnings = new(tmp_path, {"app.py": FLASK, "newer.py": "def ("}).warnings
+    assert warnings.startswith("newer.py:1: ")
+    assert warnings.endswith(f" in Python 3.{sys.version_info.minor}, so `new` skips the file")
 
 
 def test_the_python_of_a_dockerfile_is_suggested(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from tests.unit.model.scaffolding.projects import FASTAPI, FLASK, SQLITE, django
 MIGRATE = "python manage.py migrate --no-input"
 COLLECT = "python manage.py collectstatic --no-input"
 FROM_URL = "import dj_database_url\nDATABASES = {'default': dj_database_url.config(%s)}\n"
+STATIC_APP = "INSTALLED_APPS = ['django.contrib.staticfiles']\n"
 VOLUME = "${VOLUME_SHOP_DATA}"
 
 
@@ -54,6 +55,34 @@ def test_a_setup_that_may_drop_the_tables_is_named_and_not_run(tmp_path: Path) -
     assert "app.py:5 creates the tables, but is not run" in written.warnings
 
 
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [("init_db.py", ""), ("tools/seed.py", "if __name__ == '__main__':\n    create_tables()")],
+)
+def test_a_script_that_creates_the_tables_is_named(tmp_path: Path, name: str, text: str) -> None:
+    written = new(tmp_path, {"app.py": FLASK, name: text})
+    assert name not in written.file.text
+    assert f"{name} creates the tables, but is not run" in written.warnings
+
+
+def test_static_files_that_are_served_from_their_apps_are_not_collected(tmp_path: Path) -> None:
+    written = new(tmp_path, django(f"{STATIC_APP}STATIC_ROOT = root_or_none()"))
+    assert "with_static.py" in written.main["files"]
+    assert "collectstatic" not in written.file.text
+
+
+@pytest.mark.parametrize(
+    "storage", ["STATICFILES_STORAGE = %r", "STORAGES = {'staticfiles': {'BACKEND': %r}}"]
+)
+def test_static_files_with_hashes_are_served_from_where_they_are_collected(
+    tmp_path: Path, storage: str
+) -> None:
+    storage %= "django.contrib.staticfiles.storage.ManifestStaticFilesStorage"
+    main = new(tmp_path, django(f"{STATIC_APP}STATIC_ROOT = 'all'\n{storage}")).main
+    assert " ".join(main["build"]) == COLLECT
+    assert "settings.STATIC_ROOT" in main["files"]["with_static.py"]["text"]
+
+
 def test_static_files_are_collected_where_the_settings_have_their_variables(tmp_path: Path) -> None:
     settings = "STATIC_ROOT = 'static'\n"
     assert " ".join(new(tmp_path / "a", django(settings)).main["build"]) == COLLECT
@@ -80,6 +109,18 @@ def test_static_files_are_collected_where_the_settings_have_their_variables(tmp_
             {"main.py": f"{FASTAPI}class S(BaseSettings):\n    db: str = 'sqlite+aiosqlite:///a'"},
             "DB",
             f"sqlite+aiosqlite:///{VOLUME}/",
+        ),
+        *(
+            (
+                {"app.py": f"{FLASK}{helper}\nURI = os.getenv('DATABASE_URL', {default})"},
+                "DATABASE_URL",
+                f"sqlite:///{VOLUME}/",
+            )
+            for helper, default in (
+                ("prefix = 'sqlite:///'", "prefix + join(ROOT, 'a.db')"),
+                ("def check(url):\n    url.startswith(('sqlite:///',))", "'sqlite:///a.db'"),
+                ("def check(url):\n    'sqlite:///' in url", "'sqlite:///a.db'"),
+            )
         ),
         (
             {"bot.py": "FILE = os.getenv('FILE', 'bot.db')\nsqlite3.connect(FILE)"},
@@ -125,6 +166,12 @@ def test_any_other_sqlite_database_gets_a_warning(
     tmp_path: Path, files: dict[str, str], place: str
 ) -> None:
     assert f"SQLite database of {place} is deleted" in new(tmp_path, files).warnings
+
+
+def test_a_url_that_a_function_makes_of_a_file_name_stays_a_url(tmp_path: Path) -> None:
+    code = "def url(name):\n    return 'sqlite:///' + name\nos.getenv('DB_URL') or url('a.db')"
+    main = new(tmp_path, {"app.py": f"{FLASK}{code}"}).main
+    assert main["env"]["DB_URL"].startswith(f"sqlite:///{VOLUME}/")
 
 
 def test_a_server_in_the_env_file_is_not_replaced_by_sqlite(tmp_path: Path) -> None:
