@@ -320,7 +320,7 @@ GPU_ONLY := cuda-bindings cuda-pathfinder nvidia-cuda-cccl nvidia-cusolver nvidi
 lock: ## Lock the Python dependencies again (needs uv)
 	$(UV_LOCK) pyproject.toml --group dev -o requirements/dev.lock
 	$(UV_LOCK) pyproject.toml --group build --constraint requirements/dev.lock -o requirements/run.lock
-	$(UV_LOCK) --group bench -o requirements/bench.lock
+	$(UV_LOCK) --group bench --constraint requirements/dev.lock -o requirements/bench.lock
 	$(UV_LOCK) --group engines $(GPU_ONLY:%=--no-emit-package %) -o requirements/engines.lock
 	$(UV_LOCK) --group recipes -o requirements/recipes.lock
 	$(UV_LOCK) --group wheels --constraint requirements/dev.lock -o requirements/wheels.lock

@@ -9,7 +9,6 @@ Exits with 1 if a figure has grown too much.
 from __future__ import annotations
 
 import argparse
-import datetime
 import json
 import statistics
 import sys
@@ -19,7 +18,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
+from benches.peers.provenance import commit, require_optimised_core, write_result  # noqa: E402
 from benches.peers.replicated_trio import ReplicatedServer, replicated_leader  # noqa: E402
 
 GROWTH_MAX = 1.5
@@ -59,19 +58,15 @@ def main() -> int:
         call(leader, args.commands - tenth, 64)
         late = footprint(leader)
     growth = {name: late[name] / early[name] for name in early}
-    report = {
-        "what": "the footprint of a replicated object, by the number of its commands",
-        "command": " ".join(["python benches/replicated_growth.py", *sys.argv[1:]]),
-        "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
-        "machine": machine(),
+    figures = {
         "commit": commit(),
         "after_commands": {tenth: early, args.commands: late},
         "growth": growth,
     }
-    print(text := json.dumps(report, indent=2))
+    print(json.dumps(figures, indent=2))
     if not args.trial:
-        out = ROOT / "benches" / "results" / f"replicated-growth-{report['date']}.json"
-        out.write_text(text + "\n")
+        what = "the footprint of a replicated object, by the number of its commands"
+        write_result("replicated-growth", what, figures)
     return int(max(growth.values()) > GROWTH_MAX)
 
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import datetime
+import json
 import os
 import platform
 import subprocess
+import sys
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -42,3 +46,13 @@ def machine() -> dict[str, Any]:
         "cpu": models[0] if models else platform.machine(),
         "kernel": platform.release(),
     }
+
+
+def write_result(name: str, what: str, figures: Mapping[str, Any]) -> None:
+    """Write `benches/results/NAME-DATE.json`, with this script's command and the machine."""
+    date = datetime.datetime.now(datetime.UTC).date().isoformat()
+    script = Path(sys.argv[0]).resolve().relative_to(ROOT)
+    command = " ".join(["python", str(script), *sys.argv[1:]])
+    report = {"what": what, "command": command, "date": date, "machine": machine(), **figures}
+    path = ROOT / "benches" / "results" / f"{name}-{date}.json"
+    path.write_text(json.dumps(report, indent=2) + "\n")

@@ -7,19 +7,16 @@ Ours is synced to disk on a majority before a call returns; PySyncObj does not s
 from __future__ import annotations
 
 import argparse
-import datetime
-import json
 import sys
 import tempfile
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from benches.peers.provenance import commit, machine, require_optimised_core  # noqa: E402
+from benches.peers.provenance import commit, require_optimised_core, write_result  # noqa: E402
 from benches.peers.raft import DURABILITY, Commits, Loads, pysyncobj_commits  # noqa: E402
 from benches.peers.replicated_trio import replicated_leader  # noqa: E402
 from benches.peers.turns import in_turns, ratios, shown, spread  # noqa: E402
@@ -78,11 +75,7 @@ def main() -> None:
             f" ratio {shown(ratio)}"
         )
     print("zlayer syncs each call to disk on a majority. PySyncObj does not sync its journal.")
-    report: dict[str, Any] = {
-        "what": "calls per second of a replicated object in three processes",
-        "command": " ".join(["python benches/peers/replicated.py", *sys.argv[1:]]),
-        "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
-        "machine": machine(),
+    figures = {
         "versions": versions,
         "durability": {name: DURABILITY[name] for name in stores},
         "zlayer_by_pysyncobj": by_depth,
@@ -90,8 +83,8 @@ def main() -> None:
         "runs": runs,
     }
     if not args.trial:
-        out = ROOT / "benches" / "results" / f"replicated-compare-{report['date']}.json"
-        out.write_text(json.dumps(report, indent=2) + "\n")
+        what = "calls per second of a replicated object in three processes"
+        write_result("replicated-compare", what, figures)
 
 
 if __name__ == "__main__":
