@@ -27,6 +27,7 @@ pub(crate) struct ControlRequests {
     pub(crate) logs: Vec<SendLogsRequest>,
     pub(crate) identity: Option<(Trust, Identity)>,
     pub(crate) containers: Option<ContainerSupport>,
+    pub(crate) is_server_silent: bool,
     pub(crate) leave: bool,
     pub(crate) stop: bool,
 }
@@ -55,6 +56,11 @@ impl Control {
     /// Announce which containers the worker can run, over a new connection.
     pub fn set_containers(&self, support: ContainerSupport) {
         self.request(|pending| pending.containers = Some(support));
+    }
+
+    /// Move the session to another server, without waiting for a heartbeat to go unanswered.
+    pub(crate) fn report_silent_server(&self) {
+        self.request(|pending| pending.is_server_silent = true);
     }
 
     /// Report that the worker leaves, wait for the answer, and end.

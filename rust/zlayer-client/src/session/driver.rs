@@ -285,6 +285,9 @@ impl<O: Observer> Driver<O> {
         if let Some(support) = requests.containers {
             self.input(Input::Containers(support)).await;
         }
+        if requests.is_server_silent {
+            self.input(Input::ServerSilent).await;
+        }
         if requests.leave {
             self.input(Input::Leave).await;
         }

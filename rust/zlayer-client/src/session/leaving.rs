@@ -17,6 +17,10 @@ use crate::locks::{CLOSE_PATIENCE, LockClient};
 /// Time after which a worker that has not left yet checks whether any server answers.
 const CHECK_AFTER: Duration = Duration::from_millis(300);
 
+/// Time without a response after which a leaving worker releases its locks through another server.
+/// Its next heartbeat would notice the silence only after [`CLOSE_PATIENCE`] has passed.
+pub(super) const SILENT_AFTER: Duration = Duration::from_millis(700);
+
 /// The lock clients that use a session's connection.
 #[derive(Default)]
 pub(super) struct LockClients(Mutex<Vec<Weak<LockClient>>>);

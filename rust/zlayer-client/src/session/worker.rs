@@ -24,7 +24,7 @@ use super::driver::{Observer, Prepared, run};
 use super::event::{SessionEvent, SessionState, SessionStatus};
 use super::h2_client::H2Client;
 use super::identity::{Trust, check_worker};
-use super::leaving::{LockClients, stop_if_no_server_answers};
+use super::leaving::{LockClients, SILENT_AFTER, stop_if_no_server_answers};
 use super::logs_answer::LogsAnswer;
 use super::loop_watchdog::LoopWatchdog;
 use super::options::SessionOptions;
@@ -356,6 +356,9 @@ impl WorkerSession {
         let credential = self.shared.sources().credential.clone();
         let control = self.control.clone();
         self.runtime.spawn(boxed(stop_if_no_server_answers(control, servers, credential)));
+        if !self.lock_clients.close(SILENT_AFTER) {
+            self.control.report_silent_server();
+        }
         let has_released = self.lock_clients.close(timeout.max(CLOSE_PATIENCE));
         let timeout = if has_released { timeout } else { timeout.min(LAST_REPORT_TIMEOUT) };
         self.control.leave();

@@ -61,6 +61,8 @@ pub(crate) enum Input {
     NewIdentity,
     /// The worker can run other containers than it has announced.
     Containers(ContainerSupport),
+    /// The server does not answer calls that are urgent: move the session to another server.
+    ServerSilent,
     /// Report that the worker leaves, then end.
     Leave,
     /// End at once.

@@ -129,6 +129,7 @@ impl Protocol {
                 // Only a hello carries the inventory.
                 self.new_identity(now, out);
             }
+            Input::ServerSilent => self.server_silent(now, out),
             Input::Leave => self.leave(now, out),
             Input::Stop => self.stop(now, out),
         }
@@ -189,6 +190,16 @@ impl Protocol {
         };
         self.status.beats += 1;
         out.push(Effect::Send(primary.link, Box::new(report)));
+    }
+
+    /// Act as if a heartbeat had gone unanswered, unless one has.
+    fn server_silent(&mut self, now: MonoMs, out: &mut Vec<Effect>) {
+        if let Some(primary) = &mut self.primary
+            && !matches!(primary.beat, Beat::Sent { overdue: true, .. })
+        {
+            primary.beat = Beat::Sent { at: primary.sent, overdue: true };
+            self.ack_overdue(now, "no answer to the release of locks".into(), out);
+        }
     }
 
     /// Dial another server because the primary does not answer, though it may still do so.

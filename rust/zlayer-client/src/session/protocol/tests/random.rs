@@ -106,6 +106,7 @@ impl World {
                 self.harness.feed(Input::Tick);
             }
             13 if self.random.upto(30) == 0 => self.harness.feed(Input::Leave),
+            13 if self.random.upto(30) == 0 => self.harness.feed(Input::ServerSilent),
             _ => {
                 let ms = self.random.upto(3_000);
                 let until = self.harness.now.plus(ms);
