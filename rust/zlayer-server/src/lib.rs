@@ -135,16 +135,6 @@ impl ServerNode {
         &self.parts.shared.admin
     }
 
-    /// Start a request. Its response is added to the completions.
-    fn begin(&self, ticket: u64, request: ControlRequest) {
-        if let Some(pending) = self.parts.completions.begin(ticket) {
-            let forwarder = Arc::clone(&self.parts.forwarder);
-            self.parts.control.spawn(boxed(async move {
-                pending.complete(forwarder.submit(request).await);
-            }));
-        }
-    }
-
     /// The servers as this one knows them, in the form of [`AdminRequest::Members`]; no items on a
     /// single server.
     pub fn members_json(&self) -> Vec<u8> {
@@ -160,7 +150,12 @@ impl ServerNode {
     /// returns the response under the same ticket, once the command is durable and applied, is
     /// refused, or has failed. Never blocks.
     pub fn submit(&self, ticket: u64, command: Command) {
-        self.begin(ticket, ControlRequest::Command(command));
+        if let Some(pending) = self.parts.completions.begin(ticket) {
+            let forwarder = Arc::clone(&self.parts.forwarder);
+            self.parts.commands.spawn(boxed(async move {
+                pending.complete(forwarder.submit(ControlRequest::Command(command)).await);
+            }));
+        }
     }
 
     /// The control log, for a caller in Rust that awaits its proposals.
@@ -224,7 +219,7 @@ impl ServerNode {
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (pending, writes) = self.parts.completions.begin_all(writes);
         let forwarder = Arc::clone(&self.parts.forwarder);
-        self.parts.control.spawn(boxed(async move {
+        self.parts.commands.spawn(boxed(async move {
             let commands = writes.into_iter().map(Command::from).collect();
             pending.complete(forwarder.submit_writes(commands).await);
         }));

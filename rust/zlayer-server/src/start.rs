@@ -83,6 +83,9 @@ pub(super) struct ServerParts {
     pub(super) lock_client: Arc<LockClient>,
     /// Runtime of the control thread.
     pub(super) control: Handle,
+    /// Runtime for commands and read barriers. It is the Raft thread's if there is one, because they
+    /// pass through that thread anyway: this saves two hand-overs.
+    pub(super) commands: Handle,
 }
 
 /// The connections to the other servers, and the Raft log that uses them.
@@ -201,6 +204,8 @@ pub(super) fn start(
     }
     start_transfers(&shared, &forwarder, net.as_deref(), &control);
     start_tasks(&shared, &forwarder, &control, &options);
+    let commands = others.as_ref().map_or(&control, |others| &others.net.threads().raft).clone();
+    start_read_barriers(&shared, &commands);
     let (lock_client, renewal_task) =
         LockClient::new(Arc::new(ServerLocks::new(&forwarder)), hold_clock);
     supervision::supervise(&control, &shared.common, "the renewal of locks", renewal_task);
@@ -214,6 +219,7 @@ pub(super) fn start(
         forwarder,
         lock_client,
         control,
+        commands,
     };
     Ok(Started { parts, running: RunningControl { thread, ended } })
 }
@@ -247,6 +253,27 @@ fn start_transfers(
     supervision::supervise(control, common, "the upkeep of artifacts", artifacts.run_upkeep());
 }
 
+/// Start the task that confirms the control state for linearizable reads.
+fn start_read_barriers(shared: &Shared, runtime: &Handle) {
+    let sessions = Arc::clone(&shared.sessions);
+    let cluster = shared.static_cluster.clone();
+    let confirm = async move {
+        let Common { clock, log, stopping, .. } = &sessions.common;
+        if let Some(cluster) = cluster
+            && stopping.run_until_cancelled(cluster.caught_up(*clock)).await.is_none()
+        {
+            return;
+        }
+        sessions.freshness.run(&**log, stopping).await;
+    };
+    supervision::supervise(
+        runtime,
+        &shared.common,
+        "the confirmation of the control state",
+        confirm,
+    );
+}
+
 /// Start the tasks that every server has.
 fn start_tasks(
     shared: &Shared,
@@ -270,23 +297,6 @@ fn start_tasks(
     let software = SoftwareRelay { forwarder: Arc::clone(forwarder) };
     supervision::supervise(control, &shared.common, "the recording of versions", software.run());
     supervision::supervise(control, &shared.common, "the sync of feature levels", level_sync.run());
-    let sessions = Arc::clone(&shared.sessions);
-    let cluster = shared.static_cluster.clone();
-    let confirm = async move {
-        let Common { clock, log, stopping, .. } = &sessions.common;
-        if let Some(cluster) = cluster
-            && stopping.run_until_cancelled(cluster.caught_up(*clock)).await.is_none()
-        {
-            return;
-        }
-        sessions.freshness.run(&**log, stopping).await;
-    };
-    supervision::supervise(
-        control,
-        &shared.common,
-        "the confirmation of the control state",
-        confirm,
-    );
     let scheduler = Scheduler { services: Arc::clone(&shared.services) };
     supervision::supervise(control, &shared.common, "the scheduler of services", scheduler.run());
     let reports =
