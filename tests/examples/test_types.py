@@ -27,7 +27,7 @@ import zlayer_native as zl
 """
 #: What a checker says of code with these depends on them, and takes long.
 OTHER_LIBRARIES = re.compile(
-    r"^(import|from) (dask|distributed|joblib|ray|sklearn|submitit|torch)\b", re.M
+    r"^(import|from) (dask|distributed|dj_database_url|joblib|ray|sklearn|submitit|torch)\b", re.M
 )
 #: The forms that the pages on files allow, as keywords. Each line with `# wrong` must be reported.
 DECLARATIONS = """\

@@ -68,10 +68,10 @@ def test_redis_binds_and_probes_its_services_name(site: Site) -> None:
     wait_output(site, "client", "echo QUIT | nc cache 6379", "+OK")
 
 
-def test_a_volume_keeps_the_nodes_host_name_until_the_key_is_set(site: Site) -> None:
+def test_a_new_volume_gets_its_slots_host_name_until_the_key_is_set(site: Site) -> None:
     keys = {"volumes": {"data": {"at": "/data"}}, "select": "at=b"}
     site.service("queue", **keys)
-    assert site.sh("queue", "hostname") == socket.gethostname()
+    assert site.sh("queue", "hostname") == "queue-0"
     site.service("queue", hostname="rabbit", **keys)
     assert site.sh("queue", "hostname") == "rabbit"
     wait_output(site, "client", "wget -qO- http://rabbit", "queue")
