@@ -31,6 +31,10 @@ from zlayer_native.errors import ClassMismatch, CopyDiverged
 _COMMAND_OVERHEAD_BYTES = 1024
 #: Smallest backlog that makes a snapshot due: about 120 small commands.
 _BACKLOG_BYTES_MIN = 128 * 1024
+#: Concurrent calls share their commits, and a snapshot takes five. So each call in flight raises
+#: that backlog by this much, for up to `_CONCURRENT_CALLS_MAX` calls.
+_BACKLOG_BYTES_PER_CALL = 16 * _COMMAND_OVERHEAD_BYTES
+_CONCURRENT_CALLS_MAX = 64
 
 
 class Draft(NamedTuple):
@@ -78,7 +82,10 @@ class Replay:
     @property
     def is_snapshot_due(self) -> bool:
         """Whether the object has no snapshot, or enough commands to justify the cost of one."""
-        return self.head is None or self._backlog >= self._backlog_max
+        if self._backlog < self._backlog_max:
+            return self.head is None
+        calls = min(len(self.awaited), _CONCURRENT_CALLS_MAX)
+        return self.head is None or self._backlog >= calls * _BACKLOG_BYTES_PER_CALL
 
     def revision_of(self, key: str) -> int:
         """Return the revision of a stored key, or 0."""
