@@ -44,7 +44,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.system.process_bound import ProcessBound, each_returned
 from zlayer_native._public import public_blocking, undocumented
 from zlayer_native.blocking.iterators import ClosableIterator
 from zlayer_native.blocking.loop import EventLoopThread
@@ -60,7 +60,7 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     returns = ast.unparse(node.returns or ast.Constant(None))
     body = f"{'return ' * (returns != 'None')}self._loop.run({call})"
     if (owner, node.name) == ("KV", "items"):  # One call, instead of one for each item.
-        body = "yield from self._run(self._calls._listing(prefix, stale=stale))"
+        body = "return each_returned(lambda: self._run(self._calls._listing(prefix, stale=stale)))"
         returns = returns.removeprefix("Async")
     elif returns.startswith("AsyncIterator"):
         body = f"return self._loop.each({call})"

@@ -140,7 +140,9 @@ async def measure(ours: zl.Client, etcd_address: str, args: argparse.Namespace) 
             for in_flight in (1,) if name == LISTING else (1, 64):
                 row = await compare(operations, in_flight, args)
                 results.setdefault(name, {})[in_flight] = row
-                rates = ", ".join(f"{client} {row[client]['median']:,.0f}/s" for client in operations)
+                rates = ", ".join(
+                    f"{client} {row[client]['median']:,.0f}/s" for client in operations
+                )
                 print(f"{name}, {in_flight} in flight: {shown(row['ratio'])}; {rates}", flush=True)
         return results
 
@@ -162,7 +164,9 @@ def main() -> None:
         ours = stack.enter_context(servers(ours_folder, real_times=True))
         etcd = stack.enter_context(EtcdTrio(etcd_server, etcd_folder))
         token = ours.token("--role", "client", "--allow", "kv:rw:bench/", "--allow", "lock:bench/")
-        client = zl.Client(servers=[ours.leader().workers], token_file=token, data_dir=client_folder)
+        client = zl.Client(
+            servers=[ours.leader().workers], token_file=token, data_dir=client_folder
+        )
         results = asyncio.run(measure(client, etcd.wait_leader().address, args))
     clients = {name: version(name) for name in ("aetcd", "etcd-client-py")}
     versions = {"commit": commit(), "etcd": etcd_name, **clients}

@@ -290,7 +290,7 @@ EXPORTS = {
         "JobSummary": "zlayer_native.model.views.jobs:JobSummary",
         "JobView": "zlayer_native.model.views.jobs:JobView",
         "KV": "zlayer_native.client.coordination.kv:KV",
-        "KeyValue": "zlayer_native.client.coordination.value_types:KeyValue",
+        "KeyValue": "zlayer_native.model.values:KeyValue",
         "LeaderInfo": "zlayer_native.model.views.nodes:LeaderInfo",
         "Leadership": "zlayer_native.client.coordination.election:Leadership",
         "Lock": "zlayer_native.client.coordination.lock:Lock",

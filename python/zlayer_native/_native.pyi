@@ -13,6 +13,8 @@ from typing import Self, final
 
 from typing_extensions import Buffer
 
+from zlayer_native.model.values import KeyValue
+
 __all__ = [
     "AdaptiveTtlConfig",
     "ArtifactFetch",
@@ -464,9 +466,9 @@ class ServerNode:
         """Wait for the turn of a waiter; `drain` returns `held`, `waiting` or `gone`."""
     def write(self, writes: Sequence[tuple[int, tuple[object, ...]]]) -> list[tuple[int, str]]:
         """Start a `values.ValueWrite` for each ticket; return those that can't be read, and why."""
-    def read_value(self, key: str) -> tuple[str, bytes, int, int] | None: ...
+    def read_value(self, key: str) -> KeyValue | None: ...
     def is_always_current(self) -> bool: ...
-    def snapshot_values(self, prefix: str) -> tuple[list[tuple[str, bytes, int, int]], int]: ...
+    def snapshot_values(self, prefix: str) -> tuple[list[KeyValue], int]: ...
     def next_changes(self, ticket: int, watch: int, prefix: str, seen: int) -> None:
         """Wait for the fields of the next `values.WatchPart` of a watch; `drain` returns them."""
     def next_values(self, ticket: int, watch: int, prefix: str, seen: int, mark: int) -> None:

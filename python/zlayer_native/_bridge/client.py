@@ -18,10 +18,10 @@ from zlayer_native.errors import (
 )
 from zlayer_native.model.values import (
     KeyCondition,
+    KeyValue,
     KeyWrite,
     LockCondition,
     StoredSnapshot,
-    StoredValue,
     ValueWrite,
     WatchPart,
 )
@@ -115,17 +115,17 @@ class Client(Requests):
         if reason := self._client.last_error():
             error.add_note(f"the last try: {reason}")
 
-    async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
+    async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
         """Return a value; see `Coordination.read_value`."""
         values = await self._request({"get_value": {"key": key, "stale": stale}})
-        return next(iter(cast("list[StoredValue]", values)), None)
+        return next(iter(cast("list[KeyValue]", values)), None)
 
-    async def read_values(self, prefix: str, after: str, *, stale: bool) -> list[StoredValue]:
+    async def read_values(self, prefix: str, after: str, *, stale: bool) -> list[KeyValue]:
         """Return a page of values; see `PagedValues.read_values`."""
         page = await self._request(
             {"list_values": {"prefix": prefix, "after": after, "stale": stale}}
         )
-        return cast("list[StoredValue]", page)
+        return cast("list[KeyValue]", page)
 
     async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
         """Return all values of a prefix; see `Coordination.snapshot_values`."""
@@ -147,7 +147,7 @@ class Client(Requests):
         """Delete a key; see `Coordination.delete_value`."""
         while True:
             current = await self.read_value(key, stale=False)
-            revision = 0 if current is None else current[2]
+            revision = 0 if current is None else current.revision
             expected = revision if if_revision is None else if_revision
             if current is None and not expected and if_held is None:
                 return 0

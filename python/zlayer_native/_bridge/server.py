@@ -50,10 +50,10 @@ from zlayer_native.model.generated.views import (
 from zlayer_native.model.limits import TRANSACTION_BYTES_MAX
 from zlayer_native.model.values import (
     KeyCondition,
+    KeyValue,
     KeyWrite,
     LockCondition,
     StoredSnapshot,
-    StoredValue,
     WatchPart,
 )
 from zlayer_native.model.views.locks import LockHolder
@@ -201,7 +201,7 @@ class Server(Requests, Administers):
         else:
             await self.read_barrier()
 
-    async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
+    async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
         """Return a value; see `Coordination.read_value`."""
         await self._catch_up(stale=stale)
         return self._node.read_value(key)

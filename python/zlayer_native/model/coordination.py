@@ -11,10 +11,10 @@ from typing import Protocol
 from zlayer_native.model.generated.coordination import LockRequest
 from zlayer_native.model.values import (
     KeyCondition,
+    KeyValue,
     KeyWrite,
     LockCondition,
     StoredSnapshot,
-    StoredValue,
     WatchPart,
 )
 
@@ -49,7 +49,7 @@ class Values(Protocol):
     def state(self) -> str:
         """`open`, `closed`, or the process that owns the handle; for display."""
 
-    async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
+    async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
         """Return a value, or None. A `stale` read is local, and may miss the latest writes."""
 
     async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
@@ -97,7 +97,7 @@ class Values(Protocol):
 class PagedValues(Protocol):
     """The listing of a server that is too old for snapshots."""
 
-    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
+    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[KeyValue]:
         """Return a page of the values whose keys begin with `prefix`, after the key `after`."""
 
 

@@ -1,15 +1,44 @@
-"""Writes and values as they cross the bridge. Mirrors `rust/zlayer-py/src/values.rs`.
+"""Writes and values as they cross the bridge. Mirrors `values.rs` and `key_value.rs` in zlayer-py.
 
-They are tuples and not JSON, so that their contents stay `bytes`.
+They are not JSON, so that their contents stay `bytes`.
 """
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
-#: Key, value, revision, and the revision that created the key.
-StoredValue: TypeAlias = tuple[str, bytes, int, int]
+from zlayer_native._public import public
+from zlayer_native.model.generated.coordination import ValueDocument
+
+
+# The core creates instances without `__init__`, and sets these four fields by name.
+@public
+@dataclass(frozen=True)
+class KeyValue:
+    """A key with its value.
+
+    Attributes:
+        key: 1..256 bytes of printable ASCII.
+        value: at most 64 KiB.
+        revision: cluster-wide revision of the key's last write; what `if_revision` compares with.
+        created_revision: revision of the write that created the key.
+    """
+
+    key: str
+    value: bytes
+    revision: int
+    created_revision: int
+
+    @classmethod
+    def of(cls, record: ValueDocument) -> KeyValue:
+        """Create an instance from a value in the HTTP API's format."""
+        value = base64.b64decode(record["value"])
+        return cls(record["key"], value, record["revision"], record["created_revision"])
+
+
 #: Key, new value or None for a deletion, and the revision of the change.
 ChangedValue: TypeAlias = tuple[str, bytes | None, int]
 #: Key, value or None to delete it, and a `Binding` as JSON or None.
@@ -26,7 +55,7 @@ ValueWrite: TypeAlias = (
     tuple[str, bytes, int | None] | tuple[Transaction | str, LockCondition | None]
 )
 #: All values with a prefix in the order of their keys, and the revision at which they were read.
-StoredSnapshot: TypeAlias = tuple[Sequence[StoredValue], int]
+StoredSnapshot: TypeAlias = tuple[list[KeyValue], int]
 
 
 class WatchPart(NamedTuple):

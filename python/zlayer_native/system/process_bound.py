@@ -6,11 +6,12 @@ import contextlib
 import functools
 import inspect
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any, NoReturn, TypeVar, cast
 
 from zlayer_native.errors import Closed, ForkedProcess, ZLayerError
 
+_T = TypeVar("_T")
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 #: Errors whose library frames are dropped from tracebacks: deliberate errors, and Ctrl-C.
@@ -118,6 +119,31 @@ def short_traceback(function: _Function) -> _Function:
                 raise
 
     return cast("_Function", functools.wraps(function)(call))
+
+
+async def each_awaited(read_list: Callable[[], Awaitable[list[_T]]]) -> AsyncIterator[_T]:
+    """Yield the items of a list that is read at the first step, with short tracebacks.
+
+    `short_traceback` around a generator would cost more for each item than reading it. And if the
+    object is closed during the read, this raises `Closed`: to end normally would report no items.
+    """
+    try:
+        items = await read_list()
+    except _SHORTENED as error:
+        error.__traceback__ = None
+        raise
+    for item in items:
+        yield item
+
+
+def each_returned(read_list: Callable[[], list[_T]]) -> Iterator[_T]:
+    """Do as `each_awaited`, without asyncio."""
+    try:
+        items = read_list()
+    except _SHORTENED as error:
+        error.__traceback__ = None
+        raise
+    yield from items
 
 
 class _ShortTracebackIterator(AsyncIterator[Any]):

@@ -22,6 +22,7 @@ mod errors;
 mod fork_barrier;
 mod grants;
 mod host_call;
+mod key_value;
 mod lease;
 mod load;
 mod logs;

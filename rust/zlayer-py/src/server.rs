@@ -15,10 +15,11 @@ use zlayer_server::{ServerNode as Node, Within};
 
 use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::{CoreError, LoadError};
+use crate::key_value::{key_value, key_values};
 use crate::owner_process::OwnerProcess;
 use crate::response::ExpectedResponse;
 use crate::session::duration;
-use crate::values::{ValueTuple, listed_tuples, send_writes, value_tuple};
+use crate::values::send_writes;
 
 /// Core of a server: worker port, sessions, leases and control log, all on Rust threads.
 #[pyclass(frozen, module = "zlayer_native._native")]
@@ -142,9 +143,9 @@ impl ServerNode {
         Ok(())
     }
 
-    fn read_value<'py>(&self, py: Python<'py>, key: &str) -> PyResult<Option<ValueTuple<'py>>> {
+    fn read_value<'py>(&self, py: Python<'py>, key: &str) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.owner.check()?;
-        Ok(self.node.stored_value(key).map(|stored| value_tuple(py, stored)))
+        self.node.stored_value(key).map(|stored| key_value(py, &stored)).transpose()
     }
 
     fn snapshot_values<'py>(
@@ -154,7 +155,7 @@ impl ServerNode {
     ) -> PyResult<(Bound<'py, PyList>, u64)> {
         self.owner.check()?;
         let listing = self.node.value_listing(prefix);
-        Ok((listed_tuples(py, &listing)?, listing.revision()))
+        Ok((key_values(py, listing.remaining().map(|record| &**record))?, listing.revision()))
     }
 
     fn is_always_current(&self) -> PyResult<bool> {

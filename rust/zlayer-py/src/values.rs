@@ -4,14 +4,12 @@ use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::{PyBool, PyBytes, PyList, PyTuple};
+use pyo3::types::{PyBool, PyBytes, PyTuple};
 use zlayer_core::command::{Condition, HeldLock, Write};
 use zlayer_core::record::Value;
-use zlayer_core::state::ValueListing;
-use zlayer_requests::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
+use zlayer_requests::{ChangedValue, ValueAnswer, ValueWrite};
 
-/// Key, value, revision, and the revision that created the key.
-pub(crate) type ValueTuple<'py> = (String, Bound<'py, PyBytes>, u64, u64);
+use crate::key_value::key_values;
 
 /// Converts writes and passes the valid ones to `send`. Returns the ticket and error of each
 /// invalid write, so that one caller's mistake does not fail the others' writes.
@@ -82,38 +80,15 @@ fn revision(revision: &Bound<'_, PyAny>) -> PyResult<u64> {
     })
 }
 
-/// Converts a stored value.
-pub(crate) fn value_tuple(py: Python<'_>, stored: StoredValue) -> ValueTuple<'_> {
-    (stored.key, PyBytes::new(py, &stored.value.0), stored.revision, stored.created_revision)
-}
-
-/// Converts stored values.
-fn value_tuples(py: Python<'_>, values: Vec<StoredValue>) -> Vec<ValueTuple<'_>> {
-    values.into_iter().map(|stored| value_tuple(py, stored)).collect()
-}
-
-/// Converts a listing of this process's own state, without copying its records first.
-pub(crate) fn listed_tuples<'py>(
-    py: Python<'py>,
-    listing: &ValueListing,
-) -> PyResult<Bound<'py, PyList>> {
-    let tuples = PyList::empty(py);
-    for record in listing.remaining() {
-        let value = PyBytes::new(py, &record.value.0);
-        tuples.append((&record.key, value, record.revision, record.created_revision))?;
-    }
-    Ok(tuples)
-}
-
 /// Converts a response. The result is never `bytes`, because `bytes` in a completion mean JSON.
 pub(crate) fn response(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, PyAny>> {
     match answer {
         ValueAnswer::Revision(number) | ValueAnswer::Deleted(number) => {
             number.into_bound_py_any(py)
         }
-        ValueAnswer::Found(values) => value_tuples(py, values).into_bound_py_any(py),
+        ValueAnswer::Found(values) => key_values(py, &values).map(Bound::into_any),
         ValueAnswer::Snapshot { values, revision } => {
-            (value_tuples(py, values), revision).into_bound_py_any(py)
+            (key_values(py, &values)?, revision).into_bound_py_any(py)
         }
         ValueAnswer::Unsupported => Ok(py.NotImplemented().into_bound(py)),
         ValueAnswer::Changes { changes, revision, reset, more, reopened } => {

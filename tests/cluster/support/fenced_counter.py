@@ -194,7 +194,7 @@ class _PlantedCore:
         _, revision = await self._core.snapshot_values(prefix, stale=stale)
         values = []
         while page := await self._core.read_values(
-            prefix, values[-1][0] if values else "", stale=stale
+            prefix, values[-1].key if values else "", stale=stale
         ):
             values += page
             await asyncio.sleep(_READ_INTERVAL)

@@ -12,13 +12,9 @@ from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.blocking.mirror import Mirror
 from zlayer_native.blocking.value_calls import value_calls
 from zlayer_native.client.coordination.kv import Bound
-from zlayer_native.client.coordination.value_types import (
-    ChangeBatch,
-    KeyValue,
-    ValueChange,
-    ValueSnapshot,
-)
-from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.client.coordination.value_types import ChangeBatch, ValueChange, ValueSnapshot
+from zlayer_native.model.values import KeyValue
+from zlayer_native.system.process_bound import ProcessBound, each_returned
 
 
 @public_blocking
@@ -81,7 +77,7 @@ class KV(ProcessBound):
 
     def items(self, prefix: str = "", *, stale: bool = False) -> Iterator[KeyValue]:
         """Yield the keys that start with `prefix`, sorted and at one revision. Raises as `get`."""
-        yield from self._run(self._calls._listing(prefix, stale=stale))
+        return each_returned(lambda: self._run(self._calls._listing(prefix, stale=stale)))
 
     def watch(self, prefix: str = "", *, after: int = 0) -> ClosableIterator[ValueChange]:
         """Yield the current values, then every change."""

@@ -15,7 +15,6 @@ from zlayer_native.client.coordination.local_copy import LocalCopy
 from zlayer_native.client.coordination.mirror import Mirror
 from zlayer_native.client.coordination.value_types import (
     ChangeBatch,
-    KeyValue,
     ValueChange,
     ValueSnapshot,
 )
@@ -23,8 +22,8 @@ from zlayer_native.client.coordination.value_watch import whole_batches
 from zlayer_native.errors import InvalidRequest, NotSupported
 from zlayer_native.model.coordination import PagedValues, Values
 from zlayer_native.model.generated.coordination import Binding, HeldLock
-from zlayer_native.model.values import LockCondition, StoredValue
-from zlayer_native.system.process_bound import ProcessBound
+from zlayer_native.model.values import KeyValue, LockCondition
+from zlayer_native.system.process_bound import ProcessBound, each_awaited
 
 #: Maximum writes that `put_many` has in flight; this many fit into one log entry.
 _PUTS_IN_FLIGHT = 128
@@ -58,8 +57,7 @@ class KV(ProcessBound):
         Raises:
             NoLeader: there is no leader, and `stale` is not set.
         """
-        stored = await self._core.read_value(key, stale=stale)
-        return None if stored is None else KeyValue(*stored)
+        return await self._core.read_value(key, stale=stale)
 
     async def put(
         self,
@@ -204,19 +202,18 @@ class KV(ProcessBound):
             NotSupported: the server is older than 0.6.0.
         """
         values, revision = await self._core.snapshot_values(_checked_prefix(prefix), stale=stale)
-        return ValueSnapshot([*starmap(KeyValue, values)], revision)
+        return ValueSnapshot(values, revision)
 
-    async def items(self, prefix: str = "", *, stale: bool = False) -> AsyncIterator[KeyValue]:
+    def items(self, prefix: str = "", *, stale: bool = False) -> AsyncIterator[KeyValue]:
         """Yield the keys that start with `prefix`, sorted and at one revision. Raises as `get`."""
-        for item in await self._listing(prefix, stale=stale):
-            yield item
+        return each_awaited(lambda: self._listing(prefix, stale=stale))
 
     async def _listing(self, prefix: str, *, stale: bool) -> list[KeyValue]:
         try:
             values, _ = await self._core.snapshot_values(prefix, stale=stale)
         except NotSupported:
             values = await _read_pages(cast("PagedValues", self._core), prefix, stale=stale)
-        return [*starmap(KeyValue, values)]
+        return values
 
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncIterator[ValueChange]:
         """Yield the current values, then every change.
@@ -272,10 +269,10 @@ class KV(ProcessBound):
         return Mirror(LocalCopy(self._core, _checked_prefix(prefix)))
 
 
-async def _read_pages(core: PagedValues, prefix: str, *, stale: bool) -> list[StoredValue]:
+async def _read_pages(core: PagedValues, prefix: str, *, stale: bool) -> list[KeyValue]:
     """List values on a server without snapshots, which reads each page at another revision."""
-    values: list[StoredValue] = []
-    while page := await core.read_values(prefix, values[-1][0] if values else "", stale=stale):
+    values: list[KeyValue] = []
+    while page := await core.read_values(prefix, values[-1].key if values else "", stale=stale):
         values += page
     return values
 

@@ -2,43 +2,10 @@
 
 from __future__ import annotations
 
-import base64
 from dataclasses import dataclass
 
 from zlayer_native._public import public
-from zlayer_native.model.generated.coordination import ValueDocument
-
-
-@public
-@dataclass(frozen=True, init=False)
-class KeyValue:
-    """A key with its value.
-
-    Attributes:
-        key: 1..256 bytes of printable ASCII.
-        value: at most 64 KiB.
-        revision: cluster-wide revision of the key's last write; what `if_revision` compares with.
-        created_revision: revision of the write that created the key.
-    """
-
-    key: str
-    value: bytes
-    revision: int
-    created_revision: int
-
-    def __init__(self, key: str, value: bytes, revision: int, created_revision: int) -> None:
-        # The generated `__init__` of a frozen class is slower, and a listing creates thousands.
-        fields = self.__dict__
-        fields["key"] = key
-        fields["value"] = value
-        fields["revision"] = revision
-        fields["created_revision"] = created_revision
-
-    @classmethod
-    def of(cls, record: ValueDocument) -> KeyValue:
-        """Create an instance from a value in the HTTP API's format."""
-        value = base64.b64decode(record["value"])
-        return cls(record["key"], value, record["revision"], record["created_revision"])
+from zlayer_native.model.values import KeyValue
 
 
 @public

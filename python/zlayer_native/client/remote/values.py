@@ -16,16 +16,16 @@ from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.errors import ApiError, NotSupported
 from zlayer_native.model.values import (
     KeyCondition,
+    KeyValue,
     KeyWrite,
     LockCondition,
     StoredSnapshot,
-    StoredValue,
     WatchPart,
 )
 from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import NewValue, Transaction, ValueDocument
+    from zlayer_native.client.generated.documents import NewValue, Transaction
     from zlayer_native.model.generated.coordination import ValuesNews
 
 
@@ -43,22 +43,22 @@ class RemoteValues:
     async def binding(self) -> NoReturn:
         raise NotSupported("a connection has no lease to bind a value to: use a `Client` for that")
 
-    async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
+    async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
         try:
-            return _to_stored_value(await self._backend.read(Api.values_show, key))
+            return KeyValue.of(await self._backend.read(Api.values_show, key))
         except ApiError as error:
             if error.code != "value_not_found":
                 raise
             return None
 
-    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[StoredValue]:
+    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[KeyValue]:
         page = await self._backend.read(Api.values_index, prefix=prefix, after=after)
-        return [*map(_to_stored_value, page["items"])]
+        return [*map(KeyValue.of, page["items"])]
 
     async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
         with _needs_0_6("`snapshot`"):
             snapshot = await self._backend.send(Api.values_snapshot, prefix=prefix)
-        return [*map(_to_stored_value, snapshot["items"])], snapshot["revision"]
+        return [*map(KeyValue.of, snapshot["items"])], snapshot["revision"]
 
     async def put_value(self, key: str, value: bytes, if_revision: int | None) -> int:
         body: NewValue = {"value": _text(value)}
@@ -105,7 +105,7 @@ class RemoteValues:
         changes = [
             (
                 change["key"],
-                _to_stored_value(change["value"])[1] if change["value"] else None,
+                KeyValue.of(change["value"]).value if change["value"] else None,
                 change["revision"],
             )
             for change in response["changes"]
@@ -139,12 +139,3 @@ def _needs_0_6(feature: str) -> Iterator[None]:
 
 def _text(value: bytes) -> str:
     return base64.b64encode(value).decode()
-
-
-def _to_stored_value(document: ValueDocument) -> StoredValue:
-    return (
-        document["key"],
-        base64.b64decode(document["value"]),
-        document["revision"],
-        document["created_revision"],
-    )

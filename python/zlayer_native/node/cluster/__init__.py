@@ -14,7 +14,6 @@ if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.client.coordination.election import Leadership as Leadership
     from zlayer_native.client.coordination.kv import KV as KV
     from zlayer_native.client.coordination.lock import Lock as Lock
-    from zlayer_native.client.coordination.value_types import KeyValue as KeyValue
     from zlayer_native.client.coordination.value_types import ValueChange as ValueChange
     from zlayer_native.client.library.applications import ClusterApps as ClusterApps
     from zlayer_native.client.library.connection import Connection as Connection
@@ -40,6 +39,7 @@ if TYPE_CHECKING:  # After a change here, run `make exports`.
     from zlayer_native.client.library.volumes import Volume as Volume
     from zlayer_native.client.library.volumes import VolumeAdoption as VolumeAdoption
     from zlayer_native.client.library.volumes import VolumeCopy as VolumeCopy
+    from zlayer_native.model.values import KeyValue as KeyValue
     from zlayer_native.model.views.applications import ApplicationMember as ApplicationMember
     from zlayer_native.model.views.applications import ApplicationSummary as ApplicationSummary
     from zlayer_native.model.views.applications import ApplicationView as ApplicationView

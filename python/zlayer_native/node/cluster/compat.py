@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from zlayer_native.client.coordination.election import Leadership
 from zlayer_native.client.coordination.kv import KV
-from zlayer_native.client.coordination.value_types import KeyValue
 from zlayer_native.client.library.events import EventsCompacted
+from zlayer_native.model.values import KeyValue
 
 Entry = KeyValue
 EventsLost = EventsCompacted

@@ -8,7 +8,6 @@ from collections import deque
 import zlayer_native as zl
 from zlayer_native.client.coordination.value_types import (
     ChangeBatch,
-    KeyValue,
     ValueChange,
     ValueSnapshot,
 )
@@ -99,7 +98,7 @@ class Client:
 
     async def snapshot(self, prefix):
         items = [
-            KeyValue(one.key, one.value, one.revision, 0) for one in self.store.listing(prefix)
+            zl.KeyValue(one.key, one.value, one.revision, 0) for one in self.store.listing(prefix)
         ]
         listed = ValueSnapshot(items, self.store.revision)
         await asyncio.sleep(0)
