@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
-WORKER, CORE = python_blocks(README)
+FIRST, WORKER, CORE = python_blocks(README)
 # `test_connect.py` runs the first two, and `test_embedded_signals.py` the two that handle SIGTERM.
 _, _, CLIENT, _, _ = python_blocks(ROOT / "docs/guides/python.md")
 # `test_embedded_operation.py` runs the others.
@@ -77,10 +77,11 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     end_guards(tmp_path)
 
 
-def test_the_core_example_prints_what_its_comments_say(capsys: pytest.CaptureFixture[str]) -> None:
-    expected = re.findall(r"print\(.*\)  # (.*)", CORE)
+@pytest.mark.parametrize("source", [FIRST, CORE], ids=["first", "core"])
+def test_an_example_without_servers_prints_what_its_comments_say(source, capsys) -> None:
+    expected = re.findall(r"print\(.*\)  # (.*)", source)
     assert expected
-    asyncio.run(run_cell(CORE, {"zl": zl}))
+    asyncio.run(run_cell(source, {"zl": zl}))
     assert capsys.readouterr().out.splitlines() == expected
 
 
