@@ -376,8 +376,10 @@ bench-idle: build-release ## Memory, processor time and threads of servers and a
 bench-raft-compare: build-release etcd $(VENV)/.bench-installed ## The same commits and leader kills on etcd and PySyncObj, in turns
 	$(BIN)/python benches/peers/raft.py
 
-.PHONY: bench-replicated-compare
-bench-replicated-compare: build-release $(VENV)/.bench-installed ## Calls of a replicated object, ours and PySyncObj's, in turns
+.PHONY: bench-python
+bench-python: build-release etcd $(VENV)/.bench-installed ## A Python program's calls, beside etcd's clients, SQLite and PySyncObj, in turns
+	$(BIN)/python benches/peers/python_clients.py
+	$(BIN)/python benches/python_calls.py
 	$(BIN)/python benches/peers/replicated.py
 
 .PHONY: bench-clients-compare

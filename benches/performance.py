@@ -31,6 +31,7 @@ from benches.figures import (  # noqa: E402
     paced_costs,
 )
 from benches.peers.turns import ratios, shown  # noqa: E402
+from benches.python_table import SOURCES, python_table  # noqa: E402
 from benches.result_files import (  # noqa: E402
     by_store,
     command,
@@ -76,6 +77,14 @@ Charts = dict[str, str]
 def summary(_: Charts) -> str:
     """Return the table of the main figures."""
     return "\n".join(_table(bar for bar in BARS if bar.is_main))
+
+
+def python(_: Charts) -> str:
+    """Return the table of a Python program's calls."""
+    results = [result for result in map(newest, SOURCES) if result is not None]
+    if len(results) < len(SOURCES):
+        return _missing("make bench-python")
+    return "\n\n".join([python_table(*results), "\n".join(map(_source, results))])
 
 
 def further(_: Charts) -> str:
@@ -214,10 +223,14 @@ def _clients_table(source: str) -> str:
 
 def headline(_: Charts) -> str:
     """Return the README's figures; those beside etcd compare like with like."""
-    names = ("heartbeats", "clients-compare", "failover", "paced")
-    beats, puts, killed, fleet = map(newest, names)
-    if beats is None or puts is None or killed is None or fleet is None:
-        return _missing("make bench-compare bench-clients-compare bench-bars")
+    names = ("heartbeats", "clients-compare", "failover", "paced", "python-clients")
+    beats, puts, killed, fleet, calls = map(newest, names)
+    if beats is None or puts is None or killed is None or fleet is None or calls is None:
+        return _missing("make bench-compare bench-clients-compare bench-bars bench-python")
+    get, put, lock = (
+        calls["operations"][name]["1"]["ratio"]["median"]
+        for name in ("get", "put", "lock and unlock")
+    )
     report = fleet["fleets"]["zlayer"]
     phase, took = report["paced"], killed["report"]
     costs = paced_costs(fleet, "zlayer")
@@ -227,6 +240,9 @@ def headline(_: Charts) -> str:
     beats_ratio = statistics.median(beats_by(NEWEST)(beats))
     puts_ratio = statistics.median(client_commits_by(NEWEST_TLS, 64)(puts))
     rows = {
+        "`get`, `put` and a lock from Python, one at a time": (
+            f"{get:.1f}, {put:.1f} and {lock:.1f} times the rate of etcd 3.7's faster Python client"
+        ),
         f"10,000 workers for {phase['seconds']:.0f} seconds": (
             f"{cpu} of a server core, and {probes} for the kernel's keepalive probes;"
             f" {wrongly_lost} wrongly marked as down"
@@ -336,7 +352,7 @@ def _missing(how: str) -> str:
 #: What stands between the markers of each page.
 PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
     Path("README.md"): [headline],
-    Path("docs/performance.md"): [summary, heartbeats, scale],
+    Path("docs/performance.md"): [summary, python, heartbeats, scale],
     Path("benches/results/README.md"): [
         further,
         paced,

@@ -11,15 +11,13 @@ import argparse
 import asyncio
 import contextlib
 import itertools
-import json
 import socket
 import sqlite3
-import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -27,7 +25,8 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 import zlayer_native as zl
-from benches.peers.provenance import commit, machine, require_optimised_core
+from benches.peers.provenance import commit, require_optimised_core, write_result
+from benches.peers.turns import shown, spread
 from tests.cluster.support.servers import servers
 from zlayer_native import blocking
 from zlayer_native.bench.stats import fdatasync_us
@@ -41,6 +40,12 @@ KEY = "bench/key"
 #: Number of keys below each prefix.
 LISTED = {"bench/list/": 5_000, "bench/long/": 50_000}
 STORED = {f"{prefix}{n:05}": VALUE for prefix, count in LISTED.items() for n in range(count)}
+BASELINES = {
+    "blocking.Client": "Client",
+    "Cluster": "SQLite",
+    "blocking.Cluster": "SQLite",
+    "mirror": "dict",
+}
 
 _ECHO = """
 import socket, sys
@@ -117,6 +122,37 @@ def time_blocking(opening: contextlib.AbstractContextManager[Any]) -> Times:
         return times
 
 
+def time_look_ups(values: Mapping[str, bytes]) -> Times:
+    """Time local look-ups, a thousand at a time."""
+    keys = [*STORED][:1000]
+    return {"look-up": microseconds(lambda: [values[key] for key in keys]) / len(keys)}
+
+
+def time_mirror(config: zl.Config) -> Times:
+    """Time the look-ups of a mirror."""
+    with blocking.Cluster.open(config) as cluster, cluster.values.mirror("bench/") as mirror:
+        return time_look_ups(mirror)
+
+
+def time_longest_delay(options: dict[str, Any]) -> Times:
+    """Time the slowest call of a worker while another thread lists 50,000 keys.
+
+    The calls share the connection and the thread of heartbeats and renewals, and also need the GIL,
+    which those do not. So no heartbeat or renewal is delayed for longer.
+    """
+    with zl.Worker(**options) as worker, ThreadPoolExecutor(1) as thread:
+        values = worker.values
+        values.get(KEY)
+        listings = thread.submit(lambda: [len(values.snapshot("bench/long/").items) for _ in "abc"])
+        longest = 0.0
+        while not listings.done():
+            began = time.perf_counter()
+            values.get(KEY, stale=True)
+            longest = max(longest, time.perf_counter() - began)
+        assert set(listings.result()) == {LISTED["bench/long/"]}
+    return {"slowest call beside a listing": longest * 1e6}
+
+
 def time_sqlite(path: Path) -> Times:
     """Time SQLite in WAL mode, with a sync for each write."""
     with contextlib.closing(sqlite3.connect(path)) as database:
@@ -162,12 +198,19 @@ def measure(folder: Path, rounds: int) -> list[dict[str, Times]]:
             "token_file": running.token("--role", "client", "--allow", "kv:rw:bench/"),
             "data_dir": folder / "client",
         }
+        worker_options = options | {
+            "token_file": running.token("--allow", "kv:rw:bench/"),
+            "data_dir": folder / "worker",
+        }
         return [
             {
                 "Client": asyncio.run(time_asyncio(zl.Client(**options))),
                 "blocking.Client": time_blocking(blocking.Client(**options)),
                 "Cluster": asyncio.run(time_asyncio(zl.Cluster.open(config))),
                 "blocking.Cluster": time_blocking(blocking.Cluster.open(config)),
+                "Worker": time_longest_delay(worker_options),
+                "mirror": time_mirror(config),
+                "dict": time_look_ups(STORED),
                 "SQLite": time_sqlite(folder / "values.db"),
                 "floors": time_floors(folder),
             }
@@ -175,35 +218,33 @@ def measure(folder: Path, rounds: int) -> list[dict[str, Times]]:
         ]
 
 
-def _summary(figures: list[float]) -> str:
-    return f"{statistics.median(figures):.4g} ({min(figures):.4g} to {max(figures):.4g})"
-
-
 def main() -> None:
-    """Print the times, and the ratios to the baselines, as JSON."""
+    """Print the times and the ratios to the baselines, and write the result file."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     rounds_wanted = parser.parse_args().rounds
     require_optimised_core()
     with tempfile.TemporaryDirectory() as folder:
         rounds = measure(Path(folder), rounds_wanted)
-    baselines = {"blocking.Client": "Client", "Cluster": "SQLite", "blocking.Cluster": "SQLite"}
-    report = {
-        "commit": commit(),
-        "machine": machine(),
-        "microseconds": {
-            caller: {name: _summary([each[caller][name] for each in rounds]) for name in times}
-            for caller, times in rounds[0].items()
-        },
-        "ratios": {
-            f"{caller} over {baseline}": {
-                name: _summary([each[caller][name] / each[baseline][name] for each in rounds])
-                for name in rounds[0][baseline]
-            }
-            for caller, baseline in baselines.items()
-        },
+    times = {
+        caller: {name: spread(each[caller][name] for each in rounds) for name in names}
+        for caller, names in rounds[0].items()
     }
-    print(json.dumps(report, indent=2))
+    ratios = {
+        f"{caller} over {baseline}": {
+            name: spread(each[caller][name] / each[baseline][name] for each in rounds)
+            for name in rounds[0][baseline]
+        }
+        for caller, baseline in BASELINES.items()
+    }
+    for caller, figures in (times | ratios).items():
+        for name, found in figures.items():
+            print(f"{caller}, {name}: {shown(found)}")
+    write_result(
+        "python-calls",
+        "the time of one call from Python",
+        {"commit": commit(), "microseconds": times, "ratios": ratios},
+    )
 
 
 if __name__ == "__main__":
