@@ -80,7 +80,7 @@ fn moved_tag_note(before: &ServiceRecord, after: &ServiceRecord) -> Option<Strin
     let was = old.digests.get(arch).filter(|_| old.reference == new.reference)?;
     let effect = if after.job.is_some() { "makes a new version" } else { "restarts the service" };
     Some(format!(
-        "the tag {} has moved from {was} to {digest}, which {effect}; with `pull: once`, that happens only with `--pull`",
+        "the tag {} has moved from {was} to {digest}, which {effect}; with `pull: once`, that happens only with `--pull` or `--build`",
         new.reference
     ))
 }
