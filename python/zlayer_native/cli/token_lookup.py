@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
-from typing import Any
+from typing import TypedDict
 
 from zlayer_native.client.admin.join_tokens import ID_PREFIX
 from zlayer_native.client.http import compat
@@ -12,6 +12,21 @@ from zlayer_native.errors import TokenInvalid
 
 #: Beginning of every token line.
 _LINE_PREFIX = "zlt"
+
+
+class TokenClaims(TypedDict):
+    """What a join token says about itself."""
+
+    cluster_id: str
+    ca_fingerprints: list[str]
+    jti: str
+    created_ms: int
+    expires_ms: int
+    uses_max: int
+    labels: dict[str, str]
+    labels_allowed: list[str]
+    format: int
+    signature_checked: bool
 
 
 def read_line(description: str) -> str | None:
@@ -42,7 +57,7 @@ def read_line(description: str) -> str | None:
     return read_token_file(Path(description))
 
 
-def read_offline(line: str) -> dict[str, Any]:
+def read_offline(line: str) -> TokenClaims:
     """Decode a token line into a document; its signature is not checked.
 
     Raises:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, BinaryIO
 
@@ -21,7 +21,7 @@ from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
-    from zlayer_native.client.following.volumes import Tell
+    from zlayer_native.client.following.volumes import Tell, TransferProgress
     from zlayer_native.client.generated.documents import VolumeCopied
     from zlayer_native.client.http.volumes import HttpVolumes
 
@@ -50,7 +50,7 @@ def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
     from zlayer_native.client.http.volumes import HttpVolumes
 
     def progress_callback(label: str) -> Tell:
-        async def tell(news: Mapping[str, Any]) -> None:
+        async def tell(news: TransferProgress) -> None:
             if "note" in news:
                 output.note(news["note"])
             elif "done" in news:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypedDict, cast
+from typing import TYPE_CHECKING, TypedDict, cast
 
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.compat import OlderServer
@@ -60,11 +60,11 @@ def lacks_measurements(measured: ClusterTime, members: list[Member]) -> bool:
 def _servers(measured: ClusterTime, members: list[Member]) -> list[ClockReading]:
     """List all servers by id, including members whose clock has not been measured."""
     wrong = {server["id"] for server in wrong_clocks(measured)}
-    by_id: dict[int, Any] = {member["id"]: {"skew_ms": None, "rtt_ms": None} for member in members}
-    by_id |= {server["id"]: server for server in measured["servers"]}
+    clocks = {server["id"]: server for server in measured["servers"]}
     listed: list[ClockReading] = []
-    for server_id, server in sorted(by_id.items()):
-        skew_ms = server["skew_ms"]
+    for server_id in sorted({*clocks, *(member["id"] for member in members)}):
+        server = clocks.get(server_id) or {"skew_ms": None, "rtt_ms": None}
+        skew_ms = clocks[server_id]["skew_ms"] if server_id in clocks else None
         state = "unknown" if skew_ms is None else "wrong" if server_id in wrong else "right"
         wall_ms = None if skew_ms is None else measured["time_ms"] + skew_ms
         reading = {**server, "id": server_id, "wall_ms": wall_ms, "state": state}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, cast
 
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.inherited_volumes import warn_of_inherited
@@ -53,7 +52,7 @@ async def _address_warnings(
 
 def _hidden_host_paths(part: Part) -> list[str]:
     """Warn about each path of the host that a shipped file or folder takes the place of."""
-    volumes = cast("Any", part.current["spec"].get("volumes", {})) if part.current else {}
+    volumes = part.current["spec"].get("volumes", {}) if part.current else {}
     return [
         f"warning: {volume['at']} gets shipped files in place of the node's {volume['host']}; if"
         " that has live data, put the volume back"

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypedDict
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.log import get_logger
@@ -20,8 +20,17 @@ if TYPE_CHECKING:
     )
     from zlayer_native.model.workload.workload import Workload
 
-#: Progress callback. It gets a `note` for the user, or the bytes `done` of an estimated `whole`.
-Tell: TypeAlias = Callable[[Mapping[str, Any]], Awaitable[None]]
+
+class TransferProgress(TypedDict, total=False):
+    """A `note` for the user, or the bytes `done` of an estimated `whole`."""
+
+    note: str
+    done: int
+    whole: int | None
+
+
+#: Progress callback.
+Tell: TypeAlias = Callable[[TransferProgress], Awaitable[None]]
 Write: TypeAlias = Callable[[bytes], Awaitable[None]]
 
 
@@ -77,7 +86,7 @@ class VolumeBackend(Protocol):
 def logging_progress_callback(on_progress: Callable[[int, int | None], None] | None = None) -> Tell:
     """Return a `Tell` that logs notes, and passes progress on."""
 
-    async def tell(news: Mapping[str, Any]) -> None:
+    async def tell(news: TransferProgress) -> None:
         if "note" in news:
             get_logger("zlayer_native.cluster.volumes").warning(news["note"])
         elif on_progress is not None and "done" in news:

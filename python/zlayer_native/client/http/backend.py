@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import copy
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, BinaryIO, Concatenate, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from zlayer_native.client.following.backend import RETRY_SECS, Kind, is_transient
 from zlayer_native.client.generated.paths import (
@@ -23,7 +23,7 @@ from zlayer_native.model.jobs import runs
 from zlayer_native.system.threads import in_thread
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Node
+    from zlayer_native.client.generated.documents import Node, Output, RunOutput
     from zlayer_native.client.http.socket import Socket
 
 #: Seconds between two reads of a service's output where there is no WebSocket.
@@ -80,10 +80,11 @@ class HttpBackend:
     async def listing(  # noqa: D102 - see Backend
         self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
     ) -> Sequence[Any]:
-        index: Callable[..., Any] = Api.jobs_index if kind == "jobs" else Api.services_index
-        backend = self.across(all_projects)
-        page = await backend.read(index, after=after, limit=limit, all_projects=all_projects)
-        return [*page["items"]]
+        read = self.across(all_projects).read
+        query: dict[str, Any] = {"after": after, "limit": limit, "all_projects": all_projects}
+        if kind == "jobs":
+            return (await read(Api.jobs_index, **query))["items"]
+        return (await read(Api.services_index, **query))["items"]
 
     def across(self, all_projects: bool) -> Self:
         """Return the backend for a list of all projects, or of the chosen project."""
@@ -133,20 +134,24 @@ class HttpBackend:
                     yield (part := await self._poll(kind, name, parameters))
                     if not is_lasting:
                         break
-                    if kind == "jobs" and not part["more"]:
-                        await asyncio.sleep(runs.pause(part["run"]))
-                    elif kind == "services" and not part["items"]:
-                        await asyncio.sleep(POLL_SECS)
+                    if kind == "services":
+                        if not part["items"]:
+                            await asyncio.sleep(POLL_SECS)
+                    elif not (job_part := cast("RunOutput", part))["more"]:
+                        await asyncio.sleep(runs.pause(job_part["run"]))
             with socket:
                 while True:
                     yield await socket.receive_part()
                     self.check()
 
-    async def _poll(self, kind: Kind, name: str, parameters: dict[str, Any]) -> Any:
+    async def _poll(self, kind: Kind, name: str, parameters: dict[str, Any]) -> Output | RunOutput:
         """Request the next part of the output, and advance `parameters` past it."""
-        logs: Callable[..., Any] = Api.jobs_logs if kind == "jobs" else Api.service_logs_show
         query = {key: value for key, value in parameters.items() if key not in _SOCKET_PARAMETERS}
-        part = await self.read(logs, name, **query)
+        if kind == "services":
+            output = await self.read(Api.service_logs_show, name, **query)
+            parameters["cursors"] = output["cursors"]
+            return output
+        part = await self.read(Api.jobs_logs, name, **query)
         parameters["cursors"] = part["cursors"]
         if "revision" in part:
             parameters |= {

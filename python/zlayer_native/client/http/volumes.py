@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
-from zlayer_native.client.following.volumes import Tell, Write
+from zlayer_native.client.following.volumes import Tell, TransferProgress, Write
 from zlayer_native.client.generated.paths import volume_path
 from zlayer_native.client.http.backend import HttpBackend
 from zlayer_native.client.http.client import Api
@@ -132,7 +132,10 @@ async def _result(
     stream: Stream, report_progress: Tell, write: Write | None = None
 ) -> VolumeCopied:
     while "result" not in (frame := await stream.receive())[0]:
-        await (write(frame[1]) if write and "fd" in frame[0] else report_progress(frame[0]))
+        if write and "fd" in frame[0]:
+            await write(frame[1])
+        else:
+            await report_progress(cast("TransferProgress", frame[0]))
     return cast("VolumeCopied", frame[0]["result"])
 
 

@@ -7,7 +7,7 @@ import os
 import re
 import sys
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, NotRequired, TypedDict
 
 import typer
 
@@ -207,20 +207,32 @@ def _current(contexts: Contexts) -> str:
     return os.environ.get(CONTEXT_VARIABLE) or contexts.current or LOCAL
 
 
-def _view(contexts: Contexts, name: str) -> dict[str, Any]:
-    """Return what may be printed of a context."""
+class _ContextView(TypedDict):
+    """What may be printed of a context."""
+
+    name: str
+    is_current: bool
+    addresses: list[str]
+    secret: str | None
+    ca_file: str | None
+    project: NotRequired[str]
+
+
+def _view(contexts: Contexts, name: str) -> _ContextView:
     context = contexts.get(name)
-    return {
+    view: _ContextView = {
         "name": name,
         "is_current": name == _current(contexts),
         "addresses": list(context.addresses),
         "secret": "kept here" if context.token else context.token_file,
         "ca_file": context.ca_file,
-        **({"project": context.project} if context.project else {}),
     }
+    if context.project:
+        view["project"] = context.project
+    return view
 
 
-def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
+def _row(item: _ContextView, _wide: bool) -> list[Cell]:
     return [
         Cell("*" if item["is_current"] else " "),
         Cell(item["name"]),
@@ -231,7 +243,7 @@ def _row(item: dict[str, Any], _wide: bool) -> list[Cell]:
     ]
 
 
-_LISTING: Listing[dict[str, Any]] = Listing(
+_LISTING: Listing[_ContextView] = Listing(
     headers=("USED", "NAME", "SERVERS", "SECRET", "CA", "PROJECT"),
     row=_row,
     name=lambda context: context["name"],

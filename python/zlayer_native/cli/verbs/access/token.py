@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -13,7 +13,7 @@ from zlayer_native.cli import options, output, suggestions
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.output.new_secret import secret_sink
-from zlayer_native.cli.token_lookup import read_line, read_offline
+from zlayer_native.cli.token_lookup import TokenClaims, read_line, read_offline
 from zlayer_native.client.admin import join_tokens
 from zlayer_native.client.admin.join_tokens import find_token
 from zlayer_native.client.http.connection import Remote
@@ -339,7 +339,7 @@ def _print_record(item: Token, nodes: list[int], more: int) -> None:
     )
 
 
-def _print_offline(read: dict[str, Any]) -> None:
+def _print_offline(read: TokenClaims) -> None:
     output.facts(
         [
             ("cluster", Cell(read["cluster_id"])),

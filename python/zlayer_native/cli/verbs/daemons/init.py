@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, TypedDict
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
@@ -91,7 +91,7 @@ def init(
         certificates.server()
         certificates.join()
         api_tokens(loaded.data_dir)
-    created = {
+    created: _Created = {
         "cluster_id": authority.cluster_id,
         "ca_fingerprints": list(authority.fingerprints()),
         "ca_dir": str(folder),
@@ -114,7 +114,14 @@ def _read_keys(file: Path) -> bytes:
         raise IdentityError(f"--keys {file}: {error.strerror}") from None
 
 
-def _print(created: dict[str, Any]) -> None:
+class _Created(TypedDict):
+    cluster_id: str
+    ca_fingerprints: list[str]
+    ca_dir: str
+    admin_token_file: str
+
+
+def _print(created: _Created) -> None:
     output.plain_line(f"cluster {created['cluster_id']}")
     for fingerprint in created["ca_fingerprints"]:
         output.plain_line(f"CA sha256:{fingerprint}")

@@ -12,7 +12,7 @@ from zlayer_native.errors import ApiError, CoreError
 from zlayer_native.model import backup_frame, optional_core
 
 if TYPE_CHECKING:
-    from zlayer_native.model.generated.admin import BackupHeader
+    from zlayer_native.model.generated.admin import BackupHeader, BackupWork
 
 
 def verify_backup(file: Path, api: Api) -> BackupHeader:
@@ -37,7 +37,8 @@ def verify_backup(file: Path, api: Api) -> BackupHeader:
             " If the servers are newer, verify and restore it with their version"
         )
         return header
-    _note_volumes(backup.read_work(file)["volumes"])
+    work: BackupWork = backup.read_work(file)
+    _note_volumes(work["volumes"])
     return header
 
 

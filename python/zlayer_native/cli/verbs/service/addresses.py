@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ServiceShown
+    from zlayer_native.client.generated.documents import Service, ServiceShown
 
 
 def show_address(api: Api, service: ServiceShown) -> None:
     """Print the URL of a web service; for another one with ports, the command that lists them."""
     name = service["name"]
-    spec: Any = service["spec"]
+    spec = service["spec"]
     if not service["wanted"]:
         return
     if route := spec.get("route"):
@@ -37,7 +37,7 @@ def show_address(api: Api, service: ServiceShown) -> None:
     output.note(f"`zlayerd service endpoints {name}{port}` shows where it listens")
 
 
-def _web_port(spec: Any) -> tuple[str, str] | None:
+def _web_port(spec: Service) -> tuple[str, str | None] | None:
     """Return the scheme and the name of the port that serves HTTP, if the service has one."""
     health = spec.get("health") or {}
     probed = [(scheme, health["port"]) for scheme in ("http", "https") if health.get(scheme)]
