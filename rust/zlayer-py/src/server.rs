@@ -11,7 +11,7 @@ use zlayer_core::command::HeldLock;
 use zlayer_core::state::EventsQuery;
 use zlayer_requests::options::ServerOptions;
 use zlayer_requests::{NodesQuery, TokensQuery, admin_request_from_json, command_from_json};
-use zlayer_server::{ServerNode as Node, Within};
+use zlayer_server::{ScopedServer, ServerNode as Node};
 
 use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::{CoreError, LoadError};
@@ -30,8 +30,8 @@ pub(crate) struct ServerNode {
 
 impl ServerNode {
     /// Returns the server's view for one project, or for the whole cluster if `project` is `None`.
-    fn within(&self, project: Option<&str>) -> Within<'_> {
-        self.node.within(Scope::new(project))
+    fn scoped(&self, project: Option<&str>) -> ScopedServer<'_> {
+        self.node.scoped(Scope::new(project))
     }
 }
 
@@ -79,7 +79,7 @@ impl ServerNode {
         self.owner.check()?;
         let request = admin_request_from_json(request_json)
             .map_err(|error| CoreError::new_err(format!("request: {error}")))?;
-        self.within(project).admin_request(ticket, request);
+        self.scoped(project).admin_request(ticket, request);
         Ok(())
     }
 
@@ -200,13 +200,13 @@ impl ServerNode {
     fn nodes(&self, py: Python<'_>, query_json: &[u8], project: Option<&str>) -> PyResult<Vec<u8>> {
         let query: NodesQuery = zlayer_serde::from_json(query_json)
             .map_err(|error| CoreError::new_err(format!("query: {error}")))?;
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).nodes_json(&query)))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).nodes_json(&query)))
     }
 
     #[pyo3(signature = (node_id, project=None))]
     fn node(&self, node_id: u64, project: Option<&str>) -> PyResult<Option<Vec<u8>>> {
         self.owner.check()?;
-        Ok(self.within(project).node_json(node_id))
+        Ok(self.scoped(project).node_json(node_id))
     }
 
     fn clients(&self, py: Python<'_>, after: u64, limit: usize) -> PyResult<Vec<u8>> {
@@ -246,7 +246,7 @@ impl ServerNode {
 
     #[pyo3(signature = (owner, project=None))]
     fn owned_work(&self, py: Python<'_>, owner: &str, project: Option<&str>) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).owned_work_json(owner)))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).owned_work_json(owner)))
     }
 
     #[pyo3(signature = (name, fence, token, user, project=None))]
@@ -261,23 +261,23 @@ impl ServerNode {
     ) -> PyResult<Vec<u8>> {
         let member = zlayer_core::project::Member { name: token, user };
         self.owner.run_detached(py, || {
-            Ok::<_, PyErr>(self.within(project).access_json(name, fence, member))
+            Ok::<_, PyErr>(self.scoped(project).access_json(name, fence, member))
         })
     }
 
     #[pyo3(signature = (project=None))]
     fn secrets(&self, py: Python<'_>, project: Option<&str>) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).secrets_json()))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).secrets_json()))
     }
 
     #[pyo3(signature = (project=None))]
     fn volumes(&self, py: Python<'_>, project: Option<&str>) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).volumes_json()))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).volumes_json()))
     }
 
     #[pyo3(signature = (project=None))]
     fn routes(&self, py: Python<'_>, project: Option<&str>) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).routes_json()))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).routes_json()))
     }
 
     fn next_material_request(&self, ticket: u64) -> PyResult<()> {
@@ -317,7 +317,7 @@ impl ServerNode {
         project: Option<&str>,
     ) -> PyResult<Option<Vec<u8>>> {
         self.owner.check()?;
-        Ok(self.within(project).service_spec_json(name, version))
+        Ok(self.scoped(project).service_spec_json(name, version))
     }
 
     fn ca(&self) -> PyResult<Vec<u8>> {
@@ -386,7 +386,7 @@ impl ServerNode {
     ) -> PyResult<Vec<u8>> {
         let query: EventsQuery = zlayer_serde::from_json(query_json)
             .map_err(|error| CoreError::new_err(format!("query: {error}")))?;
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.within(project).events_json(&query)))
+        self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).events_json(&query)))
     }
 
     fn revision(&self) -> PyResult<u64> {
@@ -412,7 +412,7 @@ impl ServerNode {
     #[pyo3(signature = (project=None))]
     fn status(&self, project: Option<&str>) -> PyResult<Vec<u8>> {
         self.owner.check()?;
-        Ok(self.within(project).status_json())
+        Ok(self.scoped(project).status_json())
     }
 
     fn cluster_time_ms(&self) -> PyResult<u64> {

@@ -18,11 +18,11 @@ mod leadership;
 mod lock_turns;
 mod log_health;
 mod options;
-mod pace;
 mod peer;
 pub mod recover;
 mod replicated;
 mod single_voter;
+mod snapshot_throttle;
 mod spoken_levels;
 mod state_view;
 

@@ -145,7 +145,7 @@ impl ClusterClock {
     }
 
     /// The cluster's time and the servers' differences from it, for display.
-    pub fn document(&self) -> ClusterTime {
+    pub fn time_view(&self) -> ClusterTime {
         let now = self.clock.now();
         let wall = Clock::unix();
         let inner = self.inner();

@@ -26,11 +26,11 @@ mod port;
 mod relay;
 #[cfg(feature = "schema")]
 pub mod schema;
+mod scoped_server;
 mod shared;
 mod start;
 #[cfg(test)]
 mod tests;
-mod within;
 
 use std::net::SocketAddr;
 use std::os::fd::{OwnedFd, RawFd};
@@ -63,9 +63,9 @@ use zlayer_server_admin::admin::{
 use zlayer_server_admin::control_request::ControlRequest;
 
 use coordination::lock_calls;
+pub use scoped_server::ScopedServer;
 use shared::Shared;
 use start::{RunningControl, ServerParts, Started, start};
-pub use within::Within;
 
 /// The shutdown timeout when a server is dropped.
 const DROP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -118,13 +118,13 @@ impl ServerNode {
     }
 
     /// Return a view of the server that is limited to one scope.
-    pub fn within(&self, scope: Scope) -> Within<'_> {
-        Within { parts: &self.parts, scope }
+    pub fn scoped(&self, scope: Scope) -> ScopedServer<'_> {
+        ScopedServer { parts: &self.parts, scope }
     }
 
-    /// [`Within::admin_request`] for the whole cluster. [`ServerNode::drain`] returns the response.
+    /// [`ScopedServer::admin_request`] for the whole cluster. [`ServerNode::drain`] returns the response.
     pub fn admin_request(&self, ticket: u64, request: AdminRequest) {
-        self.within(Scope::All).admin_request(ticket, request);
+        self.scoped(Scope::All).admin_request(ticket, request);
     }
 
     fn shared(&self) -> &Shared {
@@ -295,14 +295,14 @@ impl ServerNode {
         self.parts.completions.forget(ticket);
     }
 
-    /// [`Within::nodes_json`] for the whole cluster.
+    /// [`ScopedServer::nodes_json`] for the whole cluster.
     pub fn nodes_json(&self, query: &NodesQuery) -> Vec<u8> {
-        self.within(Scope::All).nodes_json(query)
+        self.scoped(Scope::All).nodes_json(query)
     }
 
-    /// [`Within::node_json`] for the whole cluster.
+    /// [`ScopedServer::node_json`] for the whole cluster.
     pub fn node_json(&self, id: NodeId) -> Option<Vec<u8>> {
-        self.within(Scope::All).node_json(id)
+        self.scoped(Scope::All).node_json(id)
     }
 
     /// A page of the clients with ids above `after`: `{"items": […], "revision": n}`.
@@ -451,9 +451,9 @@ impl ServerNode {
         views::locks(self.admin())
     }
 
-    /// [`Within::events_json`] for the whole cluster.
+    /// [`ScopedServer::events_json`] for the whole cluster.
     pub fn events_json(&self, query: &EventsQuery) -> Vec<u8> {
-        self.within(Scope::All).events_json(query)
+        self.scoped(Scope::All).events_json(query)
     }
 
     /// Newest event revision.
@@ -476,9 +476,9 @@ impl ServerNode {
         self.shared().common.was_copied()
     }
 
-    /// [`Within::status_json`] for the whole cluster.
+    /// [`ScopedServer::status_json`] for the whole cluster.
     pub fn status_json(&self) -> Vec<u8> {
-        self.within(Scope::All).status_json()
+        self.scoped(Scope::All).status_json()
     }
 
     /// The cluster's time, Unix milliseconds.

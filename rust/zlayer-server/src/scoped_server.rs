@@ -20,12 +20,12 @@ use super::start::ServerParts;
 
 /// A server as seen from one scope. Within a project, names are local, and nothing of other
 /// projects is visible.
-pub struct Within<'a> {
+pub struct ScopedServer<'a> {
     pub(super) parts: &'a ServerParts,
     pub(super) scope: Scope,
 }
 
-impl Within<'_> {
+impl ScopedServer<'_> {
     /// Start an admin request, on the leader if it needs one. Its response is delivered under the
     /// ticket. Never blocks.
     pub fn admin_request(self, ticket: u64, request: AdminRequest) {
@@ -50,7 +50,7 @@ impl Within<'_> {
         views::nodes(&self.parts.shared.admin, &self.scope, query)
     }
 
-    /// One node, in the format of an item of [`Within::nodes_json`].
+    /// One node, in the format of an item of [`ScopedServer::nodes_json`].
     pub fn node_json(&self, id: NodeId) -> Option<Vec<u8>> {
         views::node(&self.parts.shared.admin, &self.scope, id)
     }

@@ -395,9 +395,9 @@ fn liveness_limits(options: &ServerOptions) -> LivenessLimits {
     let mut limits = LivenessLimits::default();
     if let Some(others) = &options.static_cluster {
         limits.reconnect_window_ms = others.threshold_ms;
-        // Disable the brake on mass expiry: each node is probed, so many silent nodes really are
+        // Disable the hold on mass expiry: each node is probed, so many silent nodes really are
         // down.
-        limits.brake.leases_min = u64::MAX;
+        limits.expiry_hold.leases_min = u64::MAX;
     }
     limits
 }

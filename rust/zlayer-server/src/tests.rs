@@ -284,7 +284,7 @@ async fn a_tick_repeats_until_all_due_leases_are_expired() {
         let epoch = 0;
         shared.sessions.leases.engine.handle(Event::Enrolled { node, liveness, epoch });
         shared.sessions.leases.open_session(node, SessionId(node), 7).unwrap();
-        // A lost connection: the expiry brake does not apply.
+        // A lost connection: the expiry hold does not apply.
         shared.sessions.leases.session_ended(node, SessionId(node), ConnectionEnd::Reset, None);
     }
     let mut before = 0;

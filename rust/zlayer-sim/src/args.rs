@@ -225,12 +225,13 @@ mod tests {
 
     #[test]
     fn parses_arguments_into_settings() {
-        let args = read("--seeds 3..5 --workers 70 --minutes 30 --scenario storms --bug NoBrake");
+        let args =
+            read("--seeds 3..5 --workers 70 --minutes 30 --scenario storms --bug NoExpiryHold");
         let args = args.unwrap().unwrap();
         assert_eq!(args.seeds, 3..=5);
         let expected = Settings::new(4, 70, 30 * 60_000)
             .with_scenario(Scenario::Storms)
-            .with_bug(PlantedBug::NoBrake);
+            .with_bug(PlantedBug::NoExpiryHold);
         assert_eq!(args.settings(4), expected);
         assert_eq!(read("").unwrap().unwrap().settings(1), Settings::new(1, 200, 7_200_000));
         assert_eq!(read("--seed 9 --help").unwrap(), None);
@@ -252,7 +253,7 @@ mod tests {
             ("--fleet --workers 100001", "up to 100000"),
             ("--fleet --servers 2", "3 to 7"),
             ("--scenario mixed", "steady, lossy"),
-            ("--bug Nothing", "NoBrake"),
+            ("--bug Nothing", "NoExpiryHold"),
             ("--speed 3", "no --speed"),
         ] {
             let error = read(line).unwrap_err().to_string();

@@ -65,7 +65,7 @@ pub(crate) enum Fact {
     Answered { node: NodeId, committed: bool },
     /// The control state now records this liveness.
     Recorded { node: NodeId, liveness: Liveness },
-    /// The mass-expiry brake has engaged.
+    /// The hold on mass expiry has engaged.
     Alarm { due: u64, until: Ms },
     /// A process of this node started or stopped running.
     Process { node: NodeId, running: bool },

@@ -13,15 +13,15 @@
 //! | `one_session` | only the newest session of a node renews its lease |
 //! | `record` | the control state records a change within a second of when damping allows it |
 //! | `pacing` | heartbeats stay within the cap, and reconnects within their spread |
-//! | `brake` | a mass expiry is held back, and a few expiries never are |
+//! | `expiry_hold` | a mass expiry is held back, and a few expiries never are |
 //! | `convergence` | once the faults end, the recorded liveness matches the processes |
 
-mod brake;
 mod change_rate;
 mod convergence;
 mod damping;
 mod doubt;
 mod early_expiry;
+mod expiry_hold;
 mod failover;
 mod false_down;
 mod invariant;
@@ -60,7 +60,7 @@ impl Invariants {
             Box::<damping::Damping>::default(),
             Box::<one_session::OneSession>::default(),
             Box::new(pacing::Pacing::new(&rules)),
-            Box::<brake::Brake>::default(),
+            Box::<expiry_hold::ExpiryHold>::default(),
             Box::<late_expiry::LateExpiry>::default(),
             Box::<record::Record>::default(),
             Box::<convergence::Convergence>::default(),

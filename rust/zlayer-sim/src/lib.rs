@@ -37,7 +37,7 @@
 //!   sleep of length `d` (a gap between ticks above 600 ms) adds `d` + 1 s, and after a sleep
 //!   longer than the grace, every lease lasts at least another 30 s. A shorter stop or a late tick
 //!   adds its length. Slow or rejected commits add their duration and 0.4 s. For an open
-//!   connection, the brake adds its hold of a minute. After a failover, the lease is the failover
+//!   connection, the expiry hold adds a minute. After a failover, the lease is the failover
 //!   window and its spread.
 //! * **No false expiry.** When a lease expires, a running process of its node has had a reason to
 //!   be silent since its last ack. The process was cut off, stopped, refused because of a
@@ -57,9 +57,9 @@
 //!   while the server is up, they arrive at up to 1.5 times `reconnects_per_second`, because a
 //!   worker never waits beyond its next heartbeat. After the server was down, the workers' own
 //!   backoff spreads them, and their rate is only reported.
-//! * **Mass-expiry brake.** Among leases whose connection is open, at most
-//!   `max(10, 30 % of those that would come due)` expire within 5 s before the brake engages. It
-//!   holds for at most a minute, and never for ten leases or fewer.
+//! * **Hold on mass expiry.** Among leases whose connection is open, at most
+//!   `max(10, 30 % of those that would come due)` expire within 5 s before the expiry hold engages.
+//!   It holds for at most a minute, and never for ten leases or fewer.
 //! * **Others.** A new server waits for the nodes that it loads; each node has one current session;
 //!   replaying the log gives the same state; the core's own checks pass; and once the faults end,
 //!   the recorded liveness is correct.

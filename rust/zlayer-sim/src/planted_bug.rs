@@ -17,10 +17,10 @@ pub enum PlantedBug {
     NoSecondLook,
     /// The engine never treats a gap between ticks as a sleep of the server.
     SleepUnnoticed,
-    /// The mass-expiry brake never engages.
-    NoBrake,
-    /// The brake holds for an hour.
-    StuckBrake,
+    /// The hold on mass expiry never engages.
+    NoExpiryHold,
+    /// The expiry hold lasts for an hour.
+    StuckExpiryHold,
     /// After a failover, a node becomes Suspect unless it reconnects immediately.
     NoReconnectWindow,
     /// Workers that lost their connection all dial at once.
@@ -48,8 +48,8 @@ pub enum PlantedBug {
 const OUTSIDE_CORE: [PlantedBug; 14] = [
     PlantedBug::NoSecondLook,
     PlantedBug::SleepUnnoticed,
-    PlantedBug::NoBrake,
-    PlantedBug::StuckBrake,
+    PlantedBug::NoExpiryHold,
+    PlantedBug::StuckExpiryHold,
     PlantedBug::NoReconnectWindow,
     PlantedBug::NoReconnectSpread,
     PlantedBug::NoDamping,
@@ -113,8 +113,8 @@ impl PlantedBug {
         match self {
             Self::NoSecondLook => limits.confirm_ms = 0,
             Self::SleepUnnoticed => limits.late_tick_ms = u64::MAX,
-            Self::NoBrake => limits.brake.leases_min = u64::MAX,
-            Self::StuckBrake => limits.brake.hold_ms = 3_600_000,
+            Self::NoExpiryHold => limits.expiry_hold.leases_min = u64::MAX,
+            Self::StuckExpiryHold => limits.expiry_hold.hold_ms = 3_600_000,
             Self::NoReconnectWindow => limits.reconnect_window_ms = 0,
             Self::NoReconnectSpread => limits.reconnects_per_second = u32::MAX,
             Self::NoDamping => limits.change_interval_ms = 0,

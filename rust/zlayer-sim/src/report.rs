@@ -68,7 +68,7 @@ pub struct Summary {
     pub unreachable: u64,
     /// Proposals of Unreachable for a node whose process ran, but was cut off.
     pub cut_off: u64,
-    /// Times that the mass-expiry brake engaged.
+    /// Times that the hold on mass expiry engaged.
     pub alarms: u64,
     /// Times that the engine noticed a sleep of the server.
     pub sleeps: u64,

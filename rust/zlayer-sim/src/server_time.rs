@@ -2,7 +2,7 @@
 //!
 //! A lease is measured in *awake time*, which leaves out the server's sleeps. The server's
 //! promptness is measured in *working time*, which leaves out the delays that the design excuses,
-//! such as pauses and slow commits. The brake's holds are summed separately.
+//! such as pauses and slow commits. The expiry holds are summed separately.
 
 use crate::Ms;
 use crate::fact::Fact;
@@ -26,7 +26,7 @@ pub(crate) struct ServerTime {
     /// Time asleep that the engine may not have detected yet, because it has not ticked since.
     unticked: u64,
     busy: Interval,
-    brake: Interval,
+    expiry_hold: Interval,
     /// End of the last sleep.
     slept_at: Ms,
     /// End of the last stop of any length.
@@ -76,7 +76,7 @@ impl ServerTime {
             Fact::TickLate { ms } => self.unticked += ms + 200,
             Fact::Ticked { .. } => self.excused += std::mem::take(&mut self.unticked),
             Fact::Busy { until } => self.busy.extend(now, until + AFTER_BUSY_MS),
-            Fact::Alarm { until, .. } => self.brake.extend(now, until),
+            Fact::Alarm { until, .. } => self.expiry_hold.extend(now, until),
             Fact::Died => self.stopped_at = None,
             Fact::Booted => self.booted_at = now,
             _ => {}
@@ -101,9 +101,9 @@ impl ServerTime {
         self.stopped_at.unwrap_or(self.now) as i64 - lost as i64
     }
 
-    /// Return the total time for which the brake has held.
-    pub(crate) fn braked(&self) -> i64 {
-        self.brake.sum(self.now) as i64
+    /// Return the total time for which expiry was held.
+    pub(crate) fn expiry_held(&self) -> i64 {
+        self.expiry_hold.sum(self.now) as i64
     }
 
     /// Return how long the server has been up and awake without interruption.
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_commits_and_the_brake_are_excused_for_their_duration() {
+    fn slow_commits_and_the_expiry_hold_are_excused_for_their_duration() {
         let mut times = ServerTime::default();
         at(&mut times, 1_000, Fact::Busy { until: 3_000 });
         assert_eq!(at(&mut times, 2_000, Fact::Audit), (2_000, 1_000));
@@ -148,6 +148,6 @@ mod tests {
         assert_eq!(at(&mut times, 12_000, Fact::Audit).1, 12_000 - 2_400 - 1_000);
         at(&mut times, 20_000, Fact::Alarm { due: 11, until: 80_000 });
         at(&mut times, 90_000, Fact::Audit);
-        assert_eq!(times.braked(), 60_000);
+        assert_eq!(times.expiry_held(), 60_000);
     }
 }

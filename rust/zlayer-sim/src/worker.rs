@@ -10,9 +10,9 @@
 
 mod candidate;
 mod dialling;
-mod ends;
 mod messages;
 mod session;
+mod session_end;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -59,8 +59,8 @@ class RemoveNode(TypedDict):
 
 class HoldExpiry(TypedDict):
     """
-    Records that expiry is being delayed because too many leases ran out at once (the
-    mass-expiry brake). Returns `Done`.
+    Records that expiry is being delayed because too many leases ran out at once (the hold on
+    mass expiry). Returns `Done`.
     """
 
     type: Literal["hold_expiry"]

@@ -275,7 +275,7 @@ impl ApplicationRecord {
 
     /// Return the hash and the size of the artifacts that a manual or automatic rollback may need,
     /// each with its member's name.
-    pub fn stored(&self) -> impl Iterator<Item = (&str, (&str, u64))> {
+    pub fn stored_artifacts(&self) -> impl Iterator<Item = (&str, (&str, u64))> {
         let parts = self.successes().flat_map(|release| &release.parts);
         let released = parts.map(|part| (&part.name, &part.spec));
         let before = self
@@ -283,7 +283,8 @@ impl ApplicationRecord {
             .iter()
             .filter_map(|(name, previous)| Some((name, &previous.as_ref()?.spec)));
         let specs = released.chain(before).filter(|(_, spec)| !spec.runs_once());
-        specs.flat_map(|(name, spec)| spec.stored().map(move |file| (name.as_str(), file)))
+        specs
+            .flat_map(|(name, spec)| spec.stored_artifacts().map(move |file| (name.as_str(), file)))
     }
 
     /// End the newest release.

@@ -149,7 +149,7 @@ pub enum Command {
         force: bool,
     },
     /// Records that expiry is being delayed because too many leases ran out at once (the
-    /// mass-expiry brake). Returns `Done`.
+    /// hold on mass expiry). Returns `Done`.
     HoldExpiry {
         /// Number of leases that are due.
         due: u64,

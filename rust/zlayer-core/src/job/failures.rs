@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::index_set::IndexSet;
 use super::outcome::TaskEnd;
-use super::past::AttemptHistory;
+use super::past_attempts::AttemptHistory;
 use super::pending::Tasks;
 use crate::record::NodeId;
 

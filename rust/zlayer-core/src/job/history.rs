@@ -8,7 +8,7 @@ use zlayer_collections::{SortedMap, SortedSet};
 
 use super::index_set::IndexSet;
 use super::outcome::{Output, TaskEnd, TaskOutcome, Usage};
-use super::past::AttemptHistory;
+use super::past_attempts::AttemptHistory;
 use super::pending::Tasks;
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;

@@ -6,7 +6,7 @@ use super::failures::{self, FailedAttempt};
 use super::history::History;
 use super::index_set::IndexSet;
 use super::outcome::TaskEnd;
-use super::past::AttemptHistory;
+use super::past_attempts::AttemptHistory;
 use super::pending::{Pending, Tasks};
 use super::run::RunRecord;
 use crate::time::UnixMs;

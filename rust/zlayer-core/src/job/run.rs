@@ -275,7 +275,7 @@ impl RunRecord {
     }
 
     /// Describe the failed dependency, if the run was cancelled because of one.
-    pub fn failed_need(&self) -> Option<&str> {
+    pub fn failed_dependency(&self) -> Option<&str> {
         self.needs.as_ref()?.failure()
     }
 

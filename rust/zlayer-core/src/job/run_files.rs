@@ -13,7 +13,7 @@ impl RunRecord {
     }
 
     /// Return the fence of each replica that has left files, with the totals of those files.
-    pub fn left(&self) -> impl Iterator<Item = (u64, LaneFiles)> {
+    pub fn files_left_by_lane(&self) -> impl Iterator<Item = (u64, LaneFiles)> {
         self.results
             .iter()
             .flat_map(|results| &results.lanes)
@@ -22,7 +22,7 @@ impl RunRecord {
 
     /// Whether any of the run's files are still on a node.
     pub fn has_left_files(&self) -> bool {
-        self.left().any(|(_, lane)| lane.files > 0)
+        self.files_left_by_lane().any(|(_, lane)| lane.files > 0)
     }
 
     /// Whether a report is about one of the run's replicas, and differs from what is recorded.

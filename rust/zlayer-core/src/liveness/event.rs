@@ -143,7 +143,7 @@ pub enum Effect {
         /// The session that is served.
         new: SessionId,
     },
-    /// The mass-expiry brake was raised. Once for each hold.
+    /// The hold on mass expiry was raised. Once for each hold.
     Alarm(ExpiryHeld),
 }
 
@@ -157,14 +157,14 @@ pub enum CloseReason {
     Duplicate,
 }
 
-/// Details of a raised mass-expiry brake.
+/// Details of a raised hold on mass expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpiryHeld {
-    /// Lower bound of the leases that came due within the brake's window.
+    /// Lower bound of the leases that came due within the expiry hold's window.
     pub due: u64,
     /// Total number of leases.
     pub leases: u64,
-    /// When the brake is released automatically.
+    /// When the expiry hold is released automatically.
     pub until: MonoMs,
 }
 

@@ -1,8 +1,8 @@
 //! Expiry of leases at ticks, with protection against pauses of this server.
 
-use super::brake::BrakeDecision;
 use super::event::{Effect, ExpiryHeld};
-use super::limits::BrakeLimits;
+use super::expiry_hold::HoldDecision;
+use super::limits::ExpiryHoldLimits;
 use super::planted_bug::LivenessBug;
 use super::tracked_node::{NodeLease, NodePhase, TrackedNode};
 use super::{LivenessEngine, LoadedLeases};
@@ -137,47 +137,47 @@ impl LivenessEngine {
         budget: &mut usize,
         out: &mut Vec<Effect>,
     ) {
-        if *budget == 0 || self.brake.is_holding(now) {
+        if *budget == 0 || self.expiry_hold.is_holding(now) {
             return;
         }
         let mut due = self.live.count_due(horizon, usize::MAX) as u64;
         let mut expected = self.due_per_window();
         if let Some(loaded) = self.loaded_leases_coming_due(now) {
             // The leases of the nodes that were loaded from the control state expire one after
-            // another, but count as one batch: the brake delays all of them or none.
+            // another, but count as one batch: the expiry hold delays all of them or none.
             expected += loaded.leases;
             due = if due > 0 { due.max(self.awaited_leases) } else { 0 };
         }
-        match self.brake.decide(now, due, expected, &self.limits.brake) {
-            BrakeDecision::Pass => {}
-            BrakeDecision::Hold => return,
-            BrakeDecision::Raise { due, until } => {
-                self.stats.brake_holds += 1;
+        match self.expiry_hold.decide(now, due, expected, &self.limits.expiry_hold) {
+            HoldDecision::Pass => {}
+            HoldDecision::Hold => return,
+            HoldDecision::Raise { due, until } => {
+                self.stats.expiry_holds += 1;
                 out.push(Effect::Alarm(ExpiryHeld { due, leases: self.leases(), until }));
                 return;
             }
         }
         let mut expired = std::mem::take(&mut self.expired);
         self.live.expire(horizon, *budget, &mut expired);
-        self.brake.record_expired(now, expired.len() as u64);
+        self.expiry_hold.record_expired(now, expired.len() as u64);
         self.end_leases(now, &mut expired, budget, out);
         self.expired = expired;
     }
 
-    /// Return how many leases would run out within one window of the mass-expiry brake if all
+    /// Return how many leases would run out within one window of the hold on mass expiry if all
     /// heartbeats stopped. Only leases that heartbeats renew are counted.
     fn due_per_window(&self) -> u64 {
         let beating = self.live.len() - self.awaited_leases;
         let ttl_ms = self.beats.ttl_ms().max(1);
-        beating.saturating_mul(self.limits.brake.window_ms.min(ttl_ms)) / ttl_ms
+        beating.saturating_mul(self.limits.expiry_hold.window_ms.min(ttl_ms)) / ttl_ms
     }
 
     /// Return the leases of the nodes that were loaded from the control state, but only during the
     /// period in which those leases run out.
     fn loaded_leases_coming_due(&mut self, now: MonoMs) -> Option<LoadedLeases> {
         let loaded = self.loaded.filter(|loaded| now >= loaded.from)?;
-        let BrakeLimits { hold_ms, window_ms, .. } = self.limits.brake;
-        // Include one hold period, after which the leases that the brake delayed expire.
+        let ExpiryHoldLimits { hold_ms, window_ms, .. } = self.limits.expiry_hold;
+        // Include one hold period, after which the leases that the expiry hold delayed expire.
         let last = loaded.from.plus(loaded.spread_ms + hold_ms + window_ms * 2);
         if now > last {
             self.loaded = None;

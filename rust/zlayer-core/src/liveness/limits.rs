@@ -38,8 +38,8 @@ pub struct LivenessLimits {
     /// Number of changes that are proposed without delay after a quiet period, so that a worker
     /// that is started, stopped and started again gets all its events.
     pub changes_burst: u32,
-    /// Limits of the mass-expiry brake.
-    pub brake: BrakeLimits,
+    /// Limits of the hold on mass expiry.
+    pub expiry_hold: ExpiryHoldLimits,
 }
 
 impl Default for LivenessLimits {
@@ -55,7 +55,7 @@ impl Default for LivenessLimits {
             reconnects_per_second: 500,
             change_interval_ms: 1_000,
             changes_burst: 5,
-            brake: BrakeLimits::default(),
+            expiry_hold: ExpiryHoldLimits::default(),
         }
     }
 }
@@ -79,22 +79,22 @@ impl LivenessLimits {
     }
 }
 
-/// Limits of the mass-expiry brake.
+/// Limits of the hold on mass expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct BrakeLimits {
+pub struct ExpiryHoldLimits {
     /// Number of leases that may always expire.
     pub leases_min: u64,
-    /// Percentage of leases that may expire within `window_ms` without triggering the brake. It is
-    /// a percentage of the leases that would run out in that time if no worker renewed.
+    /// Percentage of leases that may expire within `window_ms` without triggering the expiry hold.
+    /// It is a percentage of the leases that would run out in that time if no worker renewed.
     pub share_percent: u64,
     /// Window in which expired leases are counted, milliseconds.
     pub window_ms: u64,
-    /// Time after which the brake is released automatically, milliseconds.
+    /// Time after which the expiry hold is released automatically, milliseconds.
     pub hold_ms: u64,
 }
 
-impl Default for BrakeLimits {
+impl Default for ExpiryHoldLimits {
     fn default() -> Self {
         Self { leases_min: 10, share_percent: 30, window_ms: 5_000, hold_ms: 60_000 }
     }

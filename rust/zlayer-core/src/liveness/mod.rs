@@ -31,12 +31,12 @@
 //!   and the older one belongs to the same process and still sends heartbeats.
 
 mod beat;
-mod brake;
 mod connection_end;
 mod damping;
 mod error;
 mod event;
 mod expiry;
+mod expiry_hold;
 mod handover;
 pub mod host_probe;
 mod invariants;
@@ -59,7 +59,7 @@ pub use connection_end::ConnectionEnd;
 pub use error::LivenessError;
 pub use event::{CloseReason, Effect, Event, ExpiryHeld, Granted, SessionId};
 pub use handover::Handover;
-pub use limits::{BrakeLimits, LivenessLimits};
+pub use limits::{ExpiryHoldLimits, LivenessLimits};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::LivenessBug;
 pub use view::{Counts, LivenessStats, NodeView};
@@ -70,8 +70,8 @@ use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
-use brake::Brake;
 use damping::DampedNodes;
+use expiry_hold::ExpiryHold;
 use node_leases::NodeLeases;
 use planted_bug::ActiveBug;
 use tick::TickWatch;
@@ -99,10 +99,10 @@ pub struct LivenessEngine {
     /// state.
     live: NodeLeases,
     /// Leases of nodes whose connection was lost. They are kept apart from `live`, because the
-    /// mass-expiry brake must not count them.
+    /// hold on mass expiry must not count them.
     lost: NodeLeases,
     watch: TickWatch,
-    brake: Brake,
+    expiry_hold: ExpiryHold,
     /// Loaded nodes that may still reconnect, in the order in which they were loaded.
     awaited: VecDeque<NodeId>,
     /// End of the reconnect window of the nodes in `awaited`.
@@ -157,7 +157,7 @@ impl LivenessEngine {
             live,
             lost: NodeLeases::new(limits.leases_max),
             watch: TickWatch::default(),
-            brake: Brake::new(),
+            expiry_hold: ExpiryHold::new(),
             awaited: VecDeque::new(),
             awaited_until: MonoMs::default(),
             loading: None,
@@ -221,7 +221,7 @@ impl LivenessEngine {
             connected: self.connected,
             in_flight: self.in_flight,
             ttl_ms: self.beats.ttl_ms(),
-            expiry_held: self.brake.is_held(),
+            expiry_held: self.expiry_hold.is_held(),
         }
     }
 

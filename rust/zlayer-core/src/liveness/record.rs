@@ -45,8 +45,8 @@ impl LivenessEngine {
             return;
         }
         let ttl_ms = self.config.ttl_ms(self.leases() + 1);
-        // Heartbeats do not renew this lease, and the brake does not count it, because no worker
-        // relies on it.
+        // Heartbeats do not renew this lease, and the expiry hold does not count it, because no
+        // worker relies on it.
         let window_ms = self.beats.window_ms(ttl_ms).max(self.limits.reconnect_window_ms);
         let granted = self.lost.grant(node, now, window_ms);
         let Some(node_state) = self.nodes.get_mut(&node) else { return };

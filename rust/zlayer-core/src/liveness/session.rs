@@ -99,7 +99,7 @@ impl LivenessEngine {
     /// # Errors
     ///
     /// As [`Self::open`].
-    pub fn announce(
+    pub fn adopt_session(
         &mut self,
         now: MonoMs,
         node: NodeId,

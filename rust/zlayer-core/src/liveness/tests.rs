@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed unwrap is a failed test")]
 
 mod damping;
-mod doubt;
+mod delayed_expiry;
 mod failover;
 mod lease;
 mod record;

@@ -38,7 +38,7 @@ pub(super) enum NodePhase {
 pub(super) enum NodeLease {
     None,
     /// A lease that heartbeats renew, or that was granted when the node was loaded from the control
-    /// state. The mass-expiry brake counts these leases.
+    /// state. The hold on mass expiry counts these leases.
     Live(LeaseHandle),
     /// The lease of a lost connection, which cannot be renewed.
     Lost(LeaseHandle),

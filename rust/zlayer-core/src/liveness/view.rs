@@ -18,7 +18,7 @@ pub struct Counts {
     pub in_flight: u64,
     /// The TTL that is currently granted, milliseconds.
     pub ttl_ms: u64,
-    /// Whether the mass-expiry brake is delaying expiry.
+    /// Whether the hold on mass expiry is in force.
     pub expiry_held: bool,
 }
 
@@ -45,8 +45,8 @@ pub struct LivenessStats {
     pub shift_ms_total: u64,
     /// Longest delay of a tick, milliseconds.
     pub tick_lag_ms_max: u64,
-    /// Times that the mass-expiry brake held.
-    pub brake_holds: u64,
+    /// Times that the expiry hold began.
+    pub expiry_holds: u64,
     /// Changes that were not proposed individually, because they came too fast.
     pub changes_folded: u64,
     /// Proposals whose condition did not hold.

@@ -27,7 +27,7 @@ impl ProjectRecord {
         if let Some(max_time_ms) = self.max_time_ms.filter(|_| spec.is_job()) {
             spec.update.stop_within_ms = spec.update.stop_within_ms.min(max_time_ms);
         }
-        spec.complete_job();
+        spec.fill_job_defaults();
         if let Some(job) = &mut spec.job {
             job.preemptible |= self.preemptible && !job.interactive;
             if self.hard_limits && (spec.place.cpu_millicores > 0 || spec.place.memory_bytes > 0) {
@@ -42,7 +42,7 @@ impl ProjectRecord {
     fn restrict(&self, spec: &mut Spec, author: Member<'_>) -> Result<(), ServiceError> {
         let name = &self.name;
         spec.project.clone_from(name);
-        spec.complete_job();
+        spec.fill_job_defaults();
         if spec.run == Run::Attached {
             return refuse("attached", "only the project default has attached services".into());
         }

@@ -7,6 +7,7 @@
 mod artifact;
 pub mod calendar;
 mod container;
+mod dependencies;
 mod disk_records;
 mod error;
 mod fencing;
@@ -18,10 +19,10 @@ mod note;
 mod partial_runs;
 mod process;
 mod record;
+mod release_revert;
 mod replacement;
 mod requirements;
 mod results;
-mod returns;
 mod rollback;
 mod route;
 mod runs;
@@ -34,7 +35,6 @@ mod verb;
 mod versions;
 mod volume_identity;
 mod volumes;
-mod waiting;
 
 pub use crate::workload::stop_cause::{STOP_CAUSES_LEVEL, StopCause};
 pub use artifact::{Artifact, ArtifactMount, is_sha256};

@@ -68,8 +68,8 @@ impl ServiceRecord {
 
     /// Return the hash and the size of each file that the servers store for the service: the
     /// artifacts of its versions, and the outputs and checkpoints of its runs.
-    pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
-        let named = self.versions.values().flat_map(|version| version.spec.stored());
+    pub fn stored_artifacts(&self) -> impl Iterator<Item = (&str, u64)> {
+        let named = self.versions.values().flat_map(|version| version.spec.stored_artifacts());
         let outputs = self.outputs().chain(self.needed_outputs());
         named.chain(outputs.map(|output| (&*output.sha256, output.size)))
     }
@@ -120,7 +120,7 @@ impl ServiceRecord {
         let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) else {
             return invalid("step", format!("there is no run {number}"));
         };
-        if run.ended_ms.is_some() && run.failed_need().is_some() {
+        if run.ended_ms.is_some() && run.failed_dependency().is_some() {
             // `reopen` would make the run wait for the newest runs of its dependencies, as in a
             // retry. A revived run keeps waiting for the same runs, so save those bindings.
             let mut bound = run.needs.as_ref().map(|needs| needs.bound.clone()).unwrap_or_default();

@@ -279,7 +279,7 @@ impl Spec {
     }
 
     /// Fill in a job's implied settings: its kind, its defaults, and a gang's master port.
-    pub fn complete_job(&mut self) {
+    pub fn fill_job_defaults(&mut self) {
         if !self.is_job() || self.kind == Kind::PerNode {
             return;
         }
@@ -332,7 +332,7 @@ impl Spec {
 
     /// Return the hash and the size of each file that the servers store for the spec: its artifact,
     /// and the inputs of a job.
-    pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
+    pub fn stored_artifacts(&self) -> impl Iterator<Item = (&str, u64)> {
         let artifact = self.artifact.iter().filter(|artifact| artifact.is_stored());
         let inputs =
             self.job.iter().flat_map(|job| &job.each).map(|file| (&*file.sha256, file.size));

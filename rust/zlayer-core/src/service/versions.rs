@@ -22,7 +22,7 @@ impl VersionRecord {
     /// Validate the spec and, for an attached service, record the name that a node's program must
     /// have registered.
     fn validated(mut self, service: &str) -> Result<Self, ServiceError> {
-        self.spec.complete_job();
+        self.spec.fill_job_defaults();
         self.spec.check()?;
         self.note.as_deref().map_or(Ok(()), VersionNote::check)?;
         self.spec.place.attached = match self.spec.run {

@@ -64,6 +64,6 @@ pub use restore::{RESUME_MARGIN, RESUME_MARGIN_NODES, RESUME_MARGIN_SERVERS};
 pub use rules::{PROFILE_TEXT_MAX, USES_MAX_LIMIT};
 pub use shared_store::{RESERVE_LEVEL, SharedStore, share_of_disk};
 pub use value_changes::ValueChange;
-pub use value_cursor::{ValueCursor, ValuesNews};
+pub use value_cursor::{ValueCursor, ValueUpdates};
 pub use value_listing::ValueListing;
 pub use volume_warnings::VolumeWarning;

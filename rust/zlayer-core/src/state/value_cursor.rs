@@ -24,7 +24,7 @@ const CHANGE_BYTES: usize = 96;
 
 /// One batch of updates for a watch.
 #[derive(Debug, Clone, Default)]
-pub struct ValuesNews {
+pub struct ValueUpdates {
     /// The changes, oldest first.
     pub changes: Vec<ValueChange>,
     /// Revision up to which the reader has all changes once the last part has arrived.
@@ -113,7 +113,7 @@ impl ValueCursor {
 
     /// Take the next part, of at most [`STREAM_PART_BYTES`]. If nothing has changed, it carries
     /// only the position.
-    pub fn take_part(&mut self) -> ValuesNews {
+    pub fn take_part(&mut self) -> ValueUpdates {
         let mut bytes = 0;
         let mut fits = |change: &ValueChange| {
             let is_first = bytes == 0;
@@ -131,7 +131,7 @@ impl ValueCursor {
             changes.iter().fold(self.mark, |mark, change| mark.wrapping_add(change.mark_step));
         let more = self.has_news();
         let mark = if more { 0 } else { self.mark };
-        ValuesNews {
+        ValueUpdates {
             changes,
             revision: self.revision,
             mark,

@@ -14,7 +14,7 @@ use zlayer_core::command::{Entry, Outcome};
 use zlayer_core::state::State;
 
 use crate::error::ProposeError;
-use crate::pace::pause;
+use crate::snapshot_throttle::pause;
 use crate::state_view::StateView;
 
 /// Overhead of an entry in the log, in bytes: its length field, and a share of its batch's header.

@@ -29,7 +29,7 @@ impl BackupWork {
         let mut work = Self::default();
         let now = Clock::unix();
         for service in state.services_after("") {
-            for (sha256, _) in service.stored() {
+            for (sha256, _) in service.stored_artifacts() {
                 let users = work.artifacts.entry(sha256.to_owned()).or_default();
                 users.push(service.name.clone());
                 users.dedup();
@@ -40,7 +40,7 @@ impl BackupWork {
             work.due.extend(due.map(|at| (service.name.clone(), at)));
         }
         for app in state.applications() {
-            for (member, (sha256, _)) in app.stored() {
+            for (member, (sha256, _)) in app.stored_artifacts() {
                 let users = work.artifacts.entry(sha256.to_owned()).or_default();
                 let user = zlayer_core::names::qualified::sibling(&app.name, member);
                 if !users.contains(&user) {

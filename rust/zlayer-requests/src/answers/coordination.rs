@@ -40,7 +40,7 @@ pub struct KeyChange<V> {
 
 /// A part of a watch of values.
 #[derive(Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ValuesNews"))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ValueUpdates"))]
 pub struct ValuesPart<V> {
     /// In order.
     pub changes: Vec<KeyChange<V>>,

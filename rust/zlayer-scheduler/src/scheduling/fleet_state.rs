@@ -27,7 +27,7 @@ use super::endpoints::Reachability;
 use super::incidents::Incidents;
 use super::report::ReplicaStatus;
 use super::stalls::{Stalls, reconnect_spread_ms};
-use super::steady::Steady;
+use super::steady_replicas::Steady;
 
 /// Number of events read from the control state at a time.
 const EVENTS_MAX: usize = 1_000;

@@ -23,7 +23,7 @@ pub(super) fn task_needs_state(
         Ok(chosen) => chosen,
         Err(reason) => return Some(Failed(format!("run {number} of {name}: {reason}"))),
     };
-    let never_ran = end == Some(NeededEnd::OwnFailure) && run.failed_need().is_some();
+    let never_ran = end == Some(NeededEnd::OwnFailure) && run.failed_dependency().is_some();
     if needed.spec(run.version).ok()?.job.as_ref()?.gang || never_ran {
         return None;
     }

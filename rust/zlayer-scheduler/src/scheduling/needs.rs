@@ -361,7 +361,7 @@ pub(super) fn mark_retried(
 /// Refuse the retry of a run that a failed need would cancel again at once.
 pub(super) fn futile_retry(after: &ServiceRecord, run: Option<u64>) -> Option<Refusal> {
     let job = after.job.as_ref()?;
-    let failure = job.runs.get(&run.unwrap_or(job.last_run))?.failed_need()?;
+    let failure = job.runs.get(&run.unwrap_or(job.last_run))?.failed_dependency()?;
     let reason = format!("{failure}: retry or apply that first");
     Some(Refusal::Invalid { field: "needs".into(), why: reason })
 }
@@ -424,7 +424,9 @@ fn run_need_state(name: &str, job: &JobRecord, number: u64, end: Option<NeededEn
     let failed = |how: &str| Failed(format!("run {number} of {name} {how}"));
     let waiting = || Waiting(format!("waiting for run {number} of {name}"));
     let run = job.runs.get(&number);
-    if end == Some(NeededEnd::OwnFailure) && run.is_some_and(|run| run.failed_need().is_some()) {
+    if end == Some(NeededEnd::OwnFailure)
+        && run.is_some_and(|run| run.failed_dependency().is_some())
+    {
         return failed("never ran, because its own needs were not met");
     }
     let needs_failure = matches!(end, Some(NeededEnd::Failure | NeededEnd::OwnFailure));

@@ -192,7 +192,7 @@ impl FleetState {
         let never_fits = self.never_fits(wanted.spec);
         let quota = &self.view.quotas.left;
         let charged = quota.cheapest(wanted.holder(), &wanted.spec.place, needed, &self.fleet);
-        let lack = quota.lack(wanted.holder(), &charged, needed);
+        let lack = quota.quota_shortage(wanted.holder(), &charged, needed);
         if let Some(text) = lack.filter(|_| !never_fits) {
             return Some(Shortage { nearest: None, explanation: text.into() });
         }

@@ -41,7 +41,7 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
     let current = known.and_then(|known| known.spec(known.declared()).ok());
     // First compare the spec with the keys as they are stored, because an unchanged file must not
     // become a new version.
-    spec.complete_job();
+    spec.fill_job_defaults();
     if spec.installs_packages() {
         spec.exact_requirements = current.is_some_and(|current| current.exact_requirements);
     }

@@ -21,10 +21,10 @@ use zlayer_core::time::{MonoMs, UnixMs};
 
 use super::agenda::Agenda;
 use super::backlog::Backlog;
-use super::cause::may_be_version_fault;
 use super::decision::Decision;
 use super::dependants::Dependants;
 use super::early_reports::EarlyReports;
+use super::failure_cause::may_be_version_fault;
 use super::fleet_state::{Failed, FleetState};
 use super::memory::ServiceMemory;
 use super::queue::Queue;
@@ -425,13 +425,13 @@ impl Planner {
     ///
     /// # Errors
     /// Returns the reason if they can't.
-    pub fn announce(
+    pub fn plan_shared_volumes(
         &mut self,
         state: &State,
         declarations: Vec<Announced>,
         now: MonoMs,
     ) -> Result<(), String> {
-        self.fleet.announce(state, declarations, now)
+        self.fleet.plan_shared_volumes(state, declarations, now)
     }
 
     /// Return the fleet as the leader sees it.

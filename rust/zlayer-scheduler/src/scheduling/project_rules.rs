@@ -82,8 +82,9 @@ fn check_artifacts(
     before: Option<&ServiceRecord>,
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
-    let known: SortedSet<_> = before.into_iter().flat_map(ServiceRecord::stored).collect();
-    let mut new = after.stored().filter(|artifact| !known.contains(artifact));
+    let known: SortedSet<_> =
+        before.into_iter().flat_map(ServiceRecord::stored_artifacts).collect();
+    let mut new = after.stored_artifacts().filter(|artifact| !known.contains(artifact));
     new.find(|(sha256, _)| !state.has_artifact(project, sha256)).map_or(Ok(()), |(sha256, _)| {
         let reason = format!("project {project} has not uploaded {sha256}: name a local path");
         Err(Refusal::Invalid { field: "artifact".into(), why: reason })

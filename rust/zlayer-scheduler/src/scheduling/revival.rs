@@ -44,7 +44,7 @@ pub(super) fn candidates<'a>(
     let job = service.job.iter().filter(|_| service.intent != Intent::Remove);
     let runs = job.flat_map(|job| &job.runs).map(|(number, run)| (*number, run.as_ref()));
     runs.filter(|(number, run)| {
-        run.failed_need().is_some()
+        run.failed_dependency().is_some()
             && run.ended_ms.is_some()
             && may_start(state, service, run)
             && !is_superseded(state, service, *number, run)

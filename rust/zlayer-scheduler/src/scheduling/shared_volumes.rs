@@ -109,7 +109,7 @@ impl FleetState {
     ///
     /// # Errors
     /// The reason, starting with the name of one declaration.
-    pub(super) fn announce(
+    pub(super) fn plan_shared_volumes(
         &mut self,
         state: &State,
         mut declarations: Vec<Announced>,

@@ -193,7 +193,12 @@ impl Allowances {
     }
 
     /// Explain why the quotas do not allow this many more replicas, if they don't.
-    pub(crate) fn lack(&self, holder: Holder<'_>, demand: &Demand, count: u32) -> Option<String> {
+    pub(crate) fn quota_shortage(
+        &self,
+        holder: Holder<'_>,
+        demand: &Demand,
+        count: u32,
+    ) -> Option<String> {
         let limit = self.limits(holder, demand).find(|limit| limit.places() < count)?;
         if let Some((reason, _)) = self.excess(holder, demand, count) {
             return Some(reason);

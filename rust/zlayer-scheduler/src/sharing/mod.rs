@@ -5,10 +5,10 @@
 //! * `Turns` is the fair-share rule. The queue in [`crate::scheduling`] consults it for each lane.
 
 mod allowances;
+mod fair_share;
 mod quotas;
-mod turns;
 mod whole_nodes;
 
 pub(crate) use allowances::Allowances;
+pub(crate) use fair_share::{Age, Turns};
 pub use quotas::Quotas;
-pub(crate) use turns::{Age, Turns};

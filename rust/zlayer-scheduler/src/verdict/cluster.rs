@@ -91,7 +91,7 @@ pub struct ClusterHealth {
 /// Facts about the cluster as a whole.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterFacts {
-    /// Whether the mass-expiry brake is holding back the expiry of leases.
+    /// Whether the hold on mass expiry is in force.
     pub is_expiry_held: bool,
     /// In mode `static`, all nodes that are regarded as the leader, if there are several.
     pub leaders: SortedSet<NodeId>,

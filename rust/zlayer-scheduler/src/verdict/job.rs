@@ -177,7 +177,7 @@ impl JobFacts {
                 Some("a scheduled run is overdue")
             } else if job.last_missed_ms > job.last_success_ms {
                 Some("a scheduled run was missed or skipped, and none has succeeded since")
-            } else if last_ended.is_some_and(|run| run.failed_need().is_some()) {
+            } else if last_ended.is_some_and(|run| run.failed_dependency().is_some()) {
                 Some("its last run was cancelled, because a need had failed")
             } else {
                 (schedule.overlap == Overlap::Replace && keeps_being_cancelled(job))

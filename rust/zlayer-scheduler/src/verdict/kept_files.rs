@@ -42,7 +42,7 @@ impl ClusterHealth {
 fn kept_bytes(job: &ServiceRecord) -> SortedMap<NodeId, u64> {
     let mut kept: SortedMap<NodeId, u64> = SortedMap::new();
     for run in job.job.iter().flat_map(|job| job.runs.values()) {
-        for (fence, files) in run.left() {
+        for (fence, files) in run.files_left_by_lane() {
             if let Some(node) = run.node_of_lane(fence) {
                 let bytes = kept.entry(node).or_default();
                 *bytes = bytes.saturating_add(files.bytes);

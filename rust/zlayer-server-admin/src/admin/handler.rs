@@ -48,8 +48,8 @@ use super::state::Admin;
 use super::{health, load, views};
 use crate::services::leader_read::{read, read_planner};
 use crate::services::{
-    application_queries, applications, job_queries, news, node_replicas, queue_queries, scheduler,
-    service_queries, volume_queries,
+    application_queries, applications, feed_polls, job_queries, node_replicas, queue_queries,
+    scheduler, service_queries, volume_queries,
 };
 
 /// Handles admin requests on this server.
@@ -277,15 +277,15 @@ impl Handlers for Handler {
     }
 
     async fn watch_services(&self, query: ServiceWatchQuery) -> Handled<TablePage> {
-        news::service_watch(&self.admin.services, &query).await
+        feed_polls::service_watch(&self.admin.services, &query).await
     }
 
     async fn selected_news(&self, query: SelectedNewsQuery) -> Handled<SelectedNews> {
-        news::selected_news(&self.admin.services, query).await
+        feed_polls::selected_news(&self.admin.services, query).await
     }
 
     async fn service_news(&self, after: TablePosition) -> Handled<TablePage> {
-        news::service_news(&self.admin.services, after).await
+        feed_polls::service_news(&self.admin.services, after).await
     }
 
     async fn change_application(&self, request: ApplicationRequest) -> Handled<ApplicationChanged> {

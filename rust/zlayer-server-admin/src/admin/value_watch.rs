@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Mutex as AsyncMutex;
 use tokio_util::sync::CancellationToken;
-use zlayer_core::state::{ValueCursor, ValuesNews};
+use zlayer_core::state::{ValueCursor, ValueUpdates};
 use zlayer_requests::answers::coordination::{KeyChange, ValuesPart};
 use zlayer_requests::{AdminResponse, ChangedValue, ValueAnswer};
 
@@ -50,11 +50,11 @@ impl Watch {
         prefix: String,
         seen: u64,
         mark: u64,
-    ) -> Option<ValuesNews> {
+    ) -> Option<ValueUpdates> {
         self.closed.run_until_cancelled(self.next_part(admin, prefix, seen, mark)).await
     }
 
-    async fn next_part(&self, admin: &Admin, prefix: String, seen: u64, mark: u64) -> ValuesNews {
+    async fn next_part(&self, admin: &Admin, prefix: String, seen: u64, mark: u64) -> ValueUpdates {
         let mut slot = self.cursor.lock().await;
         let Some(cursor) = slot.as_mut() else {
             let new =
@@ -74,19 +74,19 @@ impl Watch {
 }
 
 /// Convert a part to the format that a client gets.
-pub fn changes(part: &ValuesNews) -> AdminResponse {
+pub fn changes(part: &ValueUpdates) -> AdminResponse {
     let changes = part.changes.iter().map(|change| ChangedValue {
         key: change.key.to_string(),
         value: change.record.as_ref().map(|record| record.value.clone()),
         revision: change.revision,
     });
-    let ValuesNews { revision, reset, more, .. } = *part;
+    let ValueUpdates { revision, reset, more, .. } = *part;
     ValueAnswer::Changes { changes: changes.collect(), revision, reset, more, reopened: false }
         .into()
 }
 
 /// Convert a part to JSON, for the HTTP API.
-pub fn document(part: &ValuesNews) -> AdminResponse {
+pub fn document(part: &ValueUpdates) -> AdminResponse {
     let changes = part.changes.iter().map(|change| KeyChange {
         key: change.key.to_string(),
         revision: change.revision,

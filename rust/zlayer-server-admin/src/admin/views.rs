@@ -457,7 +457,7 @@ pub fn status(admin: &Admin, scope: &Scope, version: &str, listen: &str) -> Vec<
         max_heartbeats_per_second: admin.sessions.leases.max_heartbeats_per_second,
         revision,
         expiry_held: Some(counts.expiry_held),
-        clock: admin.common.cluster_clock.document(),
+        clock: admin.common.cluster_clock.time_view(),
         feature_level: admin.common.state.with_state(feature_level),
         log: LogStatus {
             last_index: health.last_index,
@@ -557,7 +557,7 @@ pub fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
         ("expiry_shifts_total", stats.shifts),
         ("expiry_shift_ms_total", stats.shift_ms_total),
         ("tick_lag_ms_max", stats.tick_lag_ms_max),
-        ("expiry_holds_total", stats.brake_holds),
+        ("expiry_holds_total", stats.expiry_holds),
         ("refreshes_total", stats.refreshes),
         ("changes_folded_total", stats.changes_folded),
         ("beats_per_second", admin.sessions.leases.beats_per_second.load(Ordering::Relaxed)),

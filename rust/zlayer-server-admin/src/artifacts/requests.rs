@@ -41,7 +41,7 @@ fn needed_files(state: &State, request: &ApplicationRequest) -> SortedMap<String
         ApplicationVerb::Remove => Vec::new(),
     };
     let files = specs.into_iter().flat_map(|(name, spec)| {
-        spec.stored().map(move |(hash, size)| (hash.to_owned(), (size, name.clone())))
+        spec.stored_artifacts().map(move |(hash, size)| (hash.to_owned(), (size, name.clone())))
     });
     files.collect()
 }
@@ -74,7 +74,8 @@ impl Artifacts {
             ..
         }) = request
         {
-            let files: Vec<_> = spec.stored().map(|(hash, size)| (hash.to_owned(), size)).collect();
+            let files: Vec<_> =
+                spec.stored_artifacts().map(|(hash, size)| (hash.to_owned(), size)).collect();
             for (sha256, size) in files {
                 self.on_thread(move |this| this.replicate(&sha256, size, None))
                     .await

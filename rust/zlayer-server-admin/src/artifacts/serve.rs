@@ -193,7 +193,7 @@ fn is_assigned(state: &State, node: NodeId, sha256: &str) -> bool {
         let Some(service) = state.service_by_id(item.service) else { return false };
         let versions = [Some(item.version), item.successor].into_iter().flatten();
         let mut specs = versions.filter_map(|version| service.spec(version).ok());
-        specs.any(|spec| spec.stored().any(|(hash, _)| hash == sha256))
+        specs.any(|spec| spec.stored_artifacts().any(|(hash, _)| hash == sha256))
             || service.needed_outputs().any(|output| output.sha256 == sha256)
             || item
                 .lane

@@ -189,14 +189,14 @@ pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
 pub(super) fn in_use(state: &State) -> InUse {
     let mut artifacts = InUse::new();
     for service in state.services_after("") {
-        for (sha256, bytes) in service.stored() {
+        for (sha256, bytes) in service.stored_artifacts() {
             let (size, services) = artifacts.entry(sha256.to_owned()).or_default();
             *size = bytes;
             services.insert(service.name.clone());
         }
     }
     for app in state.applications() {
-        for (member, (sha256, bytes)) in app.stored() {
+        for (member, (sha256, bytes)) in app.stored_artifacts() {
             let (size, services) = artifacts.entry(sha256.to_owned()).or_default();
             *size = bytes;
             services.insert(zlayer_core::names::qualified::sibling(&app.name, member));

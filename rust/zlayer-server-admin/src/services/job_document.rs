@@ -223,7 +223,7 @@ impl<'a> JobDocument<'a> {
         if let Some(run) = run.filter(|_| starts_run) {
             response.notes.extend(self.planner.fleet().needs_of_others(self.service, run));
         }
-        let unmet = run.filter(|run| run.waits_for_needs() || run.failed_need().is_some());
+        let unmet = run.filter(|run| run.waits_for_needs() || run.failed_dependency().is_some());
         // The first run of a serial group is admitted by the next decision, which needs no note.
         let unmet =
             unmet.filter(|run| run.needs.iter().all(|needs| needs.state != NeedsState::New));
@@ -341,7 +341,7 @@ impl<'a> JobDocument<'a> {
         if is_waiting && has_more() && self.service.spec(run.version).is_ok_and(never_fits) {
             return Some(self.explain_shortage(number, run));
         }
-        if run.waits_for_needs() || run.failed_need().is_some() {
+        if run.waits_for_needs() || run.failed_dependency().is_some() {
             return run.needs.as_ref()?.reason().map(str::to_owned);
         }
         if run.ended_ms.is_some() {

@@ -13,7 +13,7 @@ use super::feed_reader::{FeedReader, Shown};
 use super::leader_read::read_planner;
 use super::state::Services;
 use super::table::{Item, ReplicaSummary};
-use super::{document, job_title, news};
+use super::{document, feed_polls, job_title};
 
 /// List the replicas from the planner, on the leader.
 pub(crate) async fn from_planner(
@@ -48,7 +48,7 @@ pub async fn from_feed(services: &Services, query: &NodeReplicasQuery) -> Handle
     let names: Vec<String> = of_services.map(|(service, ..)| service.name.clone()).collect();
     let reader =
         FeedReader::new(ServiceSelection::named(names), Shown::Selected, TablePosition::default());
-    let page = news::next_page(services, reader, usize::MAX).await?;
+    let page = feed_polls::next_page(services, reader, usize::MAX).await?;
     let replicas = page.changes.into_iter().filter_map(|change| match change.item.as_deref()? {
         Item::Replica(replica) if replica.node_id == query.node_id => {
             Some(row(change.service.0, change.fence, replica.clone()))

@@ -17,7 +17,7 @@ const NODES_MAX: usize = 100;
 /// Summarise the files that a run's tasks have left on their nodes; `None` if there are none.
 pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
     let sample = run.results.as_ref()?.sample.as_ref();
-    let present = || run.left().filter(|(_, lane)| lane.files > 0);
+    let present = || run.files_left_by_lane().filter(|(_, lane)| lane.files > 0);
     let nodes: SortedSet<_> = present().filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
     let view = LeftView {
         files: present().map(|(_, lane)| u64::from(lane.files)).sum(),
@@ -25,7 +25,7 @@ pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
         nodes: nodes.into_iter().take(NODES_MAX).map(|id| names.display_name(id)).collect(),
         task: sample.map_or(0, |sample| sample.task),
         names: sample.map(|sample| sample.names.clone()).unwrap_or_default(),
-        deleted: run.left().any(|(_, lane)| lane.deleted),
+        deleted: run.files_left_by_lane().any(|(_, lane)| lane.deleted),
     };
     (view.files > 0 || view.deleted).then_some(view)
 }

@@ -163,7 +163,7 @@ fn trim_after_removals(services: &Services, Peaks { since_trim, overall }: &mut 
             if is_scattered {
                 state.repack_events();
             }
-            super::heap::trim();
+            super::heap_trim::trim();
         });
     }
 }

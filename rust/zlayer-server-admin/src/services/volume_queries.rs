@@ -23,7 +23,8 @@ pub(crate) async fn volumes(
 ) -> Handled<DisksView<'static>> {
     read_planner(services, None, move |planner, state, now| {
         Some(state.with_state(|state| {
-            let refusal = planner.announce(state, std::mem::take(&mut query.announced), now).err();
+            let refusal =
+                planner.plan_shared_volumes(state, std::mem::take(&mut query.announced), now).err();
             let mut view = view(planner.fleet(), state, planner.time(now), &query);
             view.obstacle = refusal.unwrap_or(view.obstacle);
             Reply::new(&view)

@@ -247,7 +247,7 @@ impl SharedLiveness {
     ///
     /// # Errors
     /// This server is not the leader, or the engine refuses the session.
-    pub(crate) fn announce(
+    pub(crate) fn adopt_session(
         &self,
         node: NodeId,
         session: SessionId,
@@ -255,7 +255,7 @@ impl SharedLiveness {
         granted: Granted,
     ) -> Result<(), EngineError> {
         self.with_liveness(|liveness, _, out| {
-            liveness.announce(self.clock.now(), node, session, incarnation, granted, out)
+            liveness.adopt_session(self.clock.now(), node, session, incarnation, granted, out)
         })
     }
 

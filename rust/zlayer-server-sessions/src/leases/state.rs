@@ -94,7 +94,7 @@ impl Leases {
         incarnation: u64,
         granted: Granted,
     ) -> Result<(), SessionOpenError> {
-        let announce = || self.engine.announce(node_id, session, incarnation, granted);
+        let announce = || self.engine.adopt_session(node_id, session, incarnation, granted);
         self.with_member(node_id, announce)
     }
 

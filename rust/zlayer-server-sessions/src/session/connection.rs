@@ -19,8 +19,8 @@ use zlayer_requests::options::ServerLimits;
 use zlayer_wire::v1::Resources;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 
+use super::inner_waker::InnerWaker;
 use super::meter::SocketState;
-use super::nudge::Nudge;
 
 /// Maximum number of one connection's batched transactions that run concurrently; further batches
 /// wait. It is a small share of a leader's pending proposals, so that one caller can't crowd out
@@ -83,7 +83,7 @@ pub struct Connection {
     /// Allocated on first use.
     extras: OnceLock<Box<Extras>>,
     /// Wakes the task that drives the connection.
-    pub nudge: Nudge,
+    pub inner_waker: InnerWaker,
 }
 
 /// The state of a connection that heartbeats and assignments do not need.
@@ -102,11 +102,11 @@ pub struct Extras {
 /// A connection is the waker of its own socket, timers and streams.
 impl Wake for Connection {
     fn wake(self: Arc<Self>) {
-        self.nudge.wake();
+        self.inner_waker.wake();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.nudge.wake();
+        self.inner_waker.wake();
     }
 }
 
@@ -143,7 +143,7 @@ impl Connection {
             makes_calls: AtomicBool::new(false),
             called: AtomicBool::new(false),
             extras: OnceLock::new(),
-            nudge: Nudge::default(),
+            inner_waker: InnerWaker::default(),
         }
     }
 
@@ -165,7 +165,7 @@ impl Connection {
         let first =
             self.ending.compare_exchange(0, refusal as u8, Ordering::AcqRel, Ordering::Relaxed);
         if first.is_ok() {
-            self.nudge.wake();
+            self.inner_waker.wake();
         }
     }
 
@@ -204,7 +204,7 @@ impl Connection {
 
     /// Wake the connection's task, because there is something to send.
     pub fn wake(&self) {
-        self.nudge.wake();
+        self.inner_waker.wake();
     }
 
     /// Attach a session to the connection. Returns false if the connection already has a session.
@@ -284,7 +284,7 @@ impl Connection {
     /// Record that the node's departure has been committed.
     pub fn mark_left(&self) {
         self.left.store(true, Ordering::Release);
-        self.nudge.wake();
+        self.inner_waker.wake();
     }
 
     /// Whether the node's departure has been committed.
@@ -295,7 +295,7 @@ impl Connection {
     /// Flag the node's assignments as changed, and wake the watch.
     pub fn notify_assignments_changed(&self) {
         self.assignments_changed.store(true, Ordering::Release);
-        self.nudge.wake();
+        self.inner_waker.wake();
     }
 
     /// Whether the node's assignments may have changed since the last call.
@@ -312,7 +312,7 @@ impl Connection {
     /// Make the watch send a no-op message, which the host's TCP stack has to acknowledge.
     pub(crate) fn ask_for_probe(&self) {
         self.probe.store(true, Ordering::Release);
-        self.nudge.wake();
+        self.inner_waker.wake();
     }
 
     /// Whether a probe was asked for since the last call.

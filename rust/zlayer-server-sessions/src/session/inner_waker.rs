@@ -15,12 +15,12 @@ const DIRTY: u8 = 2;
 
 /// State shared by the task and the wakers of the futures inside it.
 #[derive(Debug, Default)]
-pub struct Nudge {
+pub struct InnerWaker {
     state: AtomicU8,
     task: AtomicWaker,
 }
 
-impl Nudge {
+impl InnerWaker {
     /// Start a polling round. Until it ends, a wake-up only sets a flag.
     pub fn begin(&self, task: &Waker) {
         self.task.register(task);
@@ -75,24 +75,24 @@ mod tests {
     fn the_task_is_woken_only_while_it_sleeps() {
         let woken = Arc::new(Count::default());
         let task = Waker::from(Arc::clone(&woken));
-        let nudge = Nudge::default();
-        nudge.begin(&task);
-        nudge.wake();
-        assert!(!nudge.try_sleep(), "woken from inside: one more round");
-        assert!(nudge.try_sleep());
+        let inner_waker = InnerWaker::default();
+        inner_waker.begin(&task);
+        inner_waker.wake();
+        assert!(!inner_waker.try_sleep(), "woken from inside: one more round");
+        assert!(inner_waker.try_sleep());
         assert_eq!(woken.0.load(Ordering::Relaxed), 0);
-        nudge.wake();
-        nudge.wake();
+        inner_waker.wake();
+        inner_waker.wake();
         assert_eq!(woken.0.load(Ordering::Relaxed), 1, "woken from outside: once");
     }
 
     #[test]
     fn release_drops_the_tasks_waker() {
         let task = Arc::new(Count::default());
-        let nudge = Nudge::default();
-        nudge.begin(&Waker::from(Arc::clone(&task)));
+        let inner_waker = InnerWaker::default();
+        inner_waker.begin(&Waker::from(Arc::clone(&task)));
         assert_eq!(Arc::strong_count(&task), 2);
-        nudge.release();
+        inner_waker.release();
         assert_eq!(Arc::strong_count(&task), 1);
     }
 }

@@ -4,7 +4,7 @@ use std::mem;
 
 use tonic::Status;
 use zlayer_core::access::grant::Grant;
-use zlayer_core::state::{State, ValueChange, ValueCursor, ValuesNews};
+use zlayer_core::state::{State, ValueChange, ValueCursor, ValueUpdates};
 use zlayer_wire::v1;
 
 use super::caller::Caller;
@@ -71,7 +71,7 @@ impl Cursor for ValueWatch {
         if !wants_mark && !self.cursor.has_news() && is_early {
             return Ok(None);
         }
-        let ValuesNews { changes, revision, mark, reset, more } = self.cursor.take_part();
+        let ValueUpdates { changes, revision, mark, reset, more } = self.cursor.take_part();
         self.sent_revision = revision;
         let changes = changes.iter().map(change_message).collect();
         Ok(Some(v1::WatchValuesResponse { changes, revision, reset, more, mark }))

@@ -55,7 +55,7 @@ impl NodeRetention {
         let common = &self.sessions.common;
         let engine = &self.sessions.leases.engine;
         common.log.read_barrier().await?;
-        let is_in_doubt = !common.cluster_clock.document().agreed || engine.counts().expiry_held;
+        let is_in_doubt = !common.cluster_clock.time_view().agreed || engine.counts().expiry_held;
         let moment =
             Moment { now: common.clock.now(), time: common.cluster_clock.now(), is_in_doubt };
         let mut after = 0;

@@ -16,7 +16,7 @@ use zlayer_requests::options::MemberOptions;
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_sessions::session::state::Sessions;
 
-use crate::relay::forward::{Forwarder, announce};
+use crate::relay::forward::{Forwarder, announce_address};
 
 /// Interval between checks, and so the time that a removed server takes to stop.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ impl OwnMembership {
                 is_new = false;
                 tokio::select! {
                     () = stopping.cancelled() => return,
-                    ((), ()) = async { tokio::join!(self.announce(), self.replicated.ask_members()) } => {}
+                    ((), ()) = async { tokio::join!(self.announce_address(), self.replicated.ask_members()) } => {}
                 }
             }
             if health.leader.is_some() {
@@ -142,16 +142,15 @@ impl OwnMembership {
     }
 
     /// Announce this server's address to all other members.
-    async fn announce(&self) {
+    async fn announce_address(&self) {
         if self.own_member.raft_addr.is_empty() {
             return;
         }
         let members = self.replicated.members().peers;
         let others = members.into_iter().filter(|(id, _)| *id != self.own_member.id);
-        join_all(
-            others
-                .map(|(id, peer)| announce(&self.transport, id, peer.raft_addr, &self.own_member)),
-        )
+        join_all(others.map(|(id, peer)| {
+            announce_address(&self.transport, id, peer.raft_addr, &self.own_member)
+        }))
         .await;
     }
 }

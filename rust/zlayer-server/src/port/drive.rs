@@ -125,12 +125,12 @@ impl<T: Transport> Future for ConnectionDriver<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        this.connection.nudge.begin(cx.waker());
+        this.connection.inner_waker.begin(cx.waker());
         for _ in 0..ROUNDS_MAX {
             if this.round().is_ready() {
                 return Poll::Ready(());
             }
-            if this.connection.nudge.try_sleep() {
+            if this.connection.inner_waker.try_sleep() {
                 return Poll::Pending;
             }
         }
@@ -151,7 +151,7 @@ impl<T> Drop for ConnectionDriver<T> {
                 "closed a connection that exceeded a limit"
             );
         }
-        self.connection.nudge.release();
+        self.connection.inner_waker.release();
         self.sessions.registry.remove(&self.connection);
         self.sessions.metrics.connections_closed.add(1);
     }

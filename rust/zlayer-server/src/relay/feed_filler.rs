@@ -11,7 +11,7 @@ use zlayer_raft::LeaderId;
 use zlayer_requests::{AdminRequest, AdminResponse, SelectedNewsQuery, TablePosition};
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_admin::services::feed::CopyProgress;
-use zlayer_server_admin::services::news::leader_supports_selection;
+use zlayer_server_admin::services::feed_polls::leader_supports_selection;
 use zlayer_server_admin::services::scheduler::{leader, plan};
 use zlayer_server_admin::services::state::Services;
 use zlayer_server_sessions::common::Common;
@@ -64,7 +64,7 @@ impl FeedFiller {
             }
             tokio::select! {
                 () = self.follow(&mut copied) => {}
-                never = self.announce(feed.growth()) => match never {},
+                never = self.announce_growth(feed.growth()) => match never {},
                 _ = leadership.changed() => {}
                 () = self.until_leading() => {}
             }
@@ -118,7 +118,7 @@ impl FeedFiller {
     }
 
     /// Tell the leader about newly watched services while a long poll is still waiting there.
-    async fn announce(&self, mut growth: watch::Receiver<()>) -> Infallible {
+    async fn announce_growth(&self, mut growth: watch::Receiver<()>) -> Infallible {
         loop {
             // The sender lives as long as the server.
             let _ = growth.changed().await;

@@ -26,7 +26,7 @@ use zlayer_scheduler::scheduling::ServiceRequest;
 use zlayer_server_admin::admin::health;
 use zlayer_server_admin::admin::state::Admin;
 use zlayer_server_admin::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_response};
-use zlayer_server_admin::services::{news, node_replicas};
+use zlayer_server_admin::services::{feed_polls, node_replicas};
 use zlayer_server_admin::static_cluster::cluster::StaticCluster;
 
 use super::handle::handle_request;
@@ -67,7 +67,7 @@ enum Forwarded {
 }
 
 /// Announce this server's address to another server. Success shows only when that server connects.
-pub(crate) async fn announce(
+pub(crate) async fn announce_address(
     transport: &PeerTransport,
     to: NodeId,
     addr: String,
@@ -111,7 +111,7 @@ impl Forwarder {
             return health::fetch_or_assess(&self.admin, Box::pin(self.route(request))).await;
         }
         if let ControlRequest::Admin(AdminRequest::NodeReplicas(query)) = &request
-            && !news::leader_supports_selection(&self.admin.services)
+            && !feed_polls::leader_supports_selection(&self.admin.services)
         {
             return Ok(Box::pin(node_replicas::from_feed(&self.admin.services, query))
                 .await?

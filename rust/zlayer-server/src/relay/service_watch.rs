@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use zlayer_requests::{
     AdminError, AdminRequest, AdminResponse, SelectedNewsQuery, ServiceWatchQuery, TablePosition,
 };
-use zlayer_server_admin::services::news::{self, CATCH_UP_LIMIT};
+use zlayer_server_admin::services::feed_polls::{self, CATCH_UP_LIMIT};
 use zlayer_server_admin::services::state::Services;
 
 /// Wait for the feed if the watch is new or asks to catch up, and set `query.is_behind`.
@@ -23,10 +23,10 @@ pub(super) async fn catch_up<Response: Future<Output = Result<AdminResponse, Adm
         // A server that is cut off fails here: its copy may be of any age.
         ask_leader(AdminRequest::Barrier {}).await?;
     }
-    if !(is_new || query.catch_up) || !news::leader_supports_selection(services) {
+    if !(is_new || query.catch_up) || !feed_polls::leader_supports_selection(services) {
         return Ok(());
     }
-    let selection = news::selection(services, query);
+    let selection = feed_polls::selection(services, query);
     let caught_up = async {
         let request = AdminRequest::SelectedNews(SelectedNewsQuery { after: None, selection });
         let Ok(AdminResponse::Document(end)) = ask_leader(request).await else { return None };

@@ -90,8 +90,8 @@ impl Leader {
             match effect {
                 Effect::Propose(transition) => self.transitions.push_back(transition),
                 Effect::Refresh { node } => self.handle(now, refresh_event(state, node)),
-                // This world never duplicates or removes an identity, and an engaged brake shows up
-                // as a late expiry.
+                // This world never duplicates or removes an identity, and an engaged expiry hold
+                // shows up as a late expiry.
                 Effect::CloseSession { .. }
                 | Effect::DuplicateSession { .. }
                 | Effect::Alarm(_) => {}

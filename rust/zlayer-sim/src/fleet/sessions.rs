@@ -126,7 +126,7 @@ impl FleetWorld {
                 let granted = Granted { next_beat, lease_ms: Some(worker.lease_ms) };
                 worker.heard_at = self.now;
                 let effects = &mut leader.effects;
-                let announced = leader.engine.announce(
+                let announced = leader.engine.adopt_session(
                     now,
                     node,
                     worker.session,

@@ -1,7 +1,7 @@
-//! Invariant of the mass-expiry brake. Among the leases whose connection is open, at most
-//! `max(10, 30 % of those that would come due)` expire within 5 s, unless the brake has engaged and
-//! its hold is over. The hold lasts at most a minute, and ten or fewer expiries never engage the
-//! brake.
+//! Invariant of the hold on mass expiry. Among the leases whose connection is open, at most
+//! `max(10, 30 % of those that would come due)` expire within 5 s, unless the expiry hold has
+//! engaged and its hold is over. The hold lasts at most a minute, and ten or fewer expiries never
+//! engage the expiry hold.
 
 use std::collections::VecDeque;
 
@@ -17,7 +17,7 @@ use crate::fact::Fact;
 const SLACK: u64 = 5;
 
 #[derive(Default)]
-pub(super) struct Brake {
+pub(super) struct ExpiryHold {
     nodes: PerNode<Node>,
     /// Number of active leases.
     leases: u64,
@@ -25,7 +25,7 @@ pub(super) struct Brake {
     ended: VecDeque<Ms>,
     /// Number of leases in each of the last 90 seconds.
     lease_counts: VecDeque<(Ms, u64)>,
-    /// End of the brake's hold. Cleared once a window passes without an expiry.
+    /// End of the expiry hold. Cleared once a window passes without an expiry.
     hold_until: Option<Ms>,
     /// Ticks without an expiry since the hold ended.
     quiet_ticks: u32,
@@ -41,9 +41,9 @@ struct Node {
     lost: bool,
 }
 
-impl Invariant for Brake {
+impl Invariant for ExpiryHold {
     fn name(&self) -> &'static str {
-        "brake"
+        "expiry_hold"
     }
 
     fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
@@ -83,10 +83,10 @@ impl Invariant for Brake {
             Fact::Alarm { due, until } => {
                 self.hold_until = Some(until);
                 let hold_ms = until.saturating_sub(context.now);
-                if hold_ms > context.rules.limits.brake.hold_ms {
+                if hold_ms > context.rules.limits.expiry_hold.hold_ms {
                     return violation(None, format!("expiry is held for {hold_ms} ms"));
                 }
-                if due <= context.rules.limits.brake.leases_min {
+                if due <= context.rules.limits.expiry_hold.leases_min {
                     return violation(None, format!("expiry is held for {due} leases"));
                 }
             }
@@ -103,7 +103,7 @@ impl Invariant for Brake {
     }
 }
 
-impl Brake {
+impl ExpiryHold {
     /// End a node's lease. Returns whether the node had a lease.
     fn end(&mut self, node: NodeId) -> bool {
         let held = std::mem::take(&mut self.nodes.entry(node).held);
@@ -112,7 +112,7 @@ impl Brake {
     }
 
     fn drop_old_expiries(&mut self, context: &Context<'_>) {
-        let window_ms = context.rules.limits.brake.window_ms;
+        let window_ms = context.rules.limits.expiry_hold.window_ms;
         while self.ended.front().is_some_and(|&at| context.now - at >= window_ms) {
             self.ended.pop_front();
         }
@@ -134,12 +134,14 @@ impl Brake {
 
     /// Count the expiry of a lease whose connection was open, or whose node had not reconnected.
     fn count_expiry(&mut self, context: &Context<'_>, node: NodeId) -> CheckResult {
-        let brake = &context.rules.limits.brake;
+        let expiry_hold = &context.rules.limits.expiry_hold;
         self.drop_old_expiries(context);
         self.ended.push_back(context.now);
         self.quiet_ticks = 0;
-        let limit =
-            brake.leases_min.max(self.due_in_window(context) * brake.share_percent / 100) + SLACK;
+        let limit = expiry_hold
+            .leases_min
+            .max(self.due_in_window(context) * expiry_hold.share_percent / 100)
+            + SLACK;
         match self.hold_until {
             // Some expiries may already be in flight when the hold starts.
             Some(until) if context.now >= until || (self.ended.len() as u64) <= limit => Ok(()),
@@ -158,7 +160,7 @@ impl Brake {
         let leases = self.lease_counts.iter().map(|&(_, leases)| leases).max().unwrap_or(0);
         let leases = leases.max(self.leases + self.ended.len() as u64);
         let ttl_ms = config.ttl_ms(self.leases).max(1);
-        let due_leases = leases * limits.brake.window_ms.min(ttl_ms) / ttl_ms;
+        let due_leases = leases * limits.expiry_hold.window_ms.min(ttl_ms) / ttl_ms;
         // The nodes that a new leader has read from the control state all get their leases at its
         // first tick, so those leases all run out together.
         let from = self.first_tick_at.map(|at| at + config.failover_window_ms(self.longest_ttl_ms));

@@ -1,7 +1,7 @@
 //! Invariant: a silent node is recorded Unreachable at most one second after the longest lease that
 //! this server process granted it, or, after a failover, after the failover window and its spread.
 //! The deadline is extended by the server's sleeps, by slow commits and, for an open connection, by
-//! the brake's hold. Two kinds of lease last at least the reconnect window: every lease after a
+//! the expiry hold. Two kinds of lease last at least the reconnect window: every lease after a
 //! sleep longer than the grace, and a node's first lease.
 
 use std::cmp::Reverse;
@@ -36,10 +36,10 @@ struct Lease {
     held: bool,
     /// Granted at a failover or at the enrolment; the node has had no session since.
     awaited: bool,
-    /// End of the lease, in the server's working time. `due_unbraked` also leaves out the brake's
+    /// End of the lease, in the server's working time. `due_without_holds` also leaves out the expiry
     /// holds.
     due: i64,
-    due_unbraked: i64,
+    due_without_holds: i64,
     newest_session: u64,
     /// When the newest session's connection closed.
     lost_at: Option<i64>,
@@ -83,7 +83,7 @@ impl Invariant for LateExpiry {
                 lease.held = true;
                 if !continues {
                     lease.due = i64::MIN;
-                    lease.due_unbraked = i64::MIN;
+                    lease.due_without_holds = i64::MIN;
                 }
                 lease.newest_session = session;
                 lease.lost_at = None;
@@ -155,7 +155,8 @@ impl LateExpiry {
         let lease = self.nodes.entry(node);
         let due = context.server_time.working_at_renewal() + window_ms as i64;
         lease.due = lease.due.max(due);
-        lease.due_unbraked = lease.due_unbraked.max(due - context.server_time.braked());
+        lease.due_without_holds =
+            lease.due_without_holds.max(due - context.server_time.expiry_held());
         if !std::mem::replace(&mut lease.is_watched, true) {
             self.checks.push(Reverse((context.now + window_ms, node)));
         }
@@ -189,10 +190,12 @@ impl LateExpiry {
 impl Lease {
     fn overdue(&self, context: &Context<'_>) -> i64 {
         match self.lost_at {
-            // The brake holds only leases whose connection is open.
+            // The expiry hold covers only leases whose connection is open.
             Some(lost_at) => context.server_time.working() - self.due.max(lost_at),
             None => {
-                context.server_time.working() - context.server_time.braked() - self.due_unbraked
+                context.server_time.working()
+                    - context.server_time.expiry_held()
+                    - self.due_without_holds
             }
         }
     }

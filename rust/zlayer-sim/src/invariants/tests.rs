@@ -130,7 +130,7 @@ fn a_silent_node_must_be_unreachable_a_second_after_its_lease_ends() {
     fixture.accept_at(10_000, &[Fact::Slept { ms: 5_000 }, Fact::Ticked { decisions: 0 }]);
     fixture.accept_at(28_000, &[Fact::Audit]);
     assert_eq!(fixture.violation_at(28_002, Fact::Audit), Some("late_expiry"));
-    // The brake extends the deadline by its hold, unless the connection is lost.
+    // The expiry hold extends the deadline, unless the connection is lost.
     for (lost, late_at) in [(false, 82_002), (true, 22_002)] {
         let mut fixture = Fixture::connected();
         if lost {
@@ -362,10 +362,16 @@ fn hellos_are_rate_limited_while_the_server_is_up() {
 }
 
 #[test]
-fn the_brake_holds_a_mass_expiry_but_not_a_few_expiries() {
+fn the_hold_delays_a_mass_expiry_but_not_a_few_expiries() {
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.violation_at(1_000, Fact::Alarm { due: 10, until: 61_000 }), Some("brake"));
-    assert_eq!(fixture.violation_at(1_000, Fact::Alarm { due: 11, until: 61_001 }), Some("brake"));
+    assert_eq!(
+        fixture.violation_at(1_000, Fact::Alarm { due: 10, until: 61_000 }),
+        Some("expiry_hold")
+    );
+    assert_eq!(
+        fixture.violation_at(1_000, Fact::Alarm { due: 11, until: 61_001 }),
+        Some("expiry_hold")
+    );
     // Of 40 leases with a TTL of 10 s, 20 come due within 5 s, and ten of those may expire.
     let fleet = || {
         let mut fixture = Fixture::new();
@@ -383,7 +389,7 @@ fn the_brake_holds_a_mass_expiry_but_not_a_few_expiries() {
             fixture.violation_at(now, Fact::Proposed { node, to: UNREACHABLE, reason })
         })
     };
-    assert_eq!(expire(&mut fleet(), 21_300, false), Some("brake"));
+    assert_eq!(expire(&mut fleet(), 21_300, false), Some("expiry_hold"));
     assert_eq!(expire(&mut fleet(), 21_300, true), None);
     let mut fixture = fleet();
     fixture.accept_at(21_000, &[Fact::Alarm { due: 12, until: 81_000 }]);

@@ -142,7 +142,7 @@ impl World {
     }
 
     /// Return the time that a world needs to converge after its last fault: a failover window and
-    /// its spread, the brake's hold, two leases, and a worker's longest backoff.
+    /// its spread, the expiry hold, two leases, and a worker's longest backoff.
     fn calm_ms(&self) -> Ms {
         let Rules { config, limits, .. } = self.rules();
         let workers = u64::from(self.settings.workers) * 2;
@@ -150,7 +150,7 @@ impl World {
         config.failover_window_ms(
             u64::from(config.max_ttl_secs.min(2 * ttl_ms as u32 / 1_000)) * 1_000,
         ) + limits.reconnect_spread_ms(workers, ttl_ms)
-            + limits.brake.hold_ms
+            + limits.expiry_hold.hold_ms
             + 2 * (ttl_ms + config.grace_ms())
             + 90_000
     }

@@ -33,8 +33,8 @@ const PLANTED: [Planted; 22] = [
     planted("RefusalTakenForCommit", Scenario::Churn, 5, "record"),
     planted("NoSecondLook", Scenario::Mix, 3, "doubt"),
     planted("SleepUnnoticed", Scenario::Pauses, 4, "early_expiry"),
-    planted("NoBrake", Scenario::Silences, 12, "brake"),
-    planted("StuckBrake", Scenario::Silences, 10, "brake"),
+    planted("NoExpiryHold", Scenario::Silences, 12, "expiry_hold"),
+    planted("StuckExpiryHold", Scenario::Silences, 10, "expiry_hold"),
     planted("NoReconnectWindow", Scenario::Failovers, 4, "failover"),
     Planted {
         name: "NoReconnectSpread",

@@ -148,7 +148,7 @@ fn more_than_a_share_of_silent_workers_is_held_and_reported_once() {
     };
     assert_eq!((due, total), (16, 100));
     assert!(server.engine.counts().expiry_held);
-    // The brake releases automatically.
+    // The expiry hold releases automatically.
     silence(&mut server, &leases, 16, 30_000);
     assert_eq!(server.log.len(), 16);
     assert!(server.log.iter().all(|&(at, _, _, _)| (until.0..=until.0 + 1_000).contains(&at)));
@@ -173,7 +173,7 @@ fn up_to_ten_silent_workers_expire_at_once_however_small_the_fleet() {
 }
 
 #[test]
-fn while_the_brake_holds_a_beat_saves_the_lease() {
+fn during_the_expiry_hold_a_beat_saves_the_lease() {
     let (mut server, leases) = Server::with_workers(100);
     silence(&mut server, &leases, 100, 40_000);
     assert_eq!(server.alarms(), 1);
@@ -184,7 +184,7 @@ fn while_the_brake_holds_a_beat_saves_the_lease() {
 }
 
 #[test]
-fn nodes_whose_connection_was_lost_do_not_count_for_the_brake_and_expire_while_it_holds() {
+fn nodes_whose_connection_was_lost_do_not_count_for_the_expiry_hold_and_expire_during_it() {
     let (mut server, leases) = Server::with_workers(100);
     for lease in &leases[..60] {
         server.disconnect(lease);
@@ -206,7 +206,7 @@ fn nodes_whose_connection_was_lost_do_not_count_for_the_brake_and_expire_while_i
 }
 
 #[test]
-fn the_brake_of_a_large_fleet_counts_only_the_leases_due_in_its_window() {
+fn the_expiry_hold_of_a_large_fleet_counts_only_the_leases_due_in_its_window() {
     // 5,000 workers at 50 per second have a TTL of 100 s. A limit of 30 % of all leases would be
     // 1,500.
     let (mut server, leases) = Server::with_workers(5_000);
@@ -220,8 +220,8 @@ fn the_brake_of_a_large_fleet_counts_only_the_leases_due_in_its_window() {
         server.pass(1_000);
     }
     assert_eq!(server.log, []);
-    // From now on no worker beats. The first lease ends 10 s later, the brake holds for 60 s.
+    // From now on no worker beats. The first lease ends 10 s later, the expiry hold lasts for 60 s.
     server.pass(65_000);
     assert_eq!(server.alarms(), 1);
-    assert!(server.log.len() <= 75, "{} expired before the brake", server.log.len());
+    assert!(server.log.len() <= 75, "{} expired before the expiry_hold", server.log.len());
 }

@@ -1,6 +1,6 @@
 //! Tests of a server that starts or takes over: it has node records, but no connections.
 
-use super::super::{BrakeLimits, Granted};
+use super::super::{ExpiryHoldLimits, Granted};
 use super::*;
 
 /// Return a server that has loaded `nodes` Ready nodes with a recorded TTL of `ttl_ms`, and has
@@ -153,7 +153,7 @@ fn a_server_that_sleeps_while_it_waits_for_reconnects_waits_longer() {
 }
 
 #[test]
-fn many_loaded_nodes_that_stay_away_are_held_by_the_brake_once() {
+fn many_loaded_nodes_that_stay_away_are_held_once() {
     let mut server = loaded(1_000, 20_000);
     let leases: Vec<_> = (1_600..2_000).map(|node| server.open(node).0).collect();
     server.pass_beating(350_000, &leases);
@@ -187,7 +187,7 @@ fn a_second_load_of_the_same_node_is_ignored() {
 fn nodes_loaded_beyond_the_lease_limit_get_no_lease() {
     let limits = LivenessLimits {
         leases_max: 3,
-        brake: BrakeLimits::default(),
+        expiry_hold: ExpiryHoldLimits::default(),
         ..LivenessLimits::default()
     };
     let mut server = Server::with(AdaptiveTtlConfig::default(), limits);
@@ -204,7 +204,10 @@ fn an_announced_session_keeps_the_loaded_lease_until_its_next_report() {
     let mut server = loaded(1, 10_000);
     let mut out = Vec::new();
     let session = SessionId(5);
-    server.engine.announce(server.now, 1_000, session, 1, Granted::default(), &mut out).unwrap();
+    server
+        .engine
+        .adopt_session(server.now, 1_000, session, 1, Granted::default(), &mut out)
+        .unwrap();
     server.perform(out);
     assert_eq!(deadline(&server, 1_000), 300_000, "its worker was told nothing");
     server.pass(120_000);
@@ -224,7 +227,7 @@ fn the_failover_window_of_an_announced_session_starts_at_the_announcement() {
     // The earlier leader may have answered its worker until a moment ago.
     server
         .engine
-        .announce(server.now, 1_000, SessionId(5), 1, Granted::default(), &mut out)
+        .adopt_session(server.now, 1_000, SessionId(5), 1, Granted::default(), &mut out)
         .unwrap();
     server.perform(out);
     assert_eq!(deadline(&server, 1_000), 300_000);
@@ -236,7 +239,7 @@ fn an_announced_session_whose_connection_breaks_is_suspect_at_once() {
     let mut out = Vec::new();
     server
         .engine
-        .announce(server.now, 1_000, SessionId(5), 1, Granted::default(), &mut out)
+        .adopt_session(server.now, 1_000, SessionId(5), 1, Granted::default(), &mut out)
         .unwrap();
     server.perform(out);
     server.handle(Event::Disconnected {
@@ -259,7 +262,7 @@ fn announced_sessions_keep_their_slots_and_new_sessions_get_the_free_ones() {
         let session = SessionId(node);
         let slot = Some(slot(node));
         let granted = Granted { next_beat: slot, lease_ms: None };
-        server.engine.announce(start, node, session, 1, granted, &mut out).unwrap();
+        server.engine.adopt_session(start, node, session, 1, granted, &mut out).unwrap();
         server.perform(out);
         assert_eq!(server.engine.view(node).unwrap().next_beat, slot);
         assert_eq!(server.engine.view(node).unwrap().last_beat, None);
@@ -283,7 +286,10 @@ fn announced_sessions_keep_their_slots_and_new_sessions_get_the_free_ones() {
 fn announce(server: &mut Server, node: NodeId, session: u64, lease_ms: u64) {
     let granted = Granted { next_beat: None, lease_ms: Some(lease_ms) };
     let mut out = Vec::new();
-    server.engine.announce(server.now, node, SessionId(session), 1, granted, &mut out).unwrap();
+    server
+        .engine
+        .adopt_session(server.now, node, SessionId(session), 1, granted, &mut out)
+        .unwrap();
     server.perform(out);
 }
 

@@ -129,9 +129,10 @@ impl State {
         project: &'a str,
     ) -> impl Iterator<Item = (&'a str, Option<u64>)> {
         let uploads = self.projects.get(project).into_iter().flat_map(|record| &record.uploads);
-        let stored = self.services_in(project, "").flat_map(|service| service.stored());
+        let stored = self.services_in(project, "").flat_map(|service| service.stored_artifacts());
         let apps = self.applications().filter(move |app| project_of(&app.name) == project);
-        let stored = stored.chain(apps.flat_map(|app| app.stored().map(|(_, file)| file)));
+        let stored =
+            stored.chain(apps.flat_map(|app| app.stored_artifacts().map(|(_, file)| file)));
         let uploads = uploads.map(|sha256| (sha256.as_str(), None));
         uploads.chain(stored.map(|(sha256, size)| (sha256, Some(size))))
     }

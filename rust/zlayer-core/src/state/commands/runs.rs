@@ -57,7 +57,8 @@ impl State {
                 .and_then(|record| record.lanes.get(&fence))
                 .is_some_and(|record| record.deleted)
         };
-        let new = run.left().filter(|(fence, lane)| lane.deleted && !was_deleted(*fence));
+        let new =
+            run.files_left_by_lane().filter(|(fence, lane)| lane.deleted && !was_deleted(*fence));
         let nodes: SortedSet<_> = new.filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
         for id in nodes {
             let named = self.node(id).map(|node| node.name.clone()).filter(|name| !name.is_empty());
@@ -100,9 +101,10 @@ impl State {
                 format!(", {} failed (task {}: {})", run.failed(), first.task, first.end)
             }
             Some(group) => format!(", {} failed ({})", run.failed(), group.first.end),
-            None => {
-                run.failed_need().map(|reason| format!(", because {reason}")).unwrap_or_default()
-            }
+            None => run
+                .failed_dependency()
+                .map(|reason| format!(", because {reason}"))
+                .unwrap_or_default(),
         };
         let detail = format!("run {number}: {succeeded} of {count} succeeded{failed}");
         self.record_service_event(kind, name, &detail.replace(char::is_control, " "));

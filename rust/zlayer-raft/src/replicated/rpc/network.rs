@@ -20,7 +20,6 @@ use openraft::{RaftNetworkV2, Snapshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::pace::pause_after_sending;
 use crate::peer::Peer;
 use crate::replicated::rpc::catch_up;
 use crate::replicated::rpc::commit_carrier::carry_commits;
@@ -33,6 +32,7 @@ use crate::replicated::rpc::transport::{
 use crate::replicated::rpc::unanswered::Unanswered;
 use crate::replicated::storage::snapshot_store::SnapshotHandle;
 use crate::replicated::types::{RaftLeaderId, Types, Vote};
+use crate::snapshot_throttle::pause_after_sending;
 
 type Failure = RPCError<Types>;
 

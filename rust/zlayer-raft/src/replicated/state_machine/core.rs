@@ -11,12 +11,12 @@ use zlayer_core::command::Outcome;
 use zlayer_core::feature_level::LevelRange;
 use zlayer_core::state::State;
 
-use crate::pace::pause;
 use crate::replicated::byte_codec::{ENTRY_HEADER, payload_len};
 use crate::replicated::planted::{PlantedRaftBug, RaftBug};
 use crate::replicated::storage::snapshot_contents::{AppliedMeta, SnapshotContents};
 use crate::replicated::storage::snapshot_store::SnapshotStore;
 use crate::replicated::types::{LogEntry, Payload, StoredMembership};
+use crate::snapshot_throttle::pause;
 use crate::spoken_levels::check_command_is_supported;
 use crate::state_view::StateView;
 

@@ -5,7 +5,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, VoteRequest};
 use proptest::prelude::*;
 use zlayer_core::feature_level::LevelRange;
 
-use super::life::{entry, members};
+use super::scripted_log::{entry, members};
 use crate::replicated::byte_codec::{ByteReader, ByteWriter};
 use crate::replicated::rpc::envelope::{self, Envelope};
 use crate::replicated::rpc::messages::{self, Piece};

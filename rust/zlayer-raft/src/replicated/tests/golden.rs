@@ -16,8 +16,8 @@ use zlayer_core::record::Value;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
 
-use super::life::{entry, members};
 use super::rig::{create_token, redeem};
+use super::scripted_log::{entry, members};
 use crate::codec::{self, SingleVoterRecord};
 use crate::replicated::byte_codec::ByteReader;
 use crate::replicated::rpc::envelope::Envelope;

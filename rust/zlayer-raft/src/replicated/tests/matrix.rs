@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use zlayer_wal::sim::{Fault, SimFs, Survive};
 
-use super::life::{LogContents, Progress, ScriptedLog, history};
+use super::scripted_log::{LogContents, Progress, ScriptedLog, history};
 use crate::replicated::planted::RaftBug;
 
 /// Ways for unsynced data to survive a power cut.

@@ -21,8 +21,8 @@ use zlayer_wal::Fs;
 use zlayer_wal::sim::{Fault, SimFs, Survive};
 
 use super::gated_fs::SnapshotGate;
-use super::life::{Progress, SCRIPT, ScriptedLog, entry, history};
 use super::rig::{Cluster, PATIENCE, create_token, hash, redeem};
+use super::scripted_log::{Progress, SCRIPT, ScriptedLog, entry, history};
 use crate::replicated::planted::{PlantedRaftBug, RaftBug};
 use crate::replicated::state_machine::adapter::StateMachine;
 use crate::replicated::state_machine::core::StateMachineCore;
@@ -186,7 +186,7 @@ fn open_log_and_state_machine(fs: &SimFs, bug: Option<RaftBug>) -> (BuggyLogStor
 /// Returns a snapshot of an empty state, up to an entry.
 fn snapshot(term: u64, index: u64) -> (SnapshotMeta, SnapshotHandle) {
     let last = Some(log_id(term, 1, index));
-    let members = StoredMembership::new(last, super::life::members());
+    let members = StoredMembership::new(last, super::scripted_log::members());
     let applied = AppliedMeta { last, members, ..AppliedMeta::default() };
     let state = State::new("zl-test".into());
     let mut body = Vec::new();

@@ -13,7 +13,7 @@ use zlayer_core::time::MonoMs;
 
 use super::{Failed, FleetState, is_below_history_level, names_of, services_on};
 use crate::reconcile::{Observed, View};
-use crate::scheduling::cause::{cause_of, exit_count, lacks_program};
+use crate::scheduling::failure_cause::{cause_of, exit_count, lacks_program};
 use crate::scheduling::report::{NodeReport, ReplicaState, ReplicaStatus};
 use crate::scheduling::stopped_tasks::distrust_last_success;
 

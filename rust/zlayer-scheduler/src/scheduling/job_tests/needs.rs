@@ -95,8 +95,8 @@ fn failure_cancels_all_dependants_even_those_applied_later() {
         rig.pass(head_start);
         rig.apply("b", step(&["a"], 1));
         rig.apply("c", step(&["b"], 1));
-        assert_eq!(rig.finish("c", 1_000).failed_need(), Some("run 1 of b was cancelled"));
-        assert_eq!(rig.run("b").failed_need(), Some("run 1 of a failed"));
+        assert_eq!(rig.finish("c", 1_000).failed_dependency(), Some("run 1 of b was cancelled"));
+        assert_eq!(rig.run("b").failed_dependency(), Some("run 1 of a failed"));
         assert_eq!((rig.run("c").state(), rig.starts.len()), (RunState::Cancelled, 1));
 
         end_tasks_with(&mut rig, TaskEnd::Succeeded);
@@ -132,7 +132,7 @@ fn removing_a_needed_job_cancels_dependants_only_if_it_had_not_succeeded() {
     rig.pass(100);
     assert!(rig.run("report").waits_for_needs());
     rig.request_job("huge", JobVerb::Remove).unwrap();
-    assert_eq!(rig.finish("report", 100).failed_need(), Some("huge was removed"));
+    assert_eq!(rig.finish("report", 100).failed_dependency(), Some("huge was removed"));
 }
 
 #[test]
@@ -194,7 +194,10 @@ fn rollback_never_starts_the_version_whose_migration_failed() {
 fn failed_release_cancels_dependent_jobs_but_not_one_off_commands() {
     let mut rig = half_released();
     rig.apply("smoke", step(&["web"], 1));
-    assert_eq!(rig.finish("smoke", 100).failed_need(), Some("version 2 of web was not started"));
+    assert_eq!(
+        rig.finish("smoke", 100).failed_dependency(),
+        Some("version 2 of web was not started")
+    );
     rig.apply("shell", needing(&["web"], 1, job(1, JobSpec { temporary: true, ..array(1) })));
     assert_eq!(rig.finish("shell", 1_000).state(), RunState::Succeeded);
 }
@@ -265,7 +268,7 @@ fn crashing_first_version_fails_its_dependants_after_healthy_within() {
         assert!(restarts > 6 || rig.run("migrate").waits_for_needs());
     }
     let expected = Some("the first version of db keeps failing");
-    assert_eq!(rig.run("migrate").failed_need(), expected);
+    assert_eq!(rig.run("migrate").failed_dependency(), expected);
     assert_eq!(web(&rig).waiting.as_ref().unwrap().needs.failure(), expected);
     rig.workers.values_mut().for_each(|worker| worker.refusal = None);
     rig.pass(25_000);

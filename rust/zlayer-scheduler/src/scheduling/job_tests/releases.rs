@@ -199,7 +199,7 @@ fn only_a_success_prunes_and_a_rollback_brings_back_what_was_pruned() {
     assert_eq!(running(&rig), "api=1 old=1");
     release(&mut rig, &[("api", service("3")), ("new", service("3"))]);
     assert_eq!(running(&rig), "api=3 new=3");
-    assert_eq!(shop(&rig).stored().map(|(name, _)| name).collect::<Vec<_>>(), ["old"]);
+    assert_eq!(shop(&rig).stored_artifacts().map(|(name, _)| name).collect::<Vec<_>>(), ["old"]);
     roll_back(&mut rig, None).unwrap();
     assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Succeeded, "api=1 old=1"));
 }

@@ -69,7 +69,7 @@ fn a_checkpoint_outlasts_a_drain_a_lost_node_and_an_attempt_that_stores_none() {
     rig.fail_over(true);
     set_workers_store_outputs(&mut rig, false);
     assert_eq!(rig.finish("train", 60_000).state(), RunState::Failed);
-    assert_eq!(rig.state.service("train").unwrap().stored().count(), 1);
+    assert_eq!(rig.state.service("train").unwrap().stored_artifacts().count(), 1);
     set_workers_store_outputs(&mut rig, true);
     rig.request_job("train", RETRY).unwrap();
     rig.finish("train", 60_000);
@@ -162,7 +162,7 @@ fn only_some_tasks_run_and_the_results_of_the_others_outlive_their_run() {
     assert_eq!(*rig.run("report").needed_outputs["sweep"], new);
     let service = rig.state.service("sweep").unwrap();
     assert!(!rig.job("sweep").runs.contains_key(&1));
-    assert!(service.stored().any(|(hash, _)| hash == old[&9].sha256));
+    assert!(service.stored_artifacts().any(|(hash, _)| hash == old[&9].sha256));
     assert!(service.lists_lane(first.traces[0].fence));
 
     rig.apply("sweep", sweep(2, None));

@@ -148,7 +148,7 @@ fn a_new_volume_goes_where_its_announced_users_can_run() {
             replicas: 1,
             spec: service(select, &["media"]),
         });
-        rig.planner.announce(&rig.state, all.collect(), MonoMs(rig.now))
+        rig.planner.plan_shared_volumes(&rig.state, all.collect(), MonoMs(rig.now))
     };
     assert!(announce(&mut rig, ["n=0", "n=2"]).unwrap_err().contains("none suits them all"));
     announce(&mut rig, ["", "n=2"]).unwrap();

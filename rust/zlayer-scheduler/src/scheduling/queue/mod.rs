@@ -16,7 +16,7 @@
 //! * `listing` shows the queue in the same order.
 
 mod backfill;
-mod clearing;
+mod freed_capacity;
 mod index;
 mod line;
 mod listing;

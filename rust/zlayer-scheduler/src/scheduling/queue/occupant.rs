@@ -6,7 +6,7 @@ use zlayer_core::job::RunRecord;
 use zlayer_core::rollout::Stage;
 use zlayer_core::time::UnixMs;
 
-use super::clearing::CLEARING_MS;
+use super::freed_capacity::CLEARING_MS;
 use super::round::{HeldLane, Round};
 use super::tenure::Tenure;
 use crate::reconcile::QueuePosition;

@@ -19,7 +19,7 @@ use zlayer_core::resources::ServiceId;
 use zlayer_core::usage::Account;
 
 use super::backfill::Backfill;
-use super::clearing::Place;
+use super::freed_capacity::Place;
 use super::line::{Line, Queued, Rest};
 use super::occupant::Occupant;
 use super::round::{HeldLane, Round, Waiter, held_lanes};
