@@ -35,6 +35,7 @@ from zlayer_native.model.generated.views import (
     EventsPage,
     EventsQuery,
     LocksPage,
+    LockView,
     Node,
     NodesPage,
     NodesQuery,
@@ -280,7 +281,7 @@ class Server(Requests, Administers):
         await self._catch_up(stale=False)
         if (record := self._node.lock(name)) is None:
             return None
-        lock = json.loads(record)
+        lock: LockView = json.loads(record)
         waiters = len(lock.get("waiters", ()))
         return LockHolder(lock["owner"], lock["fence"], lock["since_ms"], waiters)
 

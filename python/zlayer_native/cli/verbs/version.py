@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.metadata
 import platform
+from typing import TypedDict
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
@@ -25,7 +26,20 @@ def version(output_format: options.Output = Format.TABLE) -> None:
     output.show(output_format, installed, [installed["zlayer_native"]], lambda _: _print(installed))
 
 
-def versions() -> dict[str, object]:
+class Versions(TypedDict):
+    """The versions of the package, and of what it runs on."""
+
+    zlayer_native: str
+    commit: str | None
+    python: str
+    implementation: str
+    system: str
+    release: str
+    machine: str
+    packages: dict[str, str | None]
+
+
+def versions() -> Versions:
     """Return the versions as a document."""
     from zlayer_native.model.version import COMMIT, VERSION
 
@@ -41,7 +55,7 @@ def versions() -> dict[str, object]:
     }
 
 
-def _print(installed: dict[str, object]) -> None:
+def _print(installed: Versions) -> None:
     output.facts(
         [
             ("zlayer-native", Cell(installed["zlayer_native"])),

@@ -18,7 +18,7 @@ import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import NotRequired, TypedDict, cast
 
 import psutil
 import typer
@@ -47,6 +47,14 @@ _LAST = ("ended", "not_started", "supervisor_killed")
 _PACKET_BYTES_MAX = 4096
 #: From linux/prctl.h.
 _PR_SET_CHILD_SUBREAPER = 36
+
+
+class _Report(TypedDict):
+    """A message from the guard."""
+
+    type: str
+    reason: NotRequired[str]
+    code: NotRequired[int]
 
 
 class GuardedCommand:
@@ -83,7 +91,7 @@ class GuardedCommand:
         # started, so that the command inherits them as ignored.
         with self._channel, self._forwarding_signals(set(_PASSED_ON) - set(ignored)):
             inherited = _adopt_orphans()
-            last: dict[str, Any] = {"type": ""}
+            last: _Report = {"type": ""}
             try:
                 guard = self._start()
                 with self._forwarding_signals(set(ignored)):
@@ -119,7 +127,7 @@ class GuardedCommand:
         finally:
             os.close(descriptor)
 
-    def _follow(self, guard: subprocess.Popen[bytes]) -> dict[str, Any]:
+    def _follow(self, guard: subprocess.Popen[bytes]) -> _Report:
         """Send each renewal to the guard, and print its reports; return the last report."""
         mention_at = None
         while True:
@@ -144,7 +152,7 @@ class GuardedCommand:
                     " processes that it started have ended too"
                 )
 
-    def _receive(self) -> dict[str, Any]:
+    def _receive(self) -> _Report:
         """Wait briefly for a report; its type is empty if none came."""
         poll = select.poll()
         poll.register(self._channel, select.POLLIN)
@@ -154,7 +162,7 @@ class GuardedCommand:
         # A guard that ends with unread requests causes one reset; its reports follow.
         except (BlockingIOError, ConnectionResetError):
             return {"type": ""}
-        return dict(json.loads(packet)) if packet else {"type": "supervisor_killed"}
+        return cast("_Report", json.loads(packet)) if packet else {"type": "supervisor_killed"}
 
     def _send(self, request: dict[str, object]) -> None:
         with contextlib.suppress(OSError):  # The guard has ended, as `_receive` will find.
