@@ -1,45 +1,35 @@
 //! Runs simulated worlds from the command line: `cargo run --release -p zlayer-sim -- --help`.
-#![allow(clippy::print_stderr, reason = "a command line program prints")]
 
 mod args;
-mod search_args;
 
 use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
 
-use args::{Args, Kind, USAGE};
-use search_args::SearchArgs;
+use args::{Args, WorldFlags};
+use clap::Parser;
 use zlayer_sim::{
     Findings, FleetWorld, ServiceWorld, SharedWorld, StaticWorld, TightWorld, UnevenWorld,
     VolumeWorld, World, replay,
 };
 
 fn main() -> ExitCode {
-    if std::env::args().nth(1).is_some_and(|word| word == "--exhaustive") {
-        return SearchArgs::read(std::env::args().skip(2))
-            .map_or_else(usage_error, |args| search(&args));
+    let args = Args::parse().checked().unwrap_or_else(|error| error.exit());
+    if args.world.exhaustive {
+        return search(&args);
     }
-    let args = match Args::read(std::env::args().skip(1)) {
-        Ok(Some(args)) => args,
-        Ok(None) => {
-            print_line(USAGE);
-            return ExitCode::SUCCESS;
-        }
-        Err(error) => return usage_error(error),
-    };
     let mut failed = false;
-    for seed in args.seeds.clone() {
-        let result = match args.kind {
-            Kind::Workers => run_liveness(&args, seed),
-            Kind::Services => run_services(seed),
-            Kind::Jobs => run_jobs(&args, seed),
-            Kind::Static => run_static(seed),
-            Kind::Tight => run_tight(seed),
-            Kind::Uneven => run_uneven(seed),
-            Kind::Volumes => run_volumes(seed),
-            Kind::Shared => run_shared(seed),
-            Kind::Fleet => run_fleet(&args, seed),
+    for seed in args.world_seeds() {
+        let result = match args.world {
+            WorldFlags { services: true, .. } => run_services(seed),
+            WorldFlags { jobs: true, .. } => run_jobs(&args, seed),
+            WorldFlags { static_mode: true, .. } => run_static(seed),
+            WorldFlags { tight: true, .. } => run_tight(seed),
+            WorldFlags { uneven: true, .. } => run_uneven(seed),
+            WorldFlags { volumes: true, .. } => run_volumes(seed),
+            WorldFlags { shared: true, .. } => run_shared(seed),
+            WorldFlags { fleet: true, .. } => run_fleet(&args, seed),
+            _ => run_liveness(&args, seed),
         };
         failed |= result.is_err();
         print_line(result.unwrap_or_else(|failure| failure));
@@ -47,26 +37,21 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(failed))
 }
 
-fn usage_error(error: impl Display) -> ExitCode {
-    eprintln!("{error}\n{USAGE}");
-    ExitCode::from(2)
-}
-
 /// Search all short histories, run random longer ones, or replay one.
-fn search(args: &SearchArgs) -> ExitCode {
+fn search(args: &Args) -> ExitCode {
     if let Some(history) = &args.replay {
-        let result = replay(args.shapes[0], history);
+        let result = replay(args.shapes()[0], history);
         let failed = result.is_err();
         print_line(result.unwrap_or_else(|trace| trace));
         return ExitCode::from(u8::from(failed));
     }
     let mut findings = Findings::default();
-    for shape in &args.shapes {
+    for shape in args.shapes() {
         if let Some(seeds) = &args.seeds {
-            findings.sample(*shape, seeds.clone());
+            findings.sample(shape, seeds.clone());
             print_line(format_args!("{shape}, seeds {}..{}", seeds.start(), seeds.end()));
         } else {
-            let states = findings.search(*shape, args.depth);
+            let states = findings.search(shape, args.depth);
             print_line(format_args!("{shape}, depth {}: {states} states", args.depth));
         }
     }
@@ -78,7 +63,7 @@ fn search(args: &SearchArgs) -> ExitCode {
 /// failure report.
 fn run_liveness(args: &Args, seed: u64) -> Result<String, String> {
     let settings = args.settings(seed);
-    let world = World::new(settings.clone()).with_report_facts(args.facts);
+    let world = World::new(settings.clone()).with_report_facts(args.facts as usize);
     let summary = world.run().map_err(|failure| failure.to_string())?;
     Ok(format!("{settings}: {summary}"))
 }
@@ -89,7 +74,7 @@ fn run_services(seed: u64) -> Result<String, String> {
 }
 
 fn run_jobs(args: &Args, seed: u64) -> Result<String, String> {
-    let world = ServiceWorld::with_jobs(seed, None).with_report_facts(args.facts);
+    let world = ServiceWorld::with_jobs(seed, None).with_report_facts(args.facts as usize);
     let summary = world.run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, jobs: {summary}"))
 }

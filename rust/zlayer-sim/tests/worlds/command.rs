@@ -46,8 +46,8 @@ fn invalid_arguments_exit_with_2_and_list_the_valid_values() {
     let output = run_sim("--bug Nothing");
     assert_eq!(output.status.code(), Some(2));
     let error = text(&output.stderr);
-    assert!(error.starts_with("--bug is one of NoGrace"), "{error}");
-    assert!(error.contains("usage: zlayer-sim"), "{error}");
+    assert!(error.starts_with("error: invalid value 'Nothing' for '--bug"), "{error}");
+    assert!(error.contains("[possible values: NoGrace"), "{error}");
     assert_eq!(run_sim("--help").status.code(), Some(0));
 }
 
