@@ -14,6 +14,7 @@ import pytest
 from tests.builds import RELEASES, TODAY, Build, last_release, release
 from tests.cluster.support import wall_clock, watched_services
 from tests.cluster.support.dns import DnsServers
+from tests.cluster.support.gated_services import GatedServices
 from tests.cluster.support.ledger import Trail, check_tokens, check_trails, now
 from tests.cluster.support.servers import OneServer, Servers
 from tests.cluster.support.write_load import WriteLoad
@@ -203,6 +204,51 @@ def test_updates_of_both_orders_go_on_through_the_servers_upgrade(tmp_path: Path
         wanted = [[name, "2" if name in updated else "1"] for name in orders for _ in range(2)]
         assert [start[:2] for start in alive()] == wanted
         assert len(starts()) == 10, "a replica was started twice"
+
+
+def test_an_update_a_drain_and_a_rollback_of_0_5_0_are_finished(tmp_path: Path):
+    old = release("f03197cd")
+    stop_first = {"replicas": 2, "update": {"order": "stop_first"}}
+    with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
+        server = cluster.start_server(old.zlayerd, level=8)
+        services = GatedServices(cluster)
+        cluster.start_worker("a", cluster.token(), program=old.zlayerd)
+        services.declare("drained", **stop_first)
+        services.wait_done("drained")
+        cluster.cli("node", "cordon", "a")
+        cluster.start_worker("b", cluster.token(), program=old.zlayerd)
+        services.declare("updated", **stop_first)
+        for release_name in ("first", "second"):
+            services.declare("reverted", replicas=2, env={"RELEASE": release_name})
+            services.wait_done("reverted")
+        services.wait_done("updated")
+
+        services.set("hold-starts")
+        services.declare("updated", env={"RELEASE": "second"}, **stop_first)
+        cluster.cli("service", "rollback", "reverted")
+        cluster.cli("node", "drain", "a", "--keep-serving", "--detach")
+        midway = {
+            "updated": [(1, "b", "healthy"), (2, "b", "starting")],
+            "reverted": [(2, "b", "healthy"), (2, "b", "healthy"), (1, "b", "starting")],
+            "drained": [(1, "a", "healthy"), (1, "b", "starting")],
+        }
+        for name, replicas in midway.items():
+            services.wait_for(name, *replicas)
+
+        assert server.terminate() == 0
+        cluster.start_server(TODAY.zlayerd)
+        for name, replicas in midway.items():
+            eventually(
+                lambda name=name: "health of" in cluster.cli("service", "ps", name),
+                within=PATIENCE,
+                what="the new leader's decision",
+            )
+            services.wait_for(name, *replicas)
+        services.clear("hold-starts")
+        for name, version, starts in (("updated", 2, 4), ("reverted", 1, 6), ("drained", 1, 4)):
+            services.wait_for(name, *[(version, "b", "healthy")] * 2)
+            services.wait_done(name)
+            assert services.starts(name) == starts
 
 
 def test_a_follower_of_a_released_leader_says_that_jobs_need_the_next_level(tmp_path: Path):

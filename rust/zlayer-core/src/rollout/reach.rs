@@ -120,7 +120,7 @@ impl Reach {
     }
 
     /// Return why some node does not reach the successor of `old`.
-    pub(super) fn successor_barrier(
+    pub fn successor_barrier(
         &self,
         old: NetworkMember,
         successor: NetworkMember,
@@ -130,7 +130,7 @@ impl Reach {
 
     /// Check that every node that may use `old` reaches at least one of the replicas that take
     /// over. Return the barrier if some node does not.
-    pub(super) fn stand_in_barrier(
+    pub fn stand_in_barrier(
         &self,
         old: NetworkMember,
         stand_ins: &(impl Iterator<Item = NetworkMember> + Clone),
@@ -145,7 +145,7 @@ impl Reach {
     }
 
     /// Return a node that would not learn of the stop of `old`, and keep sending requests there.
-    pub(super) fn absent_client(&self, old: NetworkMember) -> Option<Barrier> {
+    pub fn absent_client(&self, old: NetworkMember) -> Option<Barrier> {
         self.remaining(old.version, old)
             .find(|from| from.current_report().is_none() && from.may_use(old))
             .map(|from| Barrier::Map(from.node))
@@ -153,7 +153,7 @@ impl Reach {
 
     /// Return a node whose map may still send new connections to `old`. `withdrawal` is the fence
     /// of the withdrawal of `old`, if it has one.
-    pub(super) fn withdrawal_barrier(
+    pub fn withdrawal_barrier(
         &self,
         old: NetworkMember,
         withdrawal: Option<u64>,

@@ -8,9 +8,6 @@ use zlayer_collections::{SortedMap, SortedSet};
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
-use super::serving::Stage;
-use super::slot::ReplicaView;
-
 /// A rollout, as it is stored with its service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,65 +31,59 @@ pub struct Rollout {
     pub forbids_gap: bool,
     /// State that only the leader keeps. A new leader restarts all waits.
     #[serde(skip)]
-    pub(super) memory: Memory,
+    pub memory: RolloutMemory,
 }
 
 /// Rollout state that exists only in the leader's memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Memory {
+pub struct RolloutMemory {
     /// Slots whose update has begun but that have no replica of the target version yet, with the
     /// time at which each began.
-    pub(super) begun: SortedMap<u32, MonoMs>,
-    /// The settled replicas, by fence: those of the target version that have been healthy for
-    /// `healthy_for`.
-    pub(super) settled: SortedSet<u64>,
+    pub begun: SortedMap<u32, MonoMs>,
+    /// Fences of the replicas of the target version that have been proven in this phase.
+    pub proven: SortedSet<u64>,
     /// Fences of replicas that are being killed.
-    pub(super) killed: SortedSet<u64>,
-    /// Slots whose healthy replica was stopped before its successor started, until the successor
-    /// has settled.
-    pub(super) interrupted: SortedSet<u32>,
-    /// Slots whose last replica failed through no fault of the version, until a new replica has
-    /// settled.
-    pub(super) unlucky: SortedSet<u32>,
+    pub killed: SortedSet<u64>,
+    /// Slots whose last replica failed through no fault of the version, until a new replica is
+    /// proven.
+    pub failed_by_node: SortedSet<u32>,
     /// Old replicas, by fence, whose workers have failed to fetch or install the target version. An
     /// entry stays until the worker tries again.
-    pub(super) unprepared: SortedSet<u64>,
+    pub unprepared: SortedSet<u64>,
     /// The first node that was lost in this phase soon after it got a replica of the target
     /// version.
-    pub(super) first_lost: Option<NodeId>,
+    pub first_lost: Option<NodeId>,
     /// When the fleet ran out of capacity for some slots.
-    pub(super) short_since: Option<MonoMs>,
+    pub short_since: Option<MonoMs>,
     /// When this leader first ran a rollout step in the current phase.
-    pub(super) phase_since: Option<MonoMs>,
+    pub phase_since: Option<MonoMs>,
     /// Since when some requested stop has been held back; `None` if no stop is waiting.
-    pub(super) held_since: Option<MonoMs>,
+    pub held_since: Option<MonoMs>,
     /// When the update became blocked. It is blocked if too few replicas serve to allow a stop, and
     /// no other replica is starting.
-    pub(super) blocked_since: Option<MonoMs>,
-    /// Whether the rollback replaces replicas that serve. Its new replicas must then stay healthy
-    /// for `healthy_for`, as in an update.
-    pub(super) is_rollback_checked: bool,
+    pub blocked_since: Option<MonoMs>,
     /// The rollback reverses a completed update, whose version is therefore safe to return to.
-    pub(super) reverses_completed_update: bool,
+    pub reverses_completed_update: bool,
     /// Failed replicas, by fence, that have not been allowed to stop yet. They are remembered so
     /// that each failure is counted only once.
-    pub(super) counted: SortedSet<u64>,
+    pub counted_failures: SortedSet<u64>,
     /// The only node on which the target version has failed in this phase. Set while the version is
     /// tried on another node.
-    pub(super) suspect: Option<Suspect>,
+    pub suspect: Option<Suspect>,
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
-    pub(super) moves: SortedMap<u32, (NodeId, u32)>,
+    pub moves: SortedMap<u32, (NodeId, u32)>,
 }
 
 /// A node that may be to blame for the failure of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Suspect {
-    pub(super) node: NodeId,
+pub struct Suspect {
+    /// Id of the node.
+    pub node: NodeId,
     /// The highest fence (the rising number that each new replica gets) when the node came under
     /// suspicion. Replicas with a higher fence were started afterwards, so their success or failure
     /// shows whether the node or the version is to blame.
-    pub(super) highest_fence: u64,
+    pub highest_fence: u64,
 }
 
 /// Phase of a rollout.
@@ -162,7 +153,7 @@ impl Rollout {
             paused: false,
             failures: 0,
             forbids_gap: false,
-            memory: Memory::default(),
+            memory: RolloutMemory::default(),
         }
     }
 
@@ -209,12 +200,6 @@ impl Rollout {
         }
     }
 
-    /// Whether a replica of the target version must be healthy for `healthy_for` before its slot
-    /// counts as updated. A rollback that replaces no serving replica does not wait for that.
-    pub fn checks_target(&self) -> bool {
-        !self.goes_back || self.memory.is_rollback_checked
-    }
-
     /// Forget an update that was rolled back: the running version becomes the desired version.
     pub fn withdraw(&mut self) {
         if self.phase == Phase::RolledBack {
@@ -248,7 +233,7 @@ impl Rollout {
             paused,
             failures,
             forbids_gap,
-            memory: Memory::default(),
+            memory: RolloutMemory::default(),
         }
     }
 
@@ -260,28 +245,20 @@ impl Rollout {
         }
     }
 
-    pub(super) fn begin_rollback(&mut self) {
+    /// Turn the rollout around, towards the former version.
+    pub fn begin_rollback(&mut self) {
         self.goes_back = true;
         self.forbids_gap = false;
         self.enter(Phase::RollingBack);
     }
 
-    pub(super) fn enter(&mut self, phase: Phase) {
+    /// Begin a phase, and forget the failures and deadlines of the previous one.
+    pub fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.failures = 0;
-        self.memory.begun.clear();
-        self.memory.settled.clear();
-        self.memory.interrupted.clear();
-        self.memory.unlucky.clear();
-        self.memory.unprepared.clear();
-        self.memory.first_lost = None;
-        self.memory.phase_since = None;
-        self.memory.blocked_since = None;
-        self.memory.counted.clear();
-        self.memory.suspect = None;
-        self.memory.is_rollback_checked = false;
-        self.memory.reverses_completed_update = false;
-        self.memory.moves.clear();
+        let RolloutMemory { killed, short_since, held_since, .. } =
+            std::mem::take(&mut self.memory);
+        self.memory = RolloutMemory { killed, short_since, held_since, ..RolloutMemory::default() };
         if matches!(phase, Phase::Done | Phase::RolledBack) {
             self.forbids_gap = false;
         }
@@ -295,7 +272,7 @@ impl Rollout {
 
     /// Whether some slot's last replica has failed through no fault of the version.
     pub fn blames_a_node(&self) -> bool {
-        !self.memory.unlucky.is_empty()
+        !self.memory.failed_by_node.is_empty()
     }
 
     /// Whether a slot's update has started, and the slot has no replica of the target yet.
@@ -303,31 +280,15 @@ impl Rollout {
         self.memory.begun.contains_key(&slot)
     }
 
-    /// Whether an empty slot was emptied by an update or a move.
-    pub fn has_emptied(&self, slot: u32) -> bool {
-        self.is_updating() && self.is_begun(slot) || self.memory.interrupted.contains(&slot)
-    }
-
     /// Restart a slot's placement deadline, because the capacity that it needs becomes free only
     /// when a replica has exited.
-    pub fn defer(&mut self, slot: u32, now: MonoMs) {
+    pub fn renew_place_deadline(&mut self, slot: u32, now: MonoMs) {
         self.memory.begun.entry(slot).and_modify(|since| *since = now);
     }
 
     /// Mark a slot's update as not started, so that other slots can go first.
-    pub fn postpone(&mut self, slot: u32) {
+    pub fn give_up_turn(&mut self, slot: u32) {
         self.memory.begun.remove(&slot);
-        self.memory.interrupted.remove(&slot);
-    }
-
-    /// Whether a slot is down because its replica was stopped before its successor started.
-    pub fn has_interrupted_slots(&self) -> bool {
-        !self.memory.interrupted.is_empty()
-    }
-
-    /// Record that a slot's healthy replica is stopped before its successor starts.
-    pub fn interrupt(&mut self, slot: u32) {
-        self.memory.interrupted.insert(slot);
     }
 
     /// Record whether the fleet lacks capacity for some slots. Returns when the shortage started.
@@ -354,13 +315,5 @@ impl Rollout {
     /// Whether the rollout is held.
     pub(crate) fn is_held(&self) -> bool {
         matches!(self.phase, Phase::Held(_))
-    }
-
-    /// Return the time from which a replica's deadline to become healthy is counted.
-    pub(super) fn unhealthy_since(&self, replica: &ReplicaView) -> MonoMs {
-        match replica.stage {
-            Stage::Unhealthy { since } if self.memory.settled.contains(&replica.fence) => since,
-            _ => replica.placed.max(self.memory.phase_since.unwrap_or_default()),
-        }
     }
 }

@@ -31,7 +31,7 @@ impl RestartOrder {
 
     /// Return a dependant that would be cut off if the replica with this fence left its slot to the
     /// other one.
-    pub(super) fn dependant_of(&self, fence: u64) -> Option<&String> {
+    pub fn dependant_of(&self, fence: u64) -> Option<&String> {
         self.dependants.iter().find(|(_, other)| *other != fence).map(|(name, _)| name)
     }
 }

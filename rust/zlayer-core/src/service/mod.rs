@@ -54,7 +54,8 @@ pub use record::{
     VERSIONS_KEPT, VersionRecord,
 };
 pub use replacement::{
-    REPLACEMENTS_LEVEL, REPLACEMENTS_MAX, Replacement, ReplacementChanges, ReplacementReason, Seat,
+    REPLACEMENTS_LEVEL, REPLACEMENTS_MAX, Replacement, ReplacementChanges, ReplacementReason,
+    ReplacementStep, Seat,
 };
 pub use requirements::Requirements;
 pub use rollback::Rollback;

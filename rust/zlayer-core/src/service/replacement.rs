@@ -1,7 +1,8 @@
 //! The record of a slot whose replica is being replaced.
 //!
 //! A slot keeps its old place, its *seat*, until its successor is proven. The record is in the log,
-//! so a new leader knows that place too. The leader decides when a replacement begins and ends.
+//! so a new leader knows that place too. The leader decides each step, by the table in
+//! `rollout/transitions.rs` of `zlayer-scheduler`.
 
 use serde::{Deserialize, Serialize};
 use zlayer_collections::{SortedMap, SortedSet};
@@ -18,10 +19,13 @@ pub const REPLACEMENTS_MAX: usize = 2_000;
 /// The new replacement of each slot whose replacement changes; `None` if it ends.
 pub type ReplacementChanges = SortedMap<u32, Option<Replacement>>;
 
-/// The replacement of a slot's replica, from its stop until its successor is proven.
+/// The replacement of a slot's replica, from its first start or stop until the successor has
+/// taken over.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Replacement {
+    /// How far the replacement has come.
+    pub step: ReplacementStep,
     /// Why the slot has left its seat.
     pub reason: ReplacementReason,
     /// The place to which the slot can return.
@@ -29,6 +33,34 @@ pub struct Replacement {
     /// Nodes on which the successor of a move has failed. The move is not tried there again.
     #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
     pub failed_on: SortedSet<NodeId>,
+}
+
+/// How far the replacement of a slot's replica has come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplacementStep {
+    /// No replica is being replaced. The slot keeps its record only while a rollback needs the
+    /// seat, or while a drain must remember where a move has failed.
+    #[default]
+    Idle,
+    /// The old replica was stopped for its successor, which has not started.
+    Vacating,
+    /// The successor has started, and is not proven yet.
+    Trial,
+    /// The successor is proven. The old replica runs until networks and dependants have followed.
+    Handover,
+    /// The successor has failed or is no longer wanted, so the slot goes back or tries again.
+    Returning,
+    /// The slot was down without the cluster's doing, or at a user's request, and its next replica
+    /// is not proven yet.
+    Repairing,
+}
+
+impl ReplacementStep {
+    /// Whether the slot has one of the turns that `update.parallel` allows.
+    pub fn has_turn(self) -> bool {
+        !matches!(self, Self::Idle | Self::Repairing)
+    }
 }
 
 /// A place in which a slot has run. Starting there again needs no admission.

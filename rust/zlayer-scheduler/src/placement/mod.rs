@@ -37,6 +37,7 @@ mod reason;
 mod reserved;
 mod room;
 mod search;
+mod seat;
 mod succession;
 
 pub use avoid::{Avoid, FAILURE_WINDOW_MS, FAILURES_BEFORE_EXCLUSION, Failures};
@@ -44,6 +45,7 @@ pub use fleet::Fleet;
 pub use miss::Miss;
 pub use node::{Availability, Node};
 pub(crate) use node_copy::NodeCopy;
+pub(crate) use seat::{HeldSeat, SeatDemand};
 pub use succession::{Departure, Outgoing, Succession};
 
 pub use reason::{PlacementReason, ReasonKind};

@@ -1,7 +1,9 @@
 //! Adds the stops that [`Stops`] has allowed to a change, each with the cause that users see.
 
-use zlayer_core::rollout::{Rollout, StopReason, Stops};
+use zlayer_core::rollout::Rollout;
 use zlayer_core::service::{Intent, ReplicaRecord, StopCause};
+
+use crate::rollout::{StopReason, Stops};
 
 use super::change::Change;
 use super::slots::Plan;

@@ -1,10 +1,11 @@
 //! Finds the replicas of a service that are being stopped or replaced.
 
 use zlayer_collections::{SortedMap, SortedSet};
-use zlayer_core::rollout::{KILLED_WITHIN_MS, Stage};
+use zlayer_core::rollout::Stage;
 use zlayer_core::service::ReplicaRecord;
 
-use crate::placement::{Departure, Outgoing};
+use crate::placement::{Departure, Fleet, Outgoing};
+use crate::rollout::KILLED_WITHIN_MS;
 
 use super::change::Change;
 use super::planted_bug::PlanBug;
@@ -22,7 +23,7 @@ pub(super) struct Departures<'a> {
 impl<'a> Departures<'a> {
     /// Find the departures, given the change so far. `renewed` are the slots that are about to get
     /// a new replica.
-    pub(super) fn find(plan: &Plan<'a>, change: &Change, renewed: &[u32]) -> Self {
+    pub(super) fn find(plan: &Plan<'a>, fleet: &Fleet, change: &Change, renewed: &[u32]) -> Self {
         let Plan { service, view, .. } = *plan;
         let renewed: SortedSet<u32> = renewed.iter().copied().collect();
         let started: SortedSet<u32> = change.start.iter().map(|new| new.slot).collect();
@@ -50,7 +51,8 @@ impl<'a> Departures<'a> {
                 } else {
                     Departure::Unknown
                 };
-                let is_away = view.not_ready.contains(&replica.grant.node);
+                let node = replica.grant.node;
+                let is_away = view.not_ready.contains(&node) || fleet.is_stalled(node);
                 let departure = if is_away { Departure::Unknown } else { departure };
                 if let Ok(spec) = service.spec(replica.version) {
                     let outgoing =

@@ -10,12 +10,13 @@ use std::cmp::Reverse;
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Serving, SlotView, StopReason, Stops, Wait, WaitFor};
+use zlayer_core::rollout::{Standing, Wait, WaitFor};
 use zlayer_core::service::{Kind, ReplicaRecord, Spec, StopCause};
 use zlayer_core::time::MonoMs;
 use zlayer_core::usage::Holder;
 
 use crate::placement::{Departure, Fleet, Outgoing};
+use crate::rollout::{SlotView, StopReason, Stops};
 
 use super::change::Change;
 use super::observed::Loss;
@@ -174,7 +175,7 @@ pub(super) fn keep_room_for(
         let other = index.and_then(|index| slots[index].replicas.first());
         !other.is_some_and(|other| {
             other.node_ready
-                && other.serving() == Serving::No
+                && other.standing == Standing::Down
                 && stops.request(*slot, other, StopReason::Superseded)
         })
     });

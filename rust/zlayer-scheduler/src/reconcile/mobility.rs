@@ -1,9 +1,10 @@
 //! Determines whether failing replicas could move to other nodes.
 
-use zlayer_core::rollout::{Mobility, ReplicaView, SlotView, Stage};
+use zlayer_core::rollout::Stage;
 use zlayer_core::service::Kind;
 
 use crate::placement::{Avoid, Departure, Fleet, Outgoing};
+use crate::rollout::{Mobility, ReplicaView, SlotView};
 
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
@@ -30,9 +31,8 @@ pub(super) fn set_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut 
     if spec.kind == Kind::PerNode || spec.is_pinned() {
         return failing.into_iter().for_each(|replica| replica.mobility = Mobility::Bound);
     }
-    failing.retain(|replica| {
-        !replica.is_healthy() || replica.exits.is_some_and(|exits| exits.is_loop())
-    });
+    failing
+        .retain(|replica| !replica.serves() || replica.exits.is_some_and(|exits| exits.is_loop()));
     let nodes = view.avoid.keys().copied().chain(failing.iter().map(|replica| replica.node));
     let closed = nodes.map(|node| (node, Avoid { failures: 0, retry_in_ms: 1 })).collect();
     // The failing replicas count towards the limit of their zones only until they have left.

@@ -6,7 +6,7 @@
 //! committed; [`Change::undo`] releases them. A change with more starts than an entry takes is
 //! placed once, and committed in parts ([`Change::later`]).
 //!
-//! * Every stop is requested from [`zlayer_core::rollout::Stops`], which keeps the service
+//! * Every stop is requested from `rollout::Stops`, which keeps the service
 //!   available.
 //! * A replica on a lost node is replaced `lost_after` after the lease has ended; a singleton only
 //!   once its worker has certainly stopped it.

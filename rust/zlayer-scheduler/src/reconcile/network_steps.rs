@@ -3,9 +3,10 @@
 
 use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Barrier, NetworkMember, Room, Stops, WaitFor};
+use zlayer_core::rollout::{Barrier, NetworkMember, WaitFor};
 
 use crate::placement::Avoid;
+use crate::rollout::{HeldStop, Stops};
 
 use super::change::Change;
 use super::slots::Plan;
@@ -63,7 +64,7 @@ impl Plan<'_> {
         old: NetworkMember,
         avoid: &SortedMap<NodeId, Avoid>,
         mut choose: impl FnMut(&SortedMap<NodeId, Avoid>) -> Option<NodeId>,
-    ) -> Option<Room> {
+    ) -> Option<HeldStop> {
         let Plan { service, view, .. } = *self;
         // A worker of 0.4.0 opens no tunnel before it has a replica, so it can't be tested.
         let reporting = &view.neighbours.reporting;
@@ -80,14 +81,14 @@ impl Plan<'_> {
         stricter.extend(unusable.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
         let node = choose(&stricter).or_else(|| choose(avoid)).filter(|node| *node != old.node)?;
         if !needs_test(node) {
-            return view.reach.destination_barrier(old, node).map(Room::CutOff);
+            return view.reach.destination_barrier(old, node).map(HeldStop::Network);
         }
         let fence = service.destinations.get(&node).copied();
         Some(match view.reach.outside_barrier(old, node, fence)? {
             Barrier::Tunnel(client, destination) if !unusable.contains(&destination) => {
-                Room::Untested { client, destination }
+                HeldStop::Untested { client, destination }
             }
-            barrier => Room::CutOff(barrier),
+            barrier => HeldStop::Network(barrier),
         })
     }
 }

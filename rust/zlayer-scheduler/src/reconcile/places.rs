@@ -3,13 +3,14 @@
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation, Demand};
-use zlayer_core::rollout::{HeldStop, Room, Serving, StopReason, Stops, WaitFor};
+use zlayer_core::rollout::{Standing, WaitFor};
 use zlayer_core::service::{
     Kind, NewReplica, Replacement, ReplicaRecord, Seat, ServiceRecord, Spec,
 };
 use zlayer_core::usage::Holder;
 
 use crate::placement::{Avoid, Departure, Fleet, Outgoing, Succession};
+use crate::rollout::{HeldStop, Stops};
 
 use super::change::Change;
 use super::departures::Departures;
@@ -48,7 +49,7 @@ impl<'a> Places<'a> {
     }
 
     /// Find places for new replicas of one version.
-    pub(super) fn find(&mut self, version: u64, slots: &[u32]) {
+    pub(super) fn place(&mut self, version: u64, slots: &[u32]) {
         let service = self.plan.service;
         let Ok(spec) = service.spec(version) else { return };
         let gone: SortedSet<u64> = self.change.give_up.iter().copied().collect();
@@ -62,7 +63,7 @@ impl<'a> Places<'a> {
             return;
         }
         let Departures { outgoing, predecessors } =
-            Departures::find(self.plan, self.change, &slots);
+            Departures::find(self.plan, self.fleet, self.change, &slots);
         let demand = self.plan.view.demand(service, spec);
         let mut candidates = Vec::new();
         let mut avoid = self.avoided(version);
@@ -79,11 +80,11 @@ impl<'a> Places<'a> {
                 publishes && self.keeps_port(*home, &candidate, &demand, &avoid, held)
             });
             match bound_node(service, slot, spec, self.fleet, self.plan.view).or(published_on) {
-                Some(node) => self.find_on(node, version, &demand, &avoid, &candidate, held),
+                Some(node) => self.place_on_node(node, version, &demand, &avoid, &candidate, held),
                 None if self.awaits_home(&candidate, &demand, &avoid, &gone) => {
                     self.change.pending.push(slot);
                     self.change.awaited_homes.extend(home);
-                    self.change.rollout.defer(slot, self.plan.now);
+                    self.change.rollout.renew_place_deadline(slot, self.plan.now);
                 }
                 None if self.place_or_return(&candidate, version, &demand, &avoid) => {}
                 None => candidates.push(candidate),
@@ -112,11 +113,11 @@ impl<'a> Places<'a> {
     fn pause_deadlines(&mut self) {
         let Plan { service, view, now, .. } = *self.plan;
         for (slot, _) in service.replicas_among(&view.in_doubt) {
-            self.change.rollout.defer(slot, now);
+            self.change.rollout.renew_place_deadline(slot, now);
         }
         for wait in &self.stops.waits {
             if let WaitFor::Network { slot, .. } = wait {
-                self.change.rollout.defer(*slot, now);
+                self.change.rollout.renew_place_deadline(*slot, now);
             }
         }
     }
@@ -132,7 +133,9 @@ impl<'a> Places<'a> {
     ) -> bool {
         let service = self.plan.service;
         let slot = candidate.slot;
-        let Some(Replacement { back, .. }) = service.replacements.get(&slot) else { return false };
+        let Some(Replacement { back, .. }) = self.plan.replacements.get(&slot) else {
+            return false;
+        };
         let failed_on = self.plan.failed_destinations(slot, version, self.fleet);
         let mut excluded: SortedMap<NodeId, Avoid> =
             failed_on.into_iter().map(|node| (node, Avoid::FOR_THE_RUN)).collect();
@@ -146,7 +149,7 @@ impl<'a> Places<'a> {
         let mut avoid = avoid.clone();
         avoid.append(&mut excluded);
         if let Some(node) = self.fleet.choice_after(service.id, demand, &avoid, &[], None) {
-            self.find_on(node, version, demand, &avoid, candidate, &[]);
+            self.place_on_node(node, version, demand, &avoid, candidate, &[]);
         } else if !self.return_to_seat(candidate, version) {
             if !service.slots.contains_key(&slot) {
                 return false;
@@ -210,7 +213,7 @@ impl<'a> Places<'a> {
             self.change.pending.push(slot);
             if allowed > 0 && predecessor.is_some() || quota.places(holder, demand) > 0 {
                 quota.hold(holder, demand, 1);
-                self.change.rollout.defer(slot, now);
+                self.change.rollout.renew_place_deadline(slot, now);
             } else if let Some(replica) = predecessor
                 && let Ok(old) = service.spec(replica.version)
             {
@@ -292,7 +295,7 @@ impl<'a> Places<'a> {
     }
 
     /// Find a place on the node that a slot is bound to. `held` lists the slot's outgoing replicas.
-    fn find_on(
+    fn place_on_node(
         &mut self,
         node: NodeId,
         version: u64,
@@ -387,40 +390,39 @@ impl<'a> Places<'a> {
                 self.stop_predecessor(candidate, version);
             } else if later > 0 {
                 later -= 1;
-                self.change.rollout.defer(candidate.slot, self.plan.now);
+                self.change.rollout.renew_place_deadline(candidate.slot, self.plan.now);
             }
         }
     }
 
-    /// Ask to stop a slot's replica so that its successor has room. The stop rule gets the result
-    /// of a search for the successor's place, whatever the caller has found.
+    /// Ask to stop a slot's replica so that its successor has room.
     fn stop_predecessor(&mut self, candidate: &Unplaced<'_>, version: u64) {
         let Plan { view, now, .. } = *self.plan;
         let slot = candidate.slot;
-        // While a rollout is paused, stop an old replica only if the update of its slot had already
-        // begun.
-        if !self.change.rollout.is_begun(slot) || view.planted.is(PlanBug::PredecessorKept) {
+        // While a rollout is paused, stop an old replica only for a move, or if the update of its
+        // slot had already begun.
+        let is_moved = candidate.predecessor.is_some_and(|old| old.version == version);
+        if !(self.change.rollout.is_begun(slot) || is_moved)
+            || view.planted.is(PlanBug::PredecessorKept)
+        {
             return;
         }
         let Some(replica) = candidate.predecessor else {
-            return self.change.rollout.defer(slot, now);
+            return self.change.rollout.renew_place_deadline(slot, now);
         };
         let replica = self.plan.replica(replica, self.fleet);
-        let room = match self.plan.room_for(slot, replica.node, version, self.fleet) {
-            Room::Nowhere => return,
-            // The successor would have started there already, if it could.
-            Room::OtherNode => Room::Vacated,
-            room => room,
-        };
-        self.change.rollout.defer(slot, now);
+        let seat = self.plan.find_seat(slot, replica.node, version, self.fleet);
+        if seat == Err(HeldStop::NoPlace) {
+            return;
+        }
+        self.change.rollout.renew_place_deadline(slot, now);
         // The next decision may find room without this stop.
         if replica.serves() && self.freed_nodes.contains(&replica.node) {
             return;
         }
-        match self.stops.request_with_room(slot, &replica, StopReason::BeforeSuccessor, || room) {
-            Ok(()) if replica.serves() => self.change.rollout.interrupt(slot),
-            Ok(()) | Err(HeldStop::Unprepared) => {}
-            Err(_) => self.change.rollout.postpone(slot),
+        let stop = self.stops.stop_first(slot, &replica, || seat);
+        if stop.is_err_and(|held| held != HeldStop::Unprepared) {
+            self.change.rollout.give_up_turn(slot);
         }
     }
 
@@ -435,7 +437,7 @@ impl<'a> Places<'a> {
         }
         if let Some(replica) = candidate.predecessor
             && !self.fleet.is_available(replica.grant.node)
-            && plan.replica(replica, self.fleet).serving() == Serving::No
+            && plan.replica(replica, self.fleet).standing == Standing::Down
         {
             self.stop_predecessor(candidate, version);
         }
@@ -454,7 +456,7 @@ impl<'a> Places<'a> {
                     || service.rollout.is_updating() && service.rollout.from.is_some()
             }
         };
-        let seat = service.replacements.get(&slot).map(|replacement| replacement.back);
+        let seat = self.plan.replacements.get(&slot).map(|replacement| replacement.back);
         let is_return = |seat: &Seat| seat.version == version && version != self.change.rollout.to;
         let first_node = seat.filter(is_return).map(|seat| seat.node);
         is_wanted.then(|| first_node.or_else(|| service.last_node(slot))).flatten()

@@ -2,20 +2,22 @@
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Order, Phase, SlotView, Step, Stops, UpdatePolicy};
-use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord};
+use zlayer_core::rollout::{Order, Phase, UpdatePolicy};
+use zlayer_core::service::{Intent, Kind, ReplacementStep, ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
 
 use crate::placement::Fleet;
+use crate::rollout::{Actions, Round, SlotEvent, SlotView, Stops, transition};
 
 use super::after_restore::wait_after_restore;
-use super::change::Change;
+use super::change::{Change, release};
 use super::departures::stop_within_ms;
 use super::lost::keep_room_for;
 use super::mobility::set_mobility;
 use super::observed::View;
 use super::places::Places;
 use super::slots::Plan;
+use super::successors::SeatSearch;
 use super::vacant::set_aside_vacant;
 
 /// Decide the next change of a service. This is called again once the change is in the state, or
@@ -63,11 +65,13 @@ fn decide(
         now,
         start_allowances,
         staying: &SortedSet::new(),
+        replacements: &service.replacements,
     };
     if let Some(wait) = wait_after_restore(&plan) {
         change.waits.push(wait);
         return change;
     }
+    let plan = Plan { replacements: &plan.known_replacements(fleet), ..plan };
     let plan = Plan { staying: &plan.staying(fleet), ..plan };
     change.give_up = plan.stopped();
     let due = plan.due_for_replacement();
@@ -77,25 +81,30 @@ fn decide(
     change.rollout.forbids_gap = policy.forbids_gap && view.records_stops && plan.changes_version();
     let mut stops = Stops::new(policy, &slots).within(&view.reach, &service.withdrawn, &slots);
     stops.order = view.order.clone();
-    if due.is_empty() {
-        advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
+    let next_steps = if due.is_empty() {
+        advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports)
     } else {
         let fences: SortedSet<u64> = due.iter().map(|(_, replica)| replica.fence).collect();
         for slot in &mut slots {
+            let had_replicas = !slot.replicas.is_empty();
             slot.replicas.retain(|replica| !fences.contains(&replica.fence));
+            if had_replicas && slot.replicas.is_empty() {
+                slot.step = transition(slot.step, SlotEvent::Lost).0;
+            }
         }
         let mut rest = service.without(&fences);
         // If no node has room to replace the lost replicas, that must not count as a failure of the
         // version.
         for (slot, _) in due.iter().filter(|(slot, _)| !rest.slots.contains_key(slot)) {
-            rest.rollout.postpone(*slot);
+            rest.rollout.give_up_turn(*slot);
         }
-        fleet.without(service.id, &plan.holdings(&due), |fleet| {
+        let next_steps = fleet.without(service.id, &plan.holdings(&due), |fleet| {
             let plan = Plan { service: &rest, ..plan };
-            advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
+            advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports)
         });
         plan.forget_replaced(due, fleet, &mut stops, &mut change);
-    }
+        next_steps
+    };
     plan.record_withdrawals(&stops, &mut change);
     if has_reports {
         plan.record_destinations(&stops, &mut change);
@@ -108,7 +117,7 @@ fn decide(
     let (ended, stop) = change.stop.iter().partition(needs_no_stop);
     change.stop = stop;
     change.give_up.extend::<Vec<u64>>(ended);
-    plan.record_replacements(fleet, &mut change);
+    plan.record_replacements(&next_steps, &stops, fleet, &mut change);
     change.split_starts();
     change
 }
@@ -134,7 +143,7 @@ fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
 }
 
 /// Request all stops, the most urgent first, and place the starts. `plan` excludes the replicas
-/// that are `due` for replacement.
+/// that are `due` for replacement. Return the slots' steps after the round.
 fn advance(
     plan: &Plan<'_>,
     mut slots: Vec<SlotView>,
@@ -143,11 +152,9 @@ fn advance(
     stops: &mut Stops,
     change: &mut Change,
     has_reports: bool,
-) {
+) -> Vec<(u32, ReplacementStep)> {
     let Plan { service, spec, view, now, .. } = *plan;
     let policy = update_policy(plan);
-    let mut moves =
-        if has_reports { plan.watch_moves(&mut slots, fleet, stops) } else { Vec::new() };
     plan.retire(&mut slots, stops, |slot, replica| plan.reason_to_retire(slot, replica));
 
     let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));
@@ -159,7 +166,7 @@ fn advance(
 
     let mut unsuited = Vec::new();
     if spec.kind == Kind::PerNode {
-        slots.retain(|SlotView { slot, replicas }| {
+        slots.retain(|SlotView { slot, replicas, .. }| {
             let node = NodeId::from(*slot);
             let is_gone = replicas.is_empty() && view.not_ready.contains(&node);
             !is_gone && !view.draining.contains(&node)
@@ -174,9 +181,10 @@ fn advance(
     let vacant = set_aside_vacant(plan, &mut slots, fleet, stops, change);
     set_mobility(plan, &mut slots, fleet);
 
-    let mut room_for = |slot, node, version| plan.room_for(slot, node, version, fleet);
-    let Step { mut starts, kills, waits, timed_out, culprit } =
-        change.rollout.step(now, &policy, &slots, stops, &mut room_for);
+    let mut seats = SeatSearch { plan, fleet, occupied: Vec::new() };
+    let Actions { mut starts, kills, waits, timed_out, culprit, steps } =
+        Round::new(&mut change.rollout, now, &policy, &slots, stops, &mut seats).run();
+    release(service, &seats.occupied, seats.fleet);
     change.kill = kills;
     change.timed_out = timed_out;
     change.culprit = culprit;
@@ -194,11 +202,15 @@ fn advance(
             .or_default()
             .push(slot);
     }
-    // Place the replicas of the target version first, because the capacity that an old replica has
-    // freed is meant for its replacement.
-    let target = wanted.remove_entry(&change.rollout.target());
-    for (version, slots) in target.into_iter().chain(wanted) {
-        Places::new(plan, fleet, stops, change).find(version, &slots);
+    // The capacity that an old replica has freed is meant for its own slot, so the versions that
+    // empty slots need are placed first. Otherwise the target version comes first.
+    let mut wanted: Vec<_> = wanted.into_iter().collect();
+    wanted.sort_by_cached_key(|(version, slots)| {
+        let are_filled = slots.iter().all(|slot| plan.running(*slot).next().is_some());
+        (are_filled, *version != change.rollout.target())
+    });
+    for (version, slots) in wanted {
+        Places::new(plan, fleet, stops, change).place(version, &slots);
         plan.record_stops(stops, change);
     }
 
@@ -207,11 +219,11 @@ fn advance(
         change.pending.sort_unstable();
         change.pending.dedup();
     }
-    let held = change.rollout.wait_for_stops(stops, now, &policy);
+    let held = stops.take_waits(&mut change.rollout, now, &policy);
     change.waits = held.into_iter().map(|wait| plan.attribute_to_volumes(wait, fleet)).collect();
-    // The rollout reports most waits for the successors of moves too.
-    moves.retain(|of_move| waits.iter().all(|wait| wait.what != of_move.what));
-    change.waits.extend(moves.into_iter().chain(waits).chain(plan.waits_for_nodes()).chain(vacant));
+    change.waits.extend(plan.waits_for_destinations().chain(waits));
+    change.waits.extend(plan.waits_for_nodes().chain(vacant));
+    steps
 }
 
 /// Whether every slot runs the target, or has never run anything else.

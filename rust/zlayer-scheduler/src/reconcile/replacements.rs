@@ -1,132 +1,166 @@
-//! Begins and ends the [`Replacement`] of each slot. This is the table of its transitions:
-//!
-//! | replacement | event | result |
-//! |---|---|---|
-//! | none | the slot's oldest replica stops, and will have a successor | begins, with that replica's seat |
-//! | any | a proven replica moves, or stops in the seat's version | begins again, with that replica's seat |
-//! | a move | the successor fails on another node | the successor stops, and its node is recorded |
-//! | any | a plain drain gives up a replica that keeps exiting | becomes an eviction |
-//! | any | a replica is proven | ends, unless one of the next two rows applies |
-//! | any | the same, but a rollback would need the seat and its node takes no new slots | stays until the rollout ends |
-//! | a move | the same, but the slot has returned to its draining node | stays until the drain ends |
-//! | any | the user orders an outage, or the seat's node is removed | ends |
+//! Keeps the [`Replacement`] of each slot: its step, its seat, and the nodes on which a move has
+//! failed.
 //!
 //! Below feature level 9, only the leader keeps the replacements. A new leader then derives them
-//! from the last former replica of each slot.
+//! from the replica that each slot has stopped last.
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{
-    Cause, ReplicaView, SlotView, Stage, Standing, StopReason, Stops, Wait, WaitFor,
-};
+use zlayer_core::rollout::{Cause, Rollout, Stage, Standing, Wait, WaitFor};
 use zlayer_core::service::ReplacementReason::{self, Eviction, Move, Restart};
+use zlayer_core::service::ReplacementStep::{self, Idle, Repairing, Trial, Vacating};
 use zlayer_core::service::{
-    FormerReplica, Kind, REPLACEMENTS_MAX, Replacement, ReplicaRecord, Seat, StopCause,
+    Kind, NewReplica, REPLACEMENTS_MAX, Replacement, ReplicaRecord, Seat, StopCause,
 };
 
 use crate::placement::Fleet;
+use crate::rollout::{ReplicaView, SlotEvent, StopReason, Stops, transition};
 
 use super::change::Change;
 use super::slots::Plan;
 
+/// What one change does to a slot.
+#[derive(Default)]
+struct SlotChange<'a> {
+    /// The slot's step after the round, if the round has processed the slot.
+    step: Option<ReplacementStep>,
+    stopped: Vec<&'a ReplicaRecord>,
+    started: Option<&'a NewReplica>,
+}
+
 impl Plan<'_> {
-    /// Add the transitions of all replacements to `change`, once the rest of it is decided.
-    pub(super) fn record_replacements(&self, fleet: &Fleet, change: &mut Change) {
+    /// Add the new state of all replacements to `change`, once the rest of it is decided.
+    /// `next_steps` are the results of the round.
+    pub(super) fn record_replacements(
+        &self,
+        next_steps: &[(u32, ReplacementStep)],
+        stops: &Stops,
+        fleet: &Fleet,
+        change: &mut Change,
+    ) {
         let service = self.service;
-        let mut stopped: SortedMap<u32, Vec<&ReplicaRecord>> = SortedMap::new();
-        for (slot, replica) in service.replicas_among(change.stop.iter().chain(&change.give_up)) {
-            stopped.entry(slot).or_default().push(replica);
+        let mut slots: SortedMap<u32, SlotChange<'_>> =
+            self.replacements.keys().map(|slot| (*slot, SlotChange::default())).collect();
+        for (slot, step) in next_steps {
+            slots.entry(*slot).or_default().step = Some(*step);
         }
-        let formers = service.former.iter().map(|former| &former.slot);
-        let slots: SortedSet<u32> =
-            service.replacements.keys().chain(stopped.keys()).chain(formers).copied().collect();
+        for (slot, replica) in service.replicas_among(change.stop.iter().chain(&change.give_up)) {
+            slots.entry(slot).or_default().stopped.push(replica);
+        }
+        for new in &change.start {
+            if slots.contains_key(&new.slot) || service.slots.contains_key(&new.slot) {
+                slots.entry(new.slot).or_default().started = Some(new);
+            }
+        }
         let mut count = service.replacements.len();
-        for slot in slots {
-            let stopped = stopped.get(&slot).map_or(&[][..], Vec::as_slice);
-            let next = self.next_replacement(slot, stopped, fleet, change);
+        let mut changes = SortedMap::new();
+        for (slot, of_slot) in slots {
+            let next = self.next_replacement(slot, &of_slot, stops, fleet, change);
             let current = service.replacements.get(&slot);
             if next.as_ref() != current && (current.is_some() || count < REPLACEMENTS_MAX) {
                 count += usize::from(current.is_none());
-                change.replacements.insert(slot, next);
+                changes.insert(slot, next);
             }
         }
+        change.replacements = changes;
     }
 
-    /// Return a slot's replacement after a change that stops or forgets the replicas `stopped`.
+    /// Return a slot's replacement after a change.
     fn next_replacement(
         &self,
         slot: u32,
-        stopped: &[&ReplicaRecord],
+        SlotChange { step, stopped, started }: &SlotChange<'_>,
+        stops: &Stops,
         fleet: &Fleet,
         change: &Change,
     ) -> Option<Replacement> {
-        let Plan { service, spec, view, now, .. } = *self;
-        if self.is_surplus(slot) {
-            return None;
+        let mut replacement = self.replacements.get(&slot).cloned();
+        let mut step = step.or(replacement.as_ref().map(|known| known.step)).unwrap_or_default();
+        let remaining = self.running(slot).filter(|other| !stopped.contains(other));
+        let remaining: Vec<_> = remaining.map(|other| self.replica(other, fleet)).collect();
+        let is_oldest = |fence: u64| remaining.iter().all(|other| other.fence > fence);
+        for record in stopped.iter().filter(|record| !record.stopping && is_oldest(record.fence)) {
+            let cause = change.causes.get(&record.fence).copied();
+            replacement = self.after_stop(replacement, &self.replica(record, fleet), cause);
+            let reason = stops.granted().get(&record.fence).copied();
+            let is_moved = matches!(cause, Some(StopCause::Drain | StopCause::Rebalance));
+            let event = match is_moved || reason.is_some_and(StopReason::is_ahead_of_successor) {
+                _ if !remaining.is_empty() => SlotEvent::OldStopped,
+                true => SlotEvent::StoppedFirst,
+                false => SlotEvent::Stopped,
+            };
+            step = transition(step, event).0;
         }
-        let replicas = service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
-        let remaining = replicas.iter().filter(|other| !other.stopping && !stopped.contains(other));
-        let remaining: Vec<ReplicaView> =
-            remaining.map(|other| self.replica(other, fleet)).collect();
-        let mut replacement = service.replacements.get(&slot).cloned();
-        for record in stopped {
-            let cause = change.causes.get(&record.fence).copied().or(record.stop_cause);
-            let is_oldest = remaining.iter().all(|other| other.fence > record.fence);
-            if is_oldest && !(record.stopping && replacement.is_some()) {
-                replacement = self.after_stop(replacement, &self.replica(record, fleet), cause);
-            }
+        if let Some(NewReplica { version, grant, .. }) = started {
+            let is_return = |Replacement { reason, back, .. }: &Replacement| {
+                back.version == *version && (*reason != Move || back.node == grant.node)
+            };
+            let event = match replacement.as_ref().is_some_and(is_return) {
+                _ if remaining.iter().any(|old| old.standing != Standing::Down) => {
+                    SlotEvent::UnprovenBesideOld
+                }
+                true => SlotEvent::Unproven,
+                false => SlotEvent::Started,
+            };
+            step = transition(step, event).0;
         }
-        // A rollback can't place a slot on a node that takes no new slots, except in its seat.
-        let serves_rollback = |Seat { node, version }: Seat| {
-            let is_open = |spec: &_| fleet.is_available(node) && fleet.suits(node, spec);
-            change.rollout.fallback() == Some(version)
-                && remaining.iter().all(|other| other.version != version && other.node != node)
-                && !service.spec(version).is_ok_and(|spec| is_open(&spec.place))
-        };
-        let replacement = replacement.or_else(|| {
-            let derived = self.derived_replacement(slot).filter(|_| stopped.is_empty())?;
-            (replicas.is_empty() || serves_rollback(derived.back)).then_some(derived)
-        })?;
+        let beside_old =
+            |old: &ReplicaView| replacement_of(if old.leaves { Move } else { Restart }, old);
+        let replacement = replacement
+            .or_else(|| remaining.first().filter(|_| step.has_turn()).map(beside_old))?;
         let back = replacement.back;
-        fleet.availability(back.node).and(service.spec(back.version).ok())?;
-        let is_proven =
-            |other: &&ReplicaView| other.standing(&spec.update, now) == Standing::Proven;
-        let Some(proven) = remaining.iter().find(is_proven) else { return Some(replacement) };
-        if serves_rollback(back) {
-            return Some(Replacement { reason: Restart, back, failed_on: SortedSet::new() });
+        fleet.availability(back.node).and(self.service.spec(back.version).ok())?;
+        let remembers_failures = !replacement.failed_on.is_empty()
+            && self.view.draining.contains(&back.node)
+            && remaining.iter().any(|replica| seat_of(replica) == back);
+        match step {
+            _ if self.is_surplus(slot) => None,
+            Idle if self.serves_rollback(slot, back, &change.rollout, fleet) => {
+                Some(Replacement { step, reason: Restart, back, failed_on: SortedSet::new() })
+            }
+            Idle if !remembers_failures => None,
+            _ => Some(Replacement { step, ..replacement }),
         }
-        let has_returned = seat_of(proven) == back && !replacement.failed_on.is_empty();
-        (has_returned && view.draining.contains(&back.node)).then_some(replacement)
     }
 
-    /// Return a slot's replacement after the stop of its oldest replica.
+    /// Return the replicas of a slot that are not stopping.
+    pub(super) fn running(&self, slot: u32) -> impl Iterator<Item = &ReplicaRecord> {
+        let replicas = self.service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
+        replicas.filter(|replica| !replica.stopping)
+    }
+
+    /// Whether a rollback would need a slot's seat, because its node takes no new slots.
+    fn serves_rollback(&self, slot: u32, seat: Seat, rollout: &Rollout, fleet: &Fleet) -> bool {
+        let Seat { node, version } = seat;
+        let is_open = |spec: &_| fleet.is_available(node) && fleet.suits(node, spec);
+        rollout.fallback() == Some(version)
+            && !self.service.spec(version).is_ok_and(|spec| is_open(&spec.place))
+            && self.running(slot).any(|other| other.version != version && other.grant.node != node)
+    }
+
+    /// Return a slot's seat and reason after the stop of its oldest replica.
     fn after_stop(
         &self,
         current: Option<Replacement>,
         replica: &ReplicaView,
         cause: Option<StopCause>,
     ) -> Option<Replacement> {
-        let Plan { service, spec, view, now, .. } = *self;
         let seat = seat_of(replica);
-        let is_proven = replica.standing(&spec.update, now) == Standing::Proven;
-        let is_untried = service.rollout.fallback().is_some_and(|other| other != seat.version);
-        let reason = match self.reason_for(cause?)? {
-            Eviction if replica.keeps_exiting() && !view.keep_serving.contains(&seat.node) => {
-                Eviction
-            }
+        let is_proven = replica.standing == Standing::Proven;
+        let is_untried = self.service.rollout.fallback().is_some_and(|other| other != seat.version);
+        let reason = match self.reason_for(cause?, seat.node)? {
+            Eviction if replica.keeps_exiting() => Eviction,
             // A move keeps the version, and an untried version has no claim to that.
             Eviction | Move if is_proven || !is_untried => Move,
             _ => Restart,
         };
-        let Some(mut current) = current else {
-            return Some(Replacement { reason, back: seat, failed_on: SortedSet::new() });
-        };
+        let Some(mut current) = current else { return Some(replacement_of(reason, replica)) };
         let is_same_version = seat.version == current.back.version;
         if seat == current.back || reason == Eviction {
             // A failure in the seat does not make a move forget where it has failed.
             current.reason = if reason == Restart && !is_proven { current.reason } else { reason };
         } else if is_proven && (reason == Move || is_same_version) {
-            return Some(Replacement { reason, back: seat, failed_on: SortedSet::new() });
+            return Some(replacement_of(reason, replica));
         } else if current.reason == Move
             && is_same_version
             && cause == Some(StopCause::Failed)
@@ -137,32 +171,77 @@ impl Plan<'_> {
         Some(current)
     }
 
-    /// Derive a replacement from a slot's last former replica.
+    /// Return the stored replacements, and those that follow from the stops of an older leader.
+    pub(super) fn known_replacements(&self, fleet: &Fleet) -> SortedMap<u32, Replacement> {
+        let Plan { service, spec, view, now, .. } = *self;
+        let mut known = service.replacements.clone();
+        let stopping = service.replicas().filter(|(_, replica)| replica.stopping);
+        let slots = service.former.iter().map(|former| former.slot);
+        for slot in slots.chain(stopping.map(|(slot, _)| slot)) {
+            let derived = self.derived_replacement(slot).filter(|_| !known.contains_key(&slot));
+            let Some(derived) = derived else { continue };
+            let may_be_on_trial = |successor: &ReplicaView| {
+                view.draining.contains(&derived.back.node)
+                    && successor.standing != Standing::Proven
+                    && !matches!(successor.stage, Stage::Unhealthy { .. })
+                    && now.since(successor.placed) <= successor.healthy_within_ms(&spec.update)
+            };
+            let step = match self.running(slot).next().map(|record| self.replica(record, fleet)) {
+                None => derived.step,
+                Some(successor) if !view.stores_replacements && may_be_on_trial(&successor) => {
+                    Trial
+                }
+                Some(_) if self.serves_rollback(slot, derived.back, &service.rollout, fleet) => {
+                    Idle
+                }
+                Some(_) => continue,
+            };
+            known.insert(slot, Replacement { step, ..derived });
+        }
+        known
+    }
+
+    /// Derive a replacement from the replica that a slot has stopped last.
     pub(super) fn derived_replacement(&self, slot: u32) -> Option<Replacement> {
-        let former = self.service.former.iter().find(|former| former.slot == slot)?;
-        let FormerReplica { node, version, stop_cause, .. } = *former;
-        let reason = self.reason_for(stop_cause?)?;
-        Some(Replacement { reason, back: Seat { node, version }, failed_on: SortedSet::new() })
+        use StopCause as C;
+        let replicas = self.service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
+        let stopping = replicas.filter(|replica| replica.stopping);
+        let stopping = stopping.map(|last| (last.grant.node, last.version, last.stop_cause));
+        let former = self.service.former.iter().filter(|former| former.slot == slot);
+        let former = former.map(|last| (last.node, last.version, last.stop_cause));
+        let (node, version, cause) = stopping.chain(former).next()?;
+        let step = match cause? {
+            C::Update | C::Rollback | C::Restart | C::Secret | C::Drain | C::Rebalance => Vacating,
+            _ => Repairing,
+        };
+        let reason = self.reason_for(cause?, node)?;
+        Some(Replacement {
+            step,
+            reason,
+            back: Seat { node, version },
+            failed_on: SortedSet::new(),
+        })
     }
 
     /// Return the reason of a replacement that begins with this stop; none if the user has ordered
-    /// the outage. The cause alone does not show whether a drain has given the replica up, so that
-    /// is assumed.
-    fn reason_for(&self, cause: StopCause) -> Option<ReplacementReason> {
+    /// the outage. The cause alone does not show whether a plain drain has given the replica up, so
+    /// that is assumed.
+    fn reason_for(&self, cause: StopCause, node: NodeId) -> Option<ReplacementReason> {
         use StopCause as C;
         match cause {
             C::Update | C::Rollback | C::Restart | C::Secret | C::Failed | C::VolumeCopy => {
                 Some(Restart)
             }
             C::WorkerShutdown | C::Replaced | C::Rebalance => Some(Move),
-            C::Drain if self.spec.kind == Kind::Service => Some(Eviction),
+            C::Drain if self.spec.kind != Kind::Service => None,
+            C::Drain => Some(if self.view.keep_serving.contains(&node) { Move } else { Eviction }),
             _ => None,
         }
     }
 
     /// Return a slot's replacement if that is a move.
     pub(super) fn move_of(&self, slot: u32) -> Option<&Replacement> {
-        self.service.replacements.get(&slot).filter(|replacement| replacement.reason == Move)
+        self.replacements.get(&slot).filter(|replacement| replacement.reason == Move)
     }
 
     /// Return the nodes that a slot's move must not try again. A slot that can't return has nothing
@@ -180,50 +259,20 @@ impl Plan<'_> {
         replacement.into_iter().flat_map(|replacement| &replacement.failed_on).copied().collect()
     }
 
-    /// Stop the successors of moves that have failed, if their slots can return. Return what the
-    /// other moves wait for.
-    pub(super) fn watch_moves(
-        &self,
-        slots: &mut [SlotView],
-        fleet: &mut Fleet,
-        stops: &mut Stops,
-    ) -> Vec<Wait> {
-        let Plan { service, spec, now, .. } = *self;
-        let mut waits = Vec::new();
-        for (&slot, Replacement { reason, back, failed_on }) in &service.replacements {
-            let Ok(index) = slots.binary_search_by_key(&slot, |view| view.slot) else { continue };
-            let ([replica], Move) = (slots[index].replicas.as_slice(), reason) else { continue };
-            let node = replica.node;
-            let standing = replica.standing(&spec.update, now);
-            let deadline = replica.placed.plus(replica.healthy_within_ms(&spec.update));
-            let mut wait = |what, since, deadline| waits.push(Wait { what, since, deadline });
-            match replica.stage {
-                Stage::Stopping { .. } => {}
-                Stage::Healthy { since } if standing == Standing::Trial => {
-                    let proven_at = since.plus(spec.update.healthy_for_ms);
-                    wait(WaitFor::Settled { slot, node }, since, Some(proven_at));
-                    // An active rollout paces its moves itself.
-                    stops.slots_down += u32::from(self.is_halted());
-                }
-                _ if node == back.node => {
-                    if let Some(&failed_on) = failed_on.first().filter(|_| replica.leaves) {
-                        wait(WaitFor::OtherDestination { slot, failed_on }, replica.placed, None);
-                    }
-                }
-                _ if standing != Standing::Down || replica.version != back.version => {}
-                // A transient fault is retried first, as anywhere else.
-                _ if replica.cause == Cause::Passing => {}
-                stage if stage != Stage::Failed && !replica.keeps_exiting() && now <= deadline => {
-                    wait(WaitFor::Health { slot, node }, replica.placed, Some(deadline));
-                }
-                _ if self.fitting_seat(slot, back.version, fleet).is_some() => {
-                    self.retire(&mut slots[index..=index], stops, |_, _| Some(StopReason::Failed));
-                }
-                _ => {}
-            }
-        }
-        waits
+    /// Return a wait for each slot that has returned to its draining node after a failed move.
+    pub(super) fn waits_for_destinations(&self) -> impl Iterator<Item = Wait> {
+        self.replacements.iter().filter_map(|(&slot, Replacement { back, failed_on, .. })| {
+            let what = WaitFor::OtherDestination { slot, failed_on: *failed_on.first()? };
+            let replica = self.running(slot).find(|replica| replica.grant.node == back.node)?;
+            let since = self.view.replicas.get(&replica.fence)?.placed;
+            self.leaves(replica).then_some(Wait { what, since, deadline: None })
+        })
     }
+}
+
+/// Return a replacement that can return to the place of this replica.
+fn replacement_of(reason: ReplacementReason, replica: &ReplicaView) -> Replacement {
+    Replacement { step: Idle, reason, back: seat_of(replica), failed_on: SortedSet::new() }
 }
 
 fn seat_of(replica: &ReplicaView) -> Seat {

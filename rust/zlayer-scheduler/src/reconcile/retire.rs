@@ -4,13 +4,11 @@
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Affinity;
-use zlayer_core::rollout::{
-    Eviction, Order, Phase, ReplicaView, Serving, SlotView, Stage, Standing, StopPolicy,
-    StopReason, Stops,
-};
+use zlayer_core::rollout::{Order, Phase, Stage, Standing};
 use zlayer_core::service::{Intent, Kind, Spec};
 
 use crate::placement::Fleet;
+use crate::rollout::{Eviction, ReplicaView, SlotView, StopPolicy, StopReason, Stops};
 
 use super::places::bound_node;
 use super::planted_bug::PlanBug;
@@ -109,7 +107,7 @@ impl Plan<'_> {
             return (!can_wait).then_some(StopReason::Pinned);
         }
         let is_useless =
-            replica.serving() == Serving::No && !view.planted.is(PlanBug::UnhealthyMoveAwaited);
+            replica.standing == Standing::Down && !view.planted.is(PlanBug::UnhealthyMoveAwaited);
         is_useless.then_some(StopReason::Superseded)
     }
 
@@ -121,13 +119,14 @@ impl Plan<'_> {
         stops: &mut Stops,
         reason: impl Fn(u32, &ReplicaView) -> Option<StopReason>,
     ) {
-        for SlotView { slot, replicas } in slots {
+        for SlotView { slot, replicas, .. } in slots {
             for replica in replicas {
                 if let Some(reason) = reason(*slot, replica)
                     && stops.request(*slot, replica, reason)
                     && !matches!(replica.stage, Stage::Stopping { .. })
                 {
                     replica.stage = Stage::Stopping { since: self.now };
+                    replica.standing = Standing::Down;
                 }
             }
         }
@@ -181,16 +180,10 @@ impl Plan<'_> {
         })
     }
 
-    /// Whether a replica has been healthy for less than `update.healthy_for`, and so may still exit.
-    /// This applies only to replicas of a version that is being rolled out, or that have restarted.
+    /// Whether a scale-down can't rely on a serving replica yet: the replica is on trial during a
+    /// change of version, or after an exit.
     fn is_untried(&self, replica: &ReplicaView) -> bool {
-        let rollout = &self.service.rollout;
-        let is_on_trial = self.changes_version()
-            && rollout.from.is_some_and(|from| {
-                replica.version != from || rollout.goes_back && rollout.checks_target()
-            });
-        replica.standing(&self.spec.update, self.now) == Standing::Trial
-            && (is_on_trial || replica.exits.is_some())
+        replica.standing == Standing::Trial && (self.changes_version() || replica.exits.is_some())
     }
 
     /// Stop the replicas of the `surplus` slots, unless they have to serve in place of the remaining

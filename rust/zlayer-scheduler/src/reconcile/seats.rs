@@ -8,11 +8,12 @@ use std::borrow::Cow;
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand};
-use zlayer_core::rollout::{Room, Serving};
+use zlayer_core::rollout::Standing;
 use zlayer_core::service::{Kind, Replacement, ReplacementReason, ReplicaRecord, Seat};
 use zlayer_core::usage::Holder;
 
-use crate::placement::{Availability, Avoid, Fleet};
+use crate::placement::{Availability, Avoid, Fleet, HeldSeat, SeatDemand};
+use crate::rollout::HeldStop;
 
 use super::places::bound_node;
 use super::slots::Plan;
@@ -46,7 +47,7 @@ impl Plan<'_> {
     pub(super) fn seats(&self, slot: u32, version: u64, fleet: &Fleet) -> Vec<Seat> {
         let Plan { service, view, .. } = *self;
         let Ok(spec) = service.spec(version) else { return Vec::new() };
-        let stored = service.replacements.get(&slot).cloned();
+        let stored = self.replacements.get(&slot).cloned();
         let replicas = service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
         let derived = replicas.is_empty().then(|| self.derived_replacement(slot)).flatten();
         let replacements: Vec<Replacement> = stored.into_iter().chain(derived).collect();
@@ -60,7 +61,7 @@ impl Plan<'_> {
             // A slot that still serves returns only for a rollback, and not into a drain.
             let may_leave = |replica: &ReplicaRecord| {
                 replica.grant.node != seat.node
-                    && (self.replica(replica, fleet).serving() == Serving::No
+                    && (self.replica(replica, fleet).standing == Standing::Down
                         || version == seat.version && version != replica.version && !is_draining)
             };
             self.takes_back(seat.node, fleet) && !is_evicted && replicas.iter().all(may_leave)
@@ -78,7 +79,7 @@ impl Plan<'_> {
         slot: u32,
         version: u64,
         fleet: &mut Fleet,
-    ) -> Option<(NodeId, Cow<'_, Demand>)> {
+    ) -> Option<(HeldSeat, Cow<'_, Demand>)> {
         let Plan { service, view, .. } = *self;
         let spec = service.spec(version).ok()?;
         let no_failures = SortedMap::<NodeId, Avoid>::new();
@@ -86,18 +87,19 @@ impl Plan<'_> {
         self.seats(slot, version, fleet).into_iter().find_map(|seat| {
             let mut demand = view.demand(service, spec);
             // Labels and quotas have admitted only what ran in the seat.
-            if service.spec(seat.version).is_ok_and(|ran| ran.place == spec.place) {
-                let stored = service.replacements.get(&slot).map(|stored| stored.back.node);
+            let is_admitted = service.spec(seat.version).is_ok_and(|ran| ran.place == spec.place);
+            if is_admitted {
+                let stored = self.replacements.get(&slot).map(|stored| stored.back.node);
                 let has_run_there = [stored, service.last_node(slot)].contains(&Some(seat.node));
                 if spec.kind == Kind::Service && has_run_there {
                     ignore_labels(demand.to_mut(), spec.has_named_volumes());
                 }
-            } else if self.quota_left(version, &demand) == 0 {
-                return None;
             }
-            let fits =
-                |fleet: &mut Fleet| fleet.fits_after(service.id, &demand, seat.node, avoid, &[]);
-            fleet.reopened(seat.node, fits).then_some((seat.node, demand))
+            let quota = if is_admitted { 1 } else { self.quota_left(version, &demand) };
+            let wanted =
+                SeatDemand { service: service.id, demand: &demand, avoid, freed: &[], quota };
+            let held = fleet.reopened(seat.node, |fleet| fleet.seat_on(wanted, seat.node))?;
+            Some((held, demand))
         })
     }
 
@@ -109,7 +111,8 @@ impl Plan<'_> {
         version: u64,
         fleet: &mut Fleet,
     ) -> Option<(NodeId, Cow<'_, Demand>)> {
-        let (node, relaxed) = self.fitting_seat(slot, version, fleet)?;
+        let (seat, relaxed) = self.fitting_seat(slot, version, fleet)?;
+        let node = seat.node();
         let demand = self.view.demand(self.service, self.service.spec(version).ok()?);
         let is_admitted = fleet.fits_after(self.service.id, &demand, node, &SortedMap::new(), &[])
             && self.quota_left(version, &demand) > 0;
@@ -169,14 +172,15 @@ impl Plan<'_> {
                 && replica.version == rollout.target();
             let mut others = service.slots[&slot].replicas.iter().filter(|other| *other != record);
             if replica.leaves
-                && (replica.serving() == Serving::No || is_rolled_out)
+                && (replica.standing == Standing::Down || is_rolled_out)
                 && !is_evicted
                 && !others.any(|other| self.replica(other, fleet).serves())
             {
                 let version = if self.is_halted() { replica.version } else { rollout.target() };
-                let room = self.room_for(slot, replica.node, version, fleet);
+                let seat = self.find_seat(slot, replica.node, version, fleet);
                 staying.extend(
-                    matches!(room, Room::Nowhere | Room::CutOff(_)).then_some(replica.fence),
+                    matches!(seat, Err(HeldStop::NoPlace | HeldStop::Network(_)))
+                        .then_some(replica.fence),
                 );
             }
         }

@@ -2,14 +2,12 @@
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{
-    Cause, Eviction, Exits, Mobility, Phase, Preparation, ReplicaView, SlotView, Stage, Wait,
-    WaitFor,
-};
-use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, Spec};
+use zlayer_core::rollout::{Cause, Exits, Phase, Preparation, Stage, Standing, Wait, WaitFor};
+use zlayer_core::service::{Intent, Kind, Replacement, ReplicaRecord, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
 
 use crate::placement::{Fleet, PlacementReason};
+use crate::rollout::{Eviction, Mobility, ReplicaView, SlotView, waive_trials};
 
 use super::change::Change;
 use super::observed::View;
@@ -26,6 +24,8 @@ pub(super) struct Plan<'a> {
     pub(super) start_allowances: &'a SortedMap<u64, u64>,
     /// Fences of the replicas that stay on their draining nodes, for lack of another place.
     pub(super) staying: &'a SortedSet<u64>,
+    /// [`Plan::known_replacements`].
+    pub(super) replacements: &'a SortedMap<u32, Replacement>,
 }
 
 impl Plan<'_> {
@@ -45,17 +45,13 @@ impl Plan<'_> {
         let view = |slot| {
             let replicas = service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
             let replicas = replicas.iter().filter(|replica| !gone.contains(&replica.fence));
-            let mut replicas: Vec<_> =
-                replicas.map(|replica| self.replica(replica, fleet)).collect();
-            let seat = service.replacements.get(&slot).map(|replacement| replacement.back);
-            let replaced =
-                seat.map(|seat| seat.version).or(replicas.first().map(|old| old.version));
-            for replica in &mut replicas {
-                replica.is_unproven = Some(replica.version) != replaced;
-            }
-            SlotView { slot, replicas }
+            let replicas = replicas.map(|replica| self.replica(replica, fleet)).collect();
+            let step = self.replacements.get(&slot).map(|replacement| replacement.step);
+            SlotView { slot, step: step.unwrap_or_default(), replicas }
         };
-        numbers.into_iter().map(view).collect()
+        let mut slots: Vec<SlotView> = numbers.into_iter().map(view).collect();
+        waive_trials(&service.rollout, &mut slots);
+        slots
     }
 
     /// Return the slots of a `per_node` service. Slots on nodes without capacity are only marked as
@@ -104,18 +100,25 @@ impl Plan<'_> {
         let cause = self.view.causes.get(&replica.fence).copied();
         let cause = cause.filter(|_| !self.view.planted.is(PlanBug::VersionBlamed));
         let leaves = self.leaves(replica);
+        let node_ready = !self.view.not_ready.contains(&node);
+        let stage = self.view.stage_of(replica, self.now);
+        let standing = Standing::judge(
+            stage,
+            !node_ready || self.view.in_doubt.contains(&replica.fence),
+            self.view.crashes.is_looping(replica.fence, self.now),
+            self.spec.update.healthy_for_ms,
+            self.now,
+        );
         ReplicaView {
             fence: replica.fence,
             version: replica.version,
             node,
-            node_ready: !self.view.not_ready.contains(&node),
-            is_in_doubt: self.view.in_doubt.contains(&replica.fence),
-            is_crash_looping: self.view.crashes.is_looping(replica.fence, self.now),
+            node_ready,
+            standing,
             placed,
             start_allowance_ms: self.start_allowances.get(&replica.version).copied().unwrap_or(0),
-            stage: self.view.stage_of(replica, self.now),
+            stage,
             leaves,
-            is_unproven: false,
             eviction: if leaves { self.eviction_urgency(node) } else { Eviction::Waits },
             cause: cause.unwrap_or(Cause::Version),
             successor: self.successor_preparation(replica, fleet),

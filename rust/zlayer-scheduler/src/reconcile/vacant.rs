@@ -3,11 +3,12 @@
 
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Phase, SlotView, Stops, Wait, WaitFor};
-use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, Spec, StopCause};
+use zlayer_core::rollout::{Wait, WaitFor};
+use zlayer_core::service::{Kind, Replacement, ReplacementReason, ReplicaRecord, Spec};
 use zlayer_core::usage::Holder;
 
 use crate::placement::{Departure, Fleet, Outgoing};
+use crate::rollout::{SlotView, Stops};
 
 use super::change::{Change, STARTS_MAX};
 use super::departures::Departures;
@@ -45,12 +46,11 @@ pub(super) fn set_aside_vacant(
         vacant.extend(empty.iter().copied().filter(waits));
         empty.retain(|slot| !vacant.contains(slot));
         // Capacity that ending replicas free goes first to the slots that have no other replica.
-        let Departures { outgoing, .. } = Departures::find(plan, change, &[]);
-        // A slot whose replica is on a stalled node, or that waits for its node, takes no capacity.
+        let Departures { outgoing, .. } = Departures::find(plan, fleet, change, &[]);
+        // A slot that waits for its node takes no capacity.
         let is_ending = |(slot, held): (&u32, &Vec<Outgoing<'_>>)| {
             *slot < service.wanted
                 && !waits(slot)
-                && !held.iter().any(|leaving| fleet.is_stalled(leaving.grant.node))
                 && service.slots.get(slot).is_some_and(|record| record.replicas.len() == held.len())
                 && held.iter().all(|leaving| leaving.departure == Departure::Soon)
         };
@@ -76,20 +76,23 @@ pub(super) fn set_aside_vacant(
         };
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
         if room < wanted {
-            let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
-            // A new leader did not see the stops, so it learns from the records of former replicas
-            // which slots have freed the capacity.
-            let freed = (service.former.iter())
-                .filter(|former| is_interrupted(plan, former) && fleet.is_available(former.node));
-            let freed: SortedSet<u32> = freed.map(|former| former.slot).collect();
-            empty.sort_by_key(|slot| (!is_emptied(slot), !freed.contains(slot)));
+            let is_emptied =
+                |slot: &u32| is_change && rollout.is_updating() && rollout.is_begun(*slot);
+            // The capacity goes first to the slots that have freed it.
+            let has_freed = |slot: &u32| {
+                plan.replacements.get(slot).is_some_and(|Replacement { step, back, .. }| {
+                    fleet.is_available(back.node)
+                        || step.has_turn() && !plan.view.not_ready.contains(&back.node)
+                })
+            };
+            empty.sort_by_key(|slot| (!is_emptied(slot), !has_freed(slot)));
             let without_room = empty.into_iter().skip(room.saturating_sub(ending));
             vacant.extend(without_room.filter(|slot| !is_emptied(slot)));
         }
         slots.retain(|view| !vacant.contains(&view.slot));
-        let emptied = service.former.iter().filter(|former| vacant.contains(&former.slot));
-        let down = emptied.filter(|former| is_stranded(plan, former) || awaits_copy(plan, former));
-        stops.slots_down += down.count() as u32;
+        let down = plan.replacements.iter().filter(|(slot, _)| vacant.contains(*slot));
+        stops.slots_down +=
+            down.filter(|(slot, of_slot)| keeps_turn(plan, **slot, of_slot)).count() as u32;
     }
     let since = change.rollout.record_shortage(!vacant.is_empty(), plan.now);
     change.pending.extend(&vacant);
@@ -97,33 +100,12 @@ pub(super) fn set_aside_vacant(
     vacant.into_iter().map(wait).collect()
 }
 
-/// Whether a drain stopped this replica and its destination has since disappeared. Its slot counts
-/// against `update.parallel` until the drain ends.
-fn is_stranded(plan: &Plan<'_>, former: &FormerReplica) -> bool {
-    former.stop_cause == Some(StopCause::Drain)
-        && plan.view.draining.contains(&former.node)
+/// Whether a vacant slot still counts against `update.parallel`. It does until the end of a copy
+/// that delays its successor, or of the drain whose destination has disappeared.
+fn keeps_turn(plan: &Plan<'_>, slot: u32, replacement: &Replacement) -> bool {
+    let is_stranded = replacement.reason != ReplacementReason::Restart
+        && plan.view.draining.contains(&replacement.back.node)
         && plan.is_exclusive()
-        && !plan.spec.is_pinned()
-}
-
-/// Whether an update stopped this replica, and a copy of its volume has since delayed the successor.
-/// Its slot counts against `update.parallel` until the copy ends.
-fn awaits_copy(plan: &Plan<'_>, former: &FormerReplica) -> bool {
-    former.stop_cause != Some(StopCause::VolumeCopy)
-        && is_interrupted(plan, former)
-        && plan.view.held.contains(&former.slot)
-}
-
-/// Whether the cluster itself stopped this replica, for a change of version or a copy of a volume.
-fn is_interrupted(plan: &Plan<'_>, former: &FormerReplica) -> bool {
-    use StopCause::{Failed, Restart, Rollback, Secret, Update, VolumeCopy};
-    let rollout = &plan.service.rollout;
-    match former.stop_cause {
-        Some(Update | Rollback | Restart | Secret | VolumeCopy) => true,
-        Some(Failed) => {
-            !matches!(rollout.phase, Phase::Done | Phase::RolledBack)
-                || former.version != rollout.target()
-        }
-        _ => false,
-    }
+        && !plan.spec.is_pinned();
+    replacement.step.has_turn() && (is_stranded || plan.view.held.contains(&slot))
 }

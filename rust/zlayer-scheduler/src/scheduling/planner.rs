@@ -327,7 +327,9 @@ impl Planner {
         memory.in_flight = false;
         memory.rollout = Some(change.rollout.clone());
         memory.later.clone_from(&change.later);
-        if !self.fleet.view.stores_replacements {
+        if self.fleet.view.stores_replacements {
+            memory.replacements.retain(|slot, _| !change.replacements.contains_key(slot));
+        } else {
             memory.replacements.clone_from(&service.replacements);
         }
         self.dependants.record_addresses(service);

@@ -1,7 +1,7 @@
 //! The health of a service, and when its rollout is done.
 
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Phase, Serving, Stage};
+use zlayer_core::rollout::{Phase, Stage, Standing};
 use zlayer_core::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
@@ -257,7 +257,7 @@ impl ServiceFacts {
                     _ if replica.stopping || replica.leaving || is_surplus => return None,
                     Some(Stage::Stopping { .. }) => return None,
                     _ if replica.version != service.rollout.target() => {}
-                    _ if fleet.serving(replica, now) == Serving::Unknown => {}
+                    _ if fleet.standing(replica, now) == Standing::Unknown => {}
                     Some(Stage::Healthy { since }) => {
                         is_ready = true;
                         // Without a probe, a replica counts as healthy until it crashes.
@@ -408,12 +408,12 @@ fn condition(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms:
     let observed = fleet.view.replicas.get(&replica.fence);
     let is_late = observed.is_some_and(|observed| now.since(observed.placed) > start_ms)
         && !fleet.view.preparing.contains(&replica.fence);
-    match fleet.serving(replica, now) {
+    match fleet.standing(replica, now) {
         _ if is_lost(fleet, replica) => return Condition::Lost,
-        Serving::Yes => return Condition::Serving,
-        Serving::Unknown => return Condition::Unsure,
-        Serving::No if replica.stopping => return Condition::Absent,
-        Serving::No => {}
+        Standing::Trial | Standing::Proven => return Condition::Serving,
+        Standing::Unknown => return Condition::Unsure,
+        Standing::Down if replica.stopping => return Condition::Absent,
+        Standing::Down => {}
     }
     match fleet.view.stage_of(replica, now) {
         // A healthy replica that does not serve is in a crash loop.

@@ -4,7 +4,7 @@ use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::Explanation;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Serving, Stage, WaitFor};
+use zlayer_core::rollout::{HoldReason, OnFailure, Order, Phase, Stage, Standing, WaitFor};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
 use zlayer_requests::answers::names::Qualified;
@@ -388,9 +388,9 @@ fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> SortedMap<String, 
 /// Return [`reported_state`], but `healthy` only for a replica that serves now. Watches get the
 /// reported state, which time does not change.
 fn current_state(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs) -> ShownState {
-    match (reported_state(fleet, replica), fleet.serving(replica, now)) {
-        (ShownState::Healthy, Serving::Unknown) => ShownState::Unknown,
-        (ShownState::Healthy, Serving::No) => ShownState::Unhealthy,
+    match (reported_state(fleet, replica), fleet.standing(replica, now)) {
+        (ShownState::Healthy, Standing::Unknown) => ShownState::Unknown,
+        (ShownState::Healthy, Standing::Down) => ShownState::Unhealthy,
         (reported, _) => reported,
     }
 }

@@ -67,6 +67,7 @@ impl World {
             observations: Observations::default(),
             is_at_rest: false,
             is_leader_new: false,
+            is_requesting: false,
             recent_states: Vec::new(),
             trace: None,
         };
@@ -137,7 +138,10 @@ impl World {
             Step::Submit(rival) => is_crowded && !requests.rivals.contains_key(&rival),
             Step::RemoveRivals => requests.has_rivals(),
             Step::CutAll => machines.iter().filter(|machine| machine.is_working()).count() > 1,
-            Step::Heal => machines.iter().any(Machine::has_fault),
+            Step::Heal => {
+                machines.iter().any(Machine::has_fault)
+                    || self.observations.twins.0.values().any(|twin| twin.has_fault)
+            }
             Step::Reopen => self.scene().is_restricted(),
             Step::On(index, step) => machines
                 .get(usize::from(index))
@@ -206,10 +210,38 @@ impl World {
             self.observations.cut_off_at_stop.clear();
             self.is_at_rest = false;
             self.requests.has_just_resumed = step == Step::Resume;
+            self.record_disturbance(step);
             self.execute(step).and_then(|()| self.react())
         };
         self.log(Self::describe);
         result
+    }
+
+    /// Record whether a step gives the current change of version a reason to fail.
+    fn record_disturbance(&mut self, step: Step) {
+        match step {
+            Step::Apply(_) | Step::ApplySmall(_) | Step::ApplySingle | Step::Resume => {
+                let has_failed = self.machines.iter().any(|machine| machine.has_failed);
+                self.requests.is_disturbed &= has_failed || !self.scene().is_calm();
+            }
+            Step::On(..) | Step::CutAll | Step::Export | Step::Submit(_) | Step::LowerQuota => {
+                self.requests.is_disturbed = true;
+            }
+            _ => {}
+        }
+    }
+
+    /// Run `append`, which writes an operator's request to the log.
+    fn as_request(&mut self, append: impl FnOnce(&mut Self) -> Checked) -> Checked {
+        self.is_requesting = true;
+        let result = append(self);
+        self.is_requesting = false;
+        result
+    }
+
+    fn heal(&mut self, index: usize) {
+        self.machines[index].heal(self.now);
+        self.observations.twins.heal(self.machines[index].node);
     }
 
     fn execute(&mut self, step: Step) -> Checked {
@@ -230,7 +262,7 @@ impl World {
                 if is_held && self.scene().holds_bad_version() {
                     self.requests.held_after.get_or_insert(self.declared.version);
                 }
-                self.append(put_secret(self.newest_version() + 1))?;
+                self.as_request(|world| world.append(put_secret(world.newest_version() + 1)))?;
             }
             Step::LowerQuota => {
                 self.requests.has_lowered_quota = true;
@@ -269,7 +301,7 @@ impl World {
                 let working = self.machines.iter_mut().filter(|machine| machine.is_working());
                 working.for_each(|machine| machine.enter(Worker::Silent, now));
             }
-            Step::Heal => self.machines.iter_mut().for_each(|machine| machine.heal(now)),
+            Step::Heal => (0..self.machines.len()).for_each(|index| self.heal(index)),
             Step::Reopen => self.reopen()?,
             Step::On(index, step) => self.execute_on(index.into(), step)?,
         }
@@ -322,9 +354,9 @@ impl World {
                 }
             }
             NodeStep::Block => machine.hub.is_blocked = true,
-            NodeStep::Back => machine.heal(now),
+            NodeStep::Back => self.heal(index),
         }
-        machine.has_failed |= !matches!(step, NodeStep::Cut | NodeStep::Back);
+        self.machines[index].has_failed |= !matches!(step, NodeStep::Cut | NodeStep::Back);
         Ok(())
     }
 
@@ -422,7 +454,8 @@ impl World {
         }
         for _ in 0..3 {
             match self.leader.decide_request(self.now, name, verb.clone()) {
-                Ok(decision) => return decision.map_or(Ok(()), |decision| self.commit(&decision)),
+                Ok(None) => return Ok(()),
+                Ok(Some(decision)) => return self.as_request(|world| world.commit(&decision)),
                 Err(Undecided::Refused(refusal)) => {
                     self.log(|_| format!("    refused: {refusal:?}"));
                     let may_refuse = matches!(verb, ServiceVerb::RollBack { .. });

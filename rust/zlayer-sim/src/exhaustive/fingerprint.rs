@@ -59,6 +59,11 @@ impl World {
                     .hash(hasher);
             }
         }
+        for (slot, twin) in &self.observations.twins.0 {
+            if twin.node == machine.node {
+                ('t', slot_key(*slot), twin.has_fault).hash(hasher);
+            }
+        }
         machine.disk.keys().for_each(|slot| ('v', slot).hash(hasher));
         hasher.finish()
     }

@@ -50,6 +50,7 @@ pub(super) enum Order {
 }
 
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub(crate) struct Process {
     pub(super) fence: u64,
     pub(super) slot: u32,
@@ -59,6 +60,8 @@ pub(crate) struct Process {
     pub(super) order: Order,
     /// The promises allow this process to be stopped.
     pub(super) may_stop: bool,
+    /// The process has been healthy at some time.
+    pub(super) has_served: bool,
     /// A fault makes the process exit shortly after each start.
     pub(super) is_damaged: bool,
     /// The process was started on a broken machine, and exits at once after each start.
@@ -92,6 +95,7 @@ impl Process {
             phase: Phase::Waiting,
             order: Order::Run,
             may_stop: false,
+            has_served: false,
             is_damaged: false,
             lacks_file: false,
             port: assignment.grant.ports.first().copied(),
@@ -164,6 +168,7 @@ impl Process {
             Phase::Starting if is_flaky => self.enter(Phase::UpBriefly, now + BRIEF_RUN_MS),
             Phase::Starting | Phase::Recovering => {
                 self.phase = Phase::Healthy;
+                self.has_served = true;
                 self.watched_restarts = 0;
             }
             Phase::UpBriefly => self.exit(now),

@@ -69,7 +69,7 @@ pub(super) enum Setting {
 
 /// The kinds of service. Singletons and services with a volume stop first, whatever `update.order`
 /// says.
-const SERVICES: [(&str, &[Setting]); 31] = [
+const SERVICES: [(&str, &[Setting]); 32] = [
     ("start-first", &[]),
     ("stop-first", &[Setting::StopFirst]),
     ("singleton", &[Setting::Singleton]),
@@ -100,6 +100,7 @@ const SERVICES: [(&str, &[Setting]); 31] = [
     ("fragile-stop-first", &[Setting::Fragile, Setting::StopFirst]),
     ("held", &[Setting::Held, Setting::Fragile]),
     ("held-stop-first", &[Setting::Held, Setting::StopFirst]),
+    ("held-quota", &[Setting::Held, Setting::Quota]),
     ("needed", &[Setting::Needed]),
 ];
 

@@ -7,7 +7,7 @@ use zlayer_core::project::local_name;
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
 use zlayer_scheduler::scheduling::Decision;
 
-use super::breach::{Breach, Checked};
+use super::breach::{Breach, Checked, require};
 use super::copy::VolumeCopy;
 use super::leader::Leader;
 use super::machine::{Machine, Worker};
@@ -49,6 +49,8 @@ pub(super) struct World {
     /// The leader was elected after the cluster was last at rest, so it does not know how the
     /// current change started.
     pub(super) is_leader_new: bool,
+    /// The entry that is being appended is an operator's request.
+    pub(super) is_requesting: bool,
     /// The fingerprints of the states since the last step.
     pub(super) recent_states: Vec<u64>,
     /// Log of the events so far, if tracing is on.
@@ -93,6 +95,10 @@ impl World {
         }
         self.is_at_rest = true;
         self.is_leader_new = false;
+        if self.scene().is_as_declared() {
+            self.requests.has_scaled_down = false;
+            self.requests.has_rebalanced &= !self.scene().is_calm();
+        }
         Ok(())
     }
 
@@ -192,6 +198,8 @@ impl World {
     fn sync_with_log(&mut self) -> Checked {
         let declared = self.leader.declared()?;
         if declared.version != self.declared.version {
+            let is_justified = self.is_requesting || self.scene().may_fail();
+            require(is_justified, "the cluster abandons a version that works")?;
             self.observations.replicas_before_change = self.scene().replicas();
         }
         self.declared = declared;
@@ -212,6 +220,7 @@ impl World {
         for (index, position) in stopped {
             let machine = &self.machines[index];
             let process = &machine.processes[position];
+            self.observations.record_stop(machine, process);
             if process.phase == Phase::Healthy && !process.may_stop {
                 // The stop of a replica on a lost machine is checked when that machine returns.
                 if machine.worker == Worker::Lost {

@@ -520,3 +520,66 @@ fn a_surplus_replica_keeps_serving_if_the_remaining_one_has_to_stop_for_lack_of_
     let update = while_cordoned.find("stop #1 (Update)");
     assert!(update.is_some() && update < while_cordoned.find("stop #2 (ScaleDown)"), "{trace}");
 }
+
+/// Return the state before the repairs, without the time and the fences.
+fn outcome(trace: &str) -> Vec<&str> {
+    let words = state_before_repairs(trace).split_whitespace().skip(2);
+    words.filter(|word| !word.starts_with('#')).collect()
+}
+
+#[test]
+fn an_election_in_any_step_of_a_replacement_changes_no_outcome() {
+    for (shape, history) in [
+        ("start-first/2on1", "good"),
+        ("start-first/2on1", "crashing"),
+        ("start-first/2on2", "drain:a"),
+        ("stop-first/2on1", "good"),
+        ("stop-first/2on1", "flaky"),
+        ("stop-first/3on2", "drain:a"),
+        ("singleton/1on2", "cordon:a,cordon:b,crashing"),
+        ("fragile-singleton/1on2", "break:b,keep-serving:a"),
+        ("fragile/1on1", "cordon:a,end:a"),
+        ("held-stop-first/2on1", "crashing"),
+        ("needed/1on2", "drain:a"),
+        ("network/1on2", "drain:a"),
+        ("volume/1on2", "move-to:b"),
+        ("start-first/1on2", "off:a"),
+    ] {
+        let undisturbed = assert_holds(shape, history);
+        for waits in 0..16 {
+            let history = format!("{history},{}new-leader", "wait,".repeat(waits));
+            let trace = assert_holds(shape, &history);
+            assert_eq!(outcome(&trace), outcome(&undisturbed), "{shape}, {history}:\n{trace}");
+        }
+    }
+}
+
+#[test]
+fn a_held_update_does_not_block_a_drain_that_needs_the_old_replicas_quota() {
+    let held = format!("crashing,{}", "wait,".repeat(12));
+    let trace = assert_holds("held-quota/1on2", &format!("{held}drain:a"));
+    assert!(trace.contains("v1 on b"), "{trace}");
+}
+
+#[test]
+fn a_move_does_not_take_the_place_of_a_slot_that_is_down() {
+    assert_holds("max-per-node/3on3", &format!("secret,{}drain:a,crash-loop:c", "wait,".repeat(8)));
+    assert_holds("tight-stop-first/3on3", "keep-serving:c,shut-down:a");
+}
+
+#[test]
+fn a_failed_successor_makes_way_for_a_return_under_a_lowered_quota() {
+    assert_holds("quota/2on3", "flaky,wait,wait,cut:a,lower-quota");
+}
+
+#[test]
+fn a_failed_replica_is_replaced_while_its_slot_waits_for_a_turn() {
+    let stalled = "flaky,wait,wait,stall:b,scale:3,wait,wait,wait,wait";
+    assert_holds("pinned/1on2", &format!("{stalled},drain:a,reopen,wait,good"));
+    assert_holds("fragile/3on2", "migrating,end:b,stall:a");
+}
+
+#[test]
+fn no_slot_waits_for_quota_that_a_stalled_worker_holds() {
+    assert_holds("quota/3on2", "good,wait,wait,wait,stall:a,wait,wait,wait,wait,crash-loop:b");
+}

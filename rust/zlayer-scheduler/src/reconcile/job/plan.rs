@@ -40,6 +40,7 @@ pub fn reconcile_job(
         now,
         start_allowances: &SortedMap::new(),
         staying: &SortedSet::new(),
+        replacements: &SortedMap::new(),
     };
     change.give_up = plan.stopped();
     for (_, lane) in plan.due_for_replacement() {

@@ -14,8 +14,11 @@ fn unhealthy_replica_leaves_a_draining_node_immediately() {
     world.set(1_000, Availability::Draining);
     assert_eq!(world.step().stop, [fence]);
     world.observe(0, Stage::Unhealthy { since: world.now });
-    (0..400).for_each(|_| drop(world.step()));
+    (0..200).for_each(|_| drop(world.step()));
     assert_eq!((world.nodes(), world.service.rollout.phase), (vec![1_001], Phase::Done));
+    // The successor misses its deadline, so the slot returns.
+    (0..200).for_each(|_| drop(world.step()));
+    assert_eq!((world.nodes(), world.service.rollout.phase), (vec![1_000], Phase::Done));
 }
 
 #[test]

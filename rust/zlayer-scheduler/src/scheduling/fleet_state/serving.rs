@@ -1,19 +1,21 @@
-//! Gathers the facts from which [`Serving::judge`] decides whether a replica serves.
+//! Gathers the facts from which [`Standing::judge`] decides whether a replica serves.
 
-use zlayer_core::rollout::{Serving, Stage};
+use zlayer_core::rollout::{Stage, Standing};
 use zlayer_core::service::{ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
 
 use super::{FleetState, REPORT_WAIT_MS};
 
 impl FleetState {
-    /// Return whether a replica serves.
-    pub fn serving(&self, replica: &ReplicaRecord, now: MonoMs) -> Serving {
+    /// Return a replica's standing as users see it. They see no trial: a serving replica is proven.
+    pub fn standing(&self, replica: &ReplicaRecord, now: MonoMs) -> Standing {
         let is_lost = self.view.not_ready.contains(&replica.grant.node);
-        Serving::judge(
+        Standing::judge(
             self.view.stage_of(replica, now),
             is_lost || self.is_replica_in_doubt(replica),
             self.view.crashes.is_looping(replica.fence, now),
+            0,
+            now,
         )
     }
 

@@ -220,9 +220,8 @@ impl Planner {
                 memory.last_failure = None;
             }
         }
-        if !self.fleet.view.stores_replacements {
-            service.replacements.clone_from(&memory.replacements);
-        }
+        let unstored = memory.replacements.clone();
+        service.replacements.extend(unstored.clone());
         memory.skip_overdue(&mut order, now);
         self.fleet.view.order = order;
         update_reserve::unreserve(service.id, &mut self.fleet.fleet, &mut self.fleet.view);
@@ -255,7 +254,12 @@ impl Planner {
         // These sets apply only to this service.
         self.fleet.view.held.clear();
         self.fleet.view.withheld.clear();
-        if !self.fleet.view.stores_replacements {
+        if self.fleet.view.stores_replacements {
+            // The feature level has risen during these replacements.
+            for (slot, replacement) in unstored {
+                change.replacements.entry(slot).or_insert(Some(replacement));
+            }
+        } else {
             service.change_replacements(&std::mem::take(&mut change.replacements));
         }
         // The failure count is reset when a rollout gives up, so an increase of that count would

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use zlayer_collections::SortedSet;
-use zlayer_core::rollout::Rollout;
+use zlayer_core::service::ReplacementStep::{Returning, Vacating};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 
@@ -94,9 +94,9 @@ impl Planner {
         // Services that have freed capacity for their own successors go first, so that no other
         // service takes it.
         drafts.sort_by_cached_key(|Draft { service, .. }| {
-            let rollout =
-                self.services.get(&service.name).and_then(|memory| memory.rollout.as_ref());
-            !rollout.is_some_and(Rollout::has_interrupted_slots)
+            let unstored = self.services.get(&service.name).map(|memory| &memory.replacements);
+            let mut replacements = unstored.into_iter().flatten().chain(&service.replacements);
+            !replacements.any(|(_, replacement)| matches!(replacement.step, Vacating | Returning))
         });
         drafts.sort_by_cached_key(|Draft { service, .. }| {
             let (run, _) = service.job.as_ref()?.unfinished().next()?;

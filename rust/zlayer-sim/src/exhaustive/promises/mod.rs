@@ -4,6 +4,7 @@
 //! | file | promise |
 //! |---|---|
 //! | `stops` | no stop causes unrequested downtime, and exclusive replicas never run twice |
+//! | `harm` | a slot serves if the replica that the cluster has stopped would serve |
 //! | `network` | no stop or endpoint cuts off a client in a private network |
 //! | `rest` | a slot serves again if it has a place, and the service recovers once faults end |
 //! | `rivals` | no machine is overcommitted, and other workloads are neither stopped nor starved |
@@ -12,6 +13,7 @@
 //! The checks receive a [`Scene`] of the present and [`Observations`] of the past. Neither contains
 //! the planner or the log. A *gap* is the time during which a slot that has served is down.
 
+mod harm;
 mod honesty;
 mod network;
 mod observations;

@@ -3,6 +3,7 @@
 use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 
+use super::harm::Twins;
 use super::scene::Scene;
 use crate::exhaustive::machine::{Admission, Machine};
 use crate::exhaustive::process::{Order, Process};
@@ -68,6 +69,7 @@ impl ObservedSlot {
 pub(crate) struct Observations {
     /// The wanted slots that have served.
     pub(crate) slots: SortedMap<u32, ObservedSlot>,
+    pub(crate) twins: Twins,
     /// The versions that have served.
     pub(crate) served_versions: SortedSet<u64>,
     /// Number of replicas when the declared version changed. Once no other version serves, the
@@ -76,6 +78,8 @@ pub(crate) struct Observations {
     /// For each slot that has stopped first and has no successor yet: the machines that the client
     /// could not reach at the stop. A further step clears this, as it may leave no other place.
     pub(crate) cut_off_at_stop: SortedMap<u32, Vec<NodeId>>,
+    /// The slots whose replicas the current drains have stopped.
+    pub(crate) moved: SortedSet<u32>,
     /// The machines on which a replica has failed that was to take over from a drained machine.
     pub(crate) failed_destinations: SortedSet<NodeId>,
 }
@@ -88,6 +92,17 @@ impl Observations {
             .and_modify(|observed| *observed = ObservedSlot::new(home, Some(gap)));
     }
 
+    /// Record that the cluster has stopped a replica, for whatever reason.
+    pub(crate) fn record_stop(&mut self, machine: &Machine, process: &Process) {
+        self.moved.extend(machine.admission.is_drain().then_some(process.slot));
+        let is_origin = |observed: &ObservedSlot| observed.origin == machine.node;
+        if is_evicted(machine, process) {
+            self.twins.0.remove(&process.slot);
+        } else if process.has_served && self.slots.get(&process.slot).is_some_and(is_origin) {
+            self.twins.record_stop(machine, process);
+        }
+    }
+
     /// Record the stop of a replica that is not healthy. `accepts_gap` is
     /// [`Scene::drain_accepts_gap`].
     pub(crate) fn record_stop_of_faulty(
@@ -97,10 +112,11 @@ impl Observations {
         accepts_gap: bool,
     ) {
         let Some(observed) = self.slots.get_mut(&process.slot) else { return };
-        if observed.origin != machine.node {
+        let has_moved = self.moved.contains(&process.slot) && !machine.admission.is_drain();
+        if observed.origin != machine.node || has_moved {
             self.failed_destinations.insert(machine.node);
         }
-        let is_evicted = process.keeps_exiting() && machine.admission == Admission::Drained;
+        let is_evicted = is_evicted(machine, process);
         if is_evicted || accepts_gap {
             *observed =
                 ObservedSlot { is_evicted, ..ObservedSlot::new(machine.node, Some(Gap::Move)) };
@@ -137,11 +153,19 @@ impl Observations {
             }
         }
         self.slots.retain(|slot, _| scene.wants_slot(*slot));
+        self.twins.update(scene);
         if !scene.machines.iter().any(|machine| machine.admission.is_drain()) {
+            self.moved.clear();
             self.failed_destinations.clear();
         }
         if scene.serving().all(|process| process.version == scene.declared.version) {
             self.replicas_before_change = scene.replicas();
         }
     }
+}
+
+/// Whether the operator has asked for a replica's downtime with a plain drain, because the replica
+/// keeps exiting.
+fn is_evicted(machine: &Machine, process: &Process) -> bool {
+    process.keeps_exiting() && machine.admission == Admission::Drained
 }

@@ -16,6 +16,7 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
     if scene.is_version_obsolete() {
         return Ok(());
     }
+    observations.twins.check(scene)?;
     let mut slots = observations.slots.iter();
     if let Some(gap) = slots
         .find_map(|(slot, observed)| observed.gap.filter(|_| could_serve(scene, *slot, *observed)))
@@ -28,15 +29,17 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
         };
         return Err(Breach(format!("a slot that has a place stays down after {reason}")));
     }
-    // A failed change may wait until the operator has run `resume` once.
-    let awaits_operator = status.is_alarm && !scene.requests.has_just_resumed;
-    let is_held = scene.holds_bad_version();
-    if awaits_operator && !is_held
-        || scene.machines.iter().any(Machine::has_fault)
-        || needs_outage(scene)
-    {
+    let is_broken_by_migration = |(_, process): (&Machine, &Process)| {
+        process.release.build < scene.data_format && process.keeps_exiting()
+    };
+    let has_fault = scene.machines.iter().any(Machine::has_fault)
+        || scene.holds_bad_version() && scene.replicas_on_machines().any(is_broken_by_migration);
+    if has_fault || needs_outage(scene) {
         return Ok(());
     }
+    // A change that had a reason to fail may wait for one `resume`, if the operator is told.
+    let awaits_operator = scene.may_fail() && status.is_alarm && !scene.requests.has_just_resumed;
+    let is_held = scene.holds_bad_version() || awaits_operator;
     for machine in scene.machines.iter().filter(|machine| machine.admission.is_drain()) {
         // A move is not tried again where it has failed.
         let is_untried = |other: &&Machine| !observations.failed_destinations.contains(&other.node);

@@ -4,7 +4,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 
 use crate::exhaustive::machine::{Admission, Machine, Worker};
-use crate::exhaustive::process::Process;
+use crate::exhaustive::process::{Phase, Process};
 use crate::exhaustive::release::{MACHINE_GIB, Program};
 use crate::exhaustive::shape::{Setting, Shape};
 use crate::exhaustive::status::Declared;
@@ -14,8 +14,12 @@ use crate::exhaustive::step::Rival;
 #[derive(Debug, Clone, Default, Hash)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub(crate) struct Requests {
+    /// A scale-down was requested, and the cluster has not finished it and the current update.
     pub(crate) has_scaled_down: bool,
+    /// A rebalance was requested, and nothing shows that the cluster has finished it.
     pub(crate) has_rebalanced: bool,
+    /// A fault, a restriction or a rival has met the last requested change of version.
+    pub(crate) is_disturbed: bool,
     pub(crate) has_lowered_quota: bool,
     /// A secret has changed during the hold of this version, and no operator has ended the hold.
     pub(crate) held_after: Option<u64>,
@@ -101,10 +105,42 @@ impl<'a> Scene<'a> {
 
     /// Whether the declared version can't run, and only an operator replaces it.
     pub(crate) fn holds_bad_version(self) -> bool {
+        self.shape.has(Setting::Held) && self.is_version_bad()
+    }
+
+    fn is_version_bad(self) -> bool {
         let release = self.declared.release;
-        self.shape.has(Setting::Held)
-            && (matches!(release.program, Program::Crashing | Program::Flaky | Program::Slow)
-                || release.memory_gib > MACHINE_GIB)
+        matches!(release.program, Program::Crashing | Program::Flaky | Program::Slow)
+            || release.memory_gib > MACHINE_GIB
+    }
+
+    /// Whether the last requested change of version has a reason to fail. An election is none.
+    pub(crate) fn may_fail(self) -> bool {
+        self.requests.is_disturbed
+            || self.is_version_bad()
+            || self.is_version_obsolete()
+            || self.replicas() > self.shape.capacity()
+            || self.requests.has_scaled_down && (self.shape.stops_first() || self.shape.is_tight())
+    }
+
+    /// Whether there is no fault, restriction, rival or copy, and every replica is healthy.
+    pub(crate) fn is_calm(self) -> bool {
+        !(self.is_restricted() || self.requests.has_rivals() || self.requests.is_copying)
+            && self.machines.iter().all(|machine| machine.worker == Worker::Up)
+            && !self.machines.iter().any(Machine::has_fault)
+            && self.replicas_on_machines().all(|(_, process)| process.phase == Phase::Healthy)
+    }
+
+    /// Whether every replica is wanted, and has the declared version.
+    pub(crate) fn is_as_declared(self) -> bool {
+        self.replicas_on_machines().all(|(_, process)| {
+            self.wants_slot(process.slot) && process.version == self.declared.version
+        })
+    }
+
+    /// Whether a slot's volume has been copied to another machine than `node`.
+    pub(super) fn has_moved_volume(self, slot: u32, node: NodeId) -> bool {
+        self.machines.iter().any(|other| other.node != node && other.disk.contains_key(&slot))
     }
 
     /// Whether a cordon, a drain, a label or a lowered quota restricts placement.

@@ -6,6 +6,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
+use zlayer_core::rollout::Phase;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
 use zlayer_core::state::{RESUME_MARGIN, State};
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -21,6 +22,15 @@ const BACK_MS: Ms = 5_000;
 
 /// The result of a check; the error describes the violation in one line.
 pub(in crate::services) type CheckResult = Result<(), String>;
+
+/// Whether a service has finished its rollout, and every slot that has run has its one replica.
+fn is_steady(service: &ServiceRecord) -> bool {
+    let target = service.rollout.target();
+    matches!(service.rollout.phase, Phase::Done | Phase::RolledBack)
+        && service.replacements.is_empty()
+        && service.replicas().all(|(_, replica)| !replica.stopping && replica.version == target)
+        && service.former.iter().all(|former| service.slots.contains_key(&former.slot))
+}
 
 /// The world as an invariant sees it.
 pub(in crate::services) struct Context<'a> {
@@ -65,13 +75,19 @@ impl<'a> Context<'a> {
         specs.map(|spec| spec.place.cpu_millicores).sum()
     }
 
-    /// Millicores that each service has reserved on a node for its update or rollback.
+    /// Millicores that each service has reserved on a node for its update or rollback. A service
+    /// that the log shows to be steady has no right to any, so a leaked reservation excuses nothing.
     pub(in crate::services) fn reserved_cpu(&self, node: NodeId) -> SortedMap<ServiceId, u32> {
         let mut reserved = SortedMap::new();
         let planner = self.planner.into_iter();
         for (service, demand) in planner.flat_map(|planner| planner.fleet().fleet.reserved_on(node))
         {
-            *reserved.entry(service).or_default() += demand.cpu_millicores;
+            let mut proposals = self.proposals.into_iter().flatten();
+            let is_changing = proposals.any(|proposal| proposal.decision.service.id == service)
+                || self.state.service_by_id(service).is_some_and(|record| !is_steady(record));
+            if is_changing {
+                *reserved.entry(service).or_default() += demand.cpu_millicores;
+            }
         }
         reserved
     }

@@ -8,7 +8,7 @@
 //! * Any other replica stops only if another one serves. A replica whose state is unknown is
 //!   protected as if it served, and never counts as that other one. A replica whose worker is
 //!   shutting down counts only for other such replicas.
-//! * A replica stops ahead of its successor only if the successor has a place and is prepared, and
+//! * A replica stops ahead of its successor only if the successor has a seat and is prepared, and
 //!   fewer than `update.parallel` slots are down. If `parallel` covers all replicas, as it does for
 //!   a single one, no other replica has to serve.
 //! * A replica that runs beside its successor stops only once its dependants have the new address.
@@ -21,18 +21,20 @@
 use std::ops::RangeInclusive;
 
 use zlayer_collections::{SortedMap, SortedSet};
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{
+    Barrier, NetworkMember, Override, Phase, Preparation, Reach, RestartOrder, Rollout, Standing,
+    UpdatePolicy, Wait, WaitFor,
+};
+use zlayer_core::time::MonoMs;
 
-use crate::record::NodeId;
+use crate::placement::HeldSeat;
 
-use super::reach::{Barrier, NetworkMember, Reach};
-use super::restart_order::RestartOrder;
-use super::serving::Serving;
-use super::slot::{Eviction, Preparation, ReplicaView, SlotView};
-use super::wait::{Override, WaitFor};
+use super::slot::{Eviction, ReplicaView, SlotView};
 
 /// Why a stop is requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StopReason {
+pub(crate) enum StopReason {
     /// The user has requested the stop and accepts the outage: `rm`, `service stop`, scaling to 0,
     /// `--force`, a copy of a volume, or the drain of a `per_node` service's node.
     Ordered,
@@ -48,36 +50,22 @@ pub enum StopReason {
     Superseded,
     /// The slot has a newer replica, and the service forbids running two together.
     Duplicate,
-    /// The replica's successor can start only after the replica has exited.
-    BeforeSuccessor,
+    /// The replica's successor can start in this seat only after the replica has exited.
+    BeforeSuccessor(HeldSeat),
+    /// The replica has to leave its node even though its successor has no seat.
+    Evicted,
 }
 
-/// Where a replica's successor would fit, counting the resources that the replica frees when it
-/// stops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Room {
-    /// On the predecessor's node.
-    SameNode,
-    /// Only on another node.
-    OtherNode,
-    /// On another node, but only with the quota or the share of a zone that the predecessor frees.
-    Vacated,
-    /// On another node, which some client can't reach.
-    CutOff(Barrier),
-    /// On a node outside the service's networks, whose tunnels have yet to be tested.
-    Untested {
-        /// A node that has not tested its tunnel.
-        client: NodeId,
-        /// The successor's node.
-        destination: NodeId,
-    },
-    /// On no node.
-    Nowhere,
+impl StopReason {
+    /// Whether the stop takes a slot down until its successor serves.
+    pub(crate) fn is_ahead_of_successor(self) -> bool {
+        matches!(self, Self::BeforeSuccessor(_) | Self::Evicted)
+    }
 }
 
 /// Why a replica keeps running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HeldStop {
+pub(crate) enum HeldStop {
     /// It is unknown whether the replica serves, or whether its replacement does.
     Unreported,
     /// Too few other replicas serve.
@@ -97,6 +85,9 @@ pub enum HeldStop {
     Dependant,
     /// A node in the service's networks could not follow the change.
     Network(Barrier),
+    /// The successor's node is outside the service's networks, and the tunnel to it from this
+    /// client has yet to be tested.
+    Untested { client: NodeId, destination: NodeId },
     /// Another replica can take over, but a node still sends new connections to this one. The
     /// replica has to be withdrawn from the network maps first.
     Targeted(Barrier),
@@ -104,28 +95,22 @@ pub enum HeldStop {
 
 /// What a service has declared about its availability.
 #[derive(Debug, Clone, Copy)]
-pub struct StopPolicy {
+pub(crate) struct StopPolicy {
     /// Desired number of replicas.
-    pub replicas: u32,
+    pub(crate) replicas: u32,
     /// Whether some replica must keep serving throughout the change. That is so if the service has
     /// more replicas than `parallel`, or had when the change began.
-    pub forbids_gap: bool,
+    pub(crate) forbids_gap: bool,
     /// `update.parallel`, at least 1.
-    pub parallel: u32,
+    pub(crate) parallel: u32,
     /// A slot never runs two replicas, not even on two nodes: a singleton, a named volume, or
     /// `order: stop_first`.
-    pub is_exclusive: bool,
-}
-
-impl StopPolicy {
-    fn is_single(self) -> bool {
-        self.replicas == 1 && !self.forbids_gap
-    }
+    pub(crate) is_exclusive: bool,
 }
 
 /// The stops of one service in one step.
 #[derive(Debug)]
-pub struct Stops {
+pub(crate) struct Stops {
     pub(super) policy: StopPolicy,
     /// Replicas that serve, and are not stopped by this step.
     serving: u32,
@@ -134,7 +119,7 @@ pub struct Stops {
     /// The slots of the `serving` replicas whose workers are shutting down, by fence.
     shutting_down: SortedMap<u64, u32>,
     /// The needs and dependants that the service waits for.
-    pub order: RestartOrder,
+    pub(crate) order: RestartOrder,
     /// The nodes in the service's private networks.
     pub(super) reach: Reach,
     /// The replicas that served when the step began, in order of slots; empty without a network.
@@ -143,36 +128,36 @@ pub struct Stops {
     withdrawals: SortedMap<u64, u64>,
     /// Fences of the replicas whose stops wait only for their withdrawal. The other stops of this
     /// step do not count on these replicas.
-    pub withdrawing: SortedSet<u64>,
+    pub(crate) withdrawing: SortedSet<u64>,
     /// The nodes whose tunnels have to be tested before a replica may stop.
-    pub untested: SortedSet<NodeId>,
+    pub(crate) untested: SortedSet<NodeId>,
     /// Slots that count against `update.parallel`.
-    pub slots_down: u32,
+    pub(crate) slots_down: u32,
     /// Slots that serve only with replicas that may be about to exit. They count against
     /// `update.parallel` for the stops in all steady slots.
-    pub(super) doubtful: SortedSet<u32>,
+    pub(super) slots_on_trial: SortedSet<u32>,
     /// Whether a slot that remains after a scale-down serves, and will keep serving once the
     /// surplus slots are gone.
-    pub remaining_stay_up: bool,
+    pub(crate) remaining_stay_up: bool,
     /// This step has abandoned the target version, so the workers' preparations are for the wrong
     /// version.
     pub(super) has_new_target: bool,
     /// The stops that are granted, by fence.
     granted: SortedMap<u64, StopReason>,
     /// What each stop that was held back is waiting for.
-    pub waits: Vec<WaitFor>,
+    pub(crate) waits: Vec<WaitFor>,
     /// Slots whose replicas may not stop yet, because no node has capacity for a successor.
-    pub unplaced: Vec<u32>,
+    pub(crate) unplaced: Vec<u32>,
 }
 
 impl Stops {
     /// Begin a step. `slots` must include the service's surplus slots.
-    pub fn new(policy: StopPolicy, slots: &[SlotView]) -> Self {
+    pub(crate) fn new(policy: StopPolicy, slots: &[SlotView]) -> Self {
         let serving = |slot: &SlotView| {
             slot.replicas.iter().filter(|replica| replica.serves()).count() as u32
         };
         let pairs = slots.iter().filter(|slot| slot.replicas.len() > 1);
-        let shutting_down = slots.iter().flat_map(|SlotView { slot, replicas }| {
+        let shutting_down = slots.iter().flat_map(|SlotView { slot, replicas, .. }| {
             let affected = replicas.iter().filter(|replica| replica.is_shutting_down());
             affected.filter(|replica| replica.serves()).map(|replica| (replica.fence, *slot))
         });
@@ -188,7 +173,7 @@ impl Stops {
             withdrawing: SortedSet::new(),
             untested: SortedSet::new(),
             slots_down: 0,
-            doubtful: SortedSet::new(),
+            slots_on_trial: SortedSet::new(),
             remaining_stay_up: false,
             has_new_target: false,
             granted: SortedMap::new(),
@@ -198,9 +183,9 @@ impl Stops {
     }
 
     /// Make the stops wait for the nodes in the service's private networks. `withdrawals` is
-    /// [`crate::service::ServiceRecord::withdrawn`].
+    /// [`zlayer_core::service::ServiceRecord::withdrawn`].
     #[must_use]
-    pub fn within(
+    pub(crate) fn within(
         mut self,
         reach: &Reach,
         withdrawals: &SortedMap<u64, u64>,
@@ -209,7 +194,7 @@ impl Stops {
         if !reach.is_empty() {
             self.reach = reach.clone();
             self.withdrawals = withdrawals.clone();
-            for SlotView { slot, replicas } in slots {
+            for SlotView { slot, replicas, .. } in slots {
                 let serving = replicas.iter().filter(|replica| replica.serves());
                 self.members.extend(serving.map(|replica| replica.member(*slot)));
             }
@@ -217,40 +202,21 @@ impl Stops {
         self
     }
 
-    /// Decide whether a replica may stop. `room` runs a placement search, so it is called last.
-    fn decide(
-        &self,
-        slot: u32,
-        replica: &ReplicaView,
-        reason: StopReason,
-        room: impl FnOnce() -> Room,
-    ) -> Result<(), HeldStop> {
-        let require = |is_met: bool, held: HeldStop| if is_met { Ok(()) } else { Err(held) };
-        let own_count = u32::from(self.counts_as_serving(replica));
-        let discounted = (!replica.is_shutting_down()).then_some(&self.shutting_down);
-        let others_serving = self.serving - own_count - discounted.map_or(0, SortedMap::len) as u32;
-        let slot_keeps_serving =
-            self.serving_in_pair.get(&slot).is_some_and(|count| *count > own_count)
-                && discounted.is_none_or(|slots| slots.values().all(|other| *other != slot));
-        if replica.serving() == Serving::No {
-            return Ok(());
-        }
+    /// Decide whether a replica may stop.
+    fn decide(&self, slot: u32, replica: &ReplicaView, reason: StopReason) -> Result<(), HeldStop> {
         let member = replica.member(slot);
-        if slot_keeps_serving {
-            return match reason {
-                StopReason::Ordered | StopReason::Duplicate | StopReason::Failed => Ok(()),
-                _ if replica.node_ready && self.order.dependant_of(replica.fence).is_some() => {
-                    Err(HeldStop::Dependant)
-                }
-                _ => self.check_handover(member, slot..=slot),
-            };
-        }
-        let doubtful = if self.doubtful.contains(&slot) { 0 } else { self.doubtful.len() as u32 };
-        let has_budget = self.slots_down + doubtful < self.policy.parallel;
         match reason {
+            _ if replica.standing == Standing::Down => Ok(()),
             StopReason::Ordered | StopReason::Duplicate => Ok(()),
+            StopReason::Failed if self.slot_serves_without(slot, replica) => Ok(()),
+            _ if self.slot_serves_without(slot, replica) => {
+                let is_needed =
+                    replica.node_ready && self.order.dependant_of(replica.fence).is_some();
+                require(!is_needed, HeldStop::Dependant)?;
+                self.check_handover(member, slot..=slot)
+            }
             StopReason::Pinned => require(replica.eviction != Eviction::Waits, HeldStop::NoPlace),
-            StopReason::NodeUnsuited => require(has_budget, HeldStop::TooFewServe),
+            StopReason::NodeUnsuited => require(self.has_budget(slot), HeldStop::TooFewServe),
             StopReason::Surplus => {
                 require(self.remaining_stay_up, HeldStop::StandsIn)?;
                 self.check_handover(member, 0..=self.policy.replicas.saturating_sub(1))
@@ -258,26 +224,47 @@ impl Stops {
             StopReason::Superseded => Err(HeldStop::Unreported),
             StopReason::Failed => {
                 require(replica.serves(), HeldStop::Unreported)?;
-                require(others_serving > 0, HeldStop::TooFewServe)
+                require(self.others_serving(replica) > 0, HeldStop::TooFewServe)
             }
-            StopReason::BeforeSuccessor => {
-                require(replica.serves(), HeldStop::Unreported)?;
-                require(!self.serving_in_pair.contains_key(&slot), HeldStop::SlotFull)?;
-                let is_prepared = replica.successor == Preparation::Ready && !self.has_new_target;
-                require(is_prepared, HeldStop::Unprepared)?;
-                require(has_budget, HeldStop::TooFewServe)?;
-                require(others_serving > 0 || !self.policy.forbids_gap, HeldStop::TooFewServe)?;
-                match room() {
-                    Room::OtherNode if !self.policy.is_exclusive => Err(HeldStop::SuccessorFirst),
-                    // A test comes to an end, so even a plain drain waits for its result.
-                    room @ Room::Untested { .. } if replica.eviction != Eviction::Shutdown => {
-                        self.check_destination(member, room)
-                    }
-                    _ if self.leaves_anyway(replica) => Ok(()),
-                    room => self.check_destination(member, room),
-                }
+            StopReason::Evicted => {
+                self.check_gap(slot, replica)?;
+                require(self.leaves_anyway(replica), HeldStop::NoPlace)
+            }
+            StopReason::BeforeSuccessor(seat) => {
+                self.check_gap(slot, replica)?;
+                if self.leaves_anyway(replica) { Ok(()) } else { self.check_seat(member, seat) }
             }
         }
+    }
+
+    /// Check that the service can do without a slot until its successor serves.
+    fn check_gap(&self, slot: u32, replica: &ReplicaView) -> Result<(), HeldStop> {
+        require(replica.serves(), HeldStop::Unreported)?;
+        require(!self.serving_in_pair.contains_key(&slot), HeldStop::SlotFull)?;
+        let is_prepared = replica.successor == Preparation::Ready && !self.has_new_target;
+        require(is_prepared, HeldStop::Unprepared)?;
+        let keeps_serving = self.others_serving(replica) > 0 || !self.policy.forbids_gap;
+        require(self.has_budget(slot) && keeps_serving, HeldStop::TooFewServe)
+    }
+
+    /// Whether `update.parallel` allows this slot to go down.
+    fn has_budget(&self, slot: u32) -> bool {
+        let slots_on_trial =
+            if self.slots_on_trial.contains(&slot) { 0 } else { self.slots_on_trial.len() as u32 };
+        self.slots_down + slots_on_trial < self.policy.parallel
+    }
+
+    /// Count the serving replicas on which the stop of this one can rely.
+    fn others_serving(&self, replica: &ReplicaView) -> u32 {
+        let discounted = if replica.is_shutting_down() { 0 } else { self.shutting_down.len() };
+        self.serving - u32::from(self.counts_as_serving(replica)) - discounted as u32
+    }
+
+    fn slot_serves_without(&self, slot: u32, replica: &ReplicaView) -> bool {
+        let own_count = u32::from(self.counts_as_serving(replica));
+        self.serving_in_pair.get(&slot).is_some_and(|count| *count > own_count)
+            && (replica.is_shutting_down()
+                || self.shutting_down.values().all(|other| *other != slot))
     }
 
     fn counts_as_serving(&self, replica: &ReplicaView) -> bool {
@@ -302,15 +289,12 @@ impl Stops {
         barrier.map_or(Ok(()), |barrier| Err(HeldStop::Targeted(barrier)))
     }
 
-    /// Check that the successor of a replica that stops first has a place which every node reaches.
-    fn check_destination(&self, old: NetworkMember, room: Room) -> Result<(), HeldStop> {
-        hold_for(match room {
-            Room::Nowhere => return Err(HeldStop::NoPlace),
-            Room::SameNode => self.reach.destination_barrier(old, old.node),
-            Room::OtherNode | Room::Vacated => None,
-            Room::CutOff(barrier) => Some(barrier),
-            Room::Untested { client, destination } => Some(Barrier::Tunnel(client, destination)),
-        })?;
+    /// Check the networks for a replica that stops first. The search for a seat on another node has
+    /// checked the tunnels to that node.
+    fn check_seat(&self, old: NetworkMember, seat: HeldSeat) -> Result<(), HeldStop> {
+        if seat.node() == old.node {
+            hold_for(self.reach.destination_barrier(old, old.node))?;
+        }
         if self.policy.forbids_gap {
             hold_for(self.reach.stand_in_barrier(old, &self.stand_ins(old, 0..=u32::MAX)))?;
         }
@@ -335,72 +319,113 @@ impl Stops {
     fn leaves_anyway(&self, replica: &ReplicaView) -> bool {
         match replica.eviction {
             Eviction::Waits => false,
-            Eviction::PlainDrain => self.policy.is_exclusive && self.policy.is_single(),
+            Eviction::PlainDrain => {
+                self.policy.is_exclusive && self.policy.replicas == 1 && !self.policy.forbids_gap
+            }
             Eviction::Shutdown => self.policy.is_exclusive,
         }
     }
 
     /// Request a replica's stop. Returns whether the stop is granted.
-    pub fn request(&mut self, slot: u32, replica: &ReplicaView, reason: StopReason) -> bool {
-        self.request_with_room(slot, replica, reason, || Room::Nowhere).is_ok()
+    pub(crate) fn request(&mut self, slot: u32, replica: &ReplicaView, reason: StopReason) -> bool {
+        self.grant_or_hold(slot, replica, Ok(reason)).is_ok()
     }
 
-    /// Request a replica's stop. `room` reports where its successor would fit.
-    ///
-    /// # Errors
-    /// Returns the reason why the replica keeps running.
-    pub fn request_with_room(
+    /// Request a replica's stop ahead of its successor, and return the reason for which the stop is
+    /// granted. `find_seat` runs a placement search, so it is called last.
+    pub(crate) fn stop_first(
         &mut self,
         slot: u32,
         replica: &ReplicaView,
-        reason: StopReason,
-        room: impl FnOnce() -> Room,
-    ) -> Result<(), HeldStop> {
-        if self.granted.contains_key(&replica.fence) {
-            return Ok(());
+        find_seat: impl FnOnce() -> Result<HeldSeat, HeldStop>,
+    ) -> Result<StopReason, HeldStop> {
+        if replica.standing == Standing::Down || self.slot_serves_without(slot, replica) {
+            return self.grant_or_hold(slot, replica, Ok(StopReason::Superseded));
         }
-        let mut found = None;
-        let decision = self.decide(slot, replica, reason, || *found.insert(room()));
-        let is_given_up = matches!(decision, Ok(()) | Err(HeldStop::Targeted(_)));
+        let reason = self.check_gap(slot, replica).and_then(|()| match find_seat() {
+            Ok(seat) => Ok(StopReason::BeforeSuccessor(seat)),
+            // A test comes to an end, so even a plain drain waits for its result.
+            Err(test @ HeldStop::Untested { .. }) if !replica.is_shutting_down() => Err(test),
+            Err(_) if self.leaves_anyway(replica) => Ok(StopReason::Evicted),
+            Err(held) => Err(held),
+        });
+        self.grant_or_hold(slot, replica, reason)
+    }
+
+    /// Grant a stop, or record why it is held.
+    fn grant_or_hold(
+        &mut self,
+        slot: u32,
+        replica: &ReplicaView,
+        reason: Result<StopReason, HeldStop>,
+    ) -> Result<StopReason, HeldStop> {
+        if let Some(granted) = self.granted.get(&replica.fence) {
+            return Ok(*granted);
+        }
+        let decision =
+            reason.and_then(|reason| self.decide(slot, replica, reason).map(|()| reason));
+        let is_given_up = matches!(decision, Ok(_) | Err(HeldStop::Targeted(_)));
         if is_given_up && self.counts_as_serving(replica) {
             self.serving -= 1;
             self.shutting_down.remove(&replica.fence);
             self.serving_in_pair.entry(slot).and_modify(|count| *count -= 1);
         }
         if let Err(held) = decision {
-            if !self.withdrawing.contains(&replica.fence) {
-                self.record_wait(slot, replica, reason, held);
+            if !self.withdrawing.contains(&replica.fence) && reason != Ok(StopReason::Failed) {
+                self.record_wait(slot, replica, held);
             }
             self.withdrawing.extend(is_given_up.then_some(replica.fence));
-            if let Some(Room::Untested { destination, .. }) = found {
-                self.untested.insert(destination);
-            }
-            return Err(held);
         }
+        let reason = decision?;
         self.withdrawing.remove(&replica.fence);
         self.granted.insert(replica.fence, reason);
-        let is_paced = matches!(reason, StopReason::BeforeSuccessor | StopReason::NodeUnsuited);
-        if is_paced && replica.serves() {
+        if (reason.is_ahead_of_successor() || reason == StopReason::NodeUnsuited)
+            && replica.serves()
+        {
             self.slots_down += 1;
-            self.doubtful.remove(&slot);
+            self.slots_on_trial.remove(&slot);
         }
-        Ok(())
+        Ok(reason)
     }
 
     /// Return the stops that are granted, by fence.
-    pub fn granted(&self) -> &SortedMap<u64, StopReason> {
+    pub(crate) fn granted(&self) -> &SortedMap<u64, StopReason> {
         &self.granted
+    }
+
+    /// Return what each stop that was held back is waiting for. Call this after the step has
+    /// requested all of its stops.
+    ///
+    /// Such a wait has a deadline only in an update, and only while no slot is down: a slot that is
+    /// down has its own deadline.
+    pub(crate) fn take_waits(
+        &mut self,
+        rollout: &mut Rollout,
+        now: MonoMs,
+        policy: &UpdatePolicy,
+    ) -> Vec<Wait> {
+        let are_all_up = self.slots_down == 0 && self.slots_on_trial.is_empty();
+        let can_fail = rollout.phase == Phase::Rolling && rollout.from.is_some() && are_all_up;
+        let is_blocked =
+            |wait_for: &WaitFor| can_fail && matches!(wait_for, WaitFor::OtherReplicas { .. });
+        let held_since = rollout.memory.held_since.unwrap_or(now);
+        let blocked_since = rollout.memory.blocked_since.unwrap_or(now);
+        rollout.memory.held_since = (!self.waits.is_empty()).then_some(held_since);
+        rollout.memory.blocked_since = self.waits.iter().any(is_blocked).then_some(blocked_since);
+        let deadline = Some(blocked_since.plus(policy.healthy_within_ms));
+        let wait = |wait_for| {
+            if is_blocked(&wait_for) {
+                Wait { what: wait_for, since: blocked_since, deadline }
+            } else {
+                Wait { what: wait_for, since: held_since, deadline: None }
+            }
+        };
+        self.waits.drain(..).map(wait).collect()
     }
 
     /// Record what a held stop waits for, unless another wait already covers it: a wait for a
     /// placement, a stop, a lost node or a replica's health.
-    fn record_wait(
-        &mut self,
-        slot: u32,
-        replica: &ReplicaView,
-        reason: StopReason,
-        held: HeldStop,
-    ) {
+    fn record_wait(&mut self, slot: u32, replica: &ReplicaView, held: HeldStop) {
         let node = replica.node;
         let wait = match held {
             HeldStop::NoPlace => return self.unplaced.push(slot),
@@ -412,7 +437,11 @@ impl Stops {
             HeldStop::Network(barrier) | HeldStop::Targeted(barrier) => {
                 WaitFor::Network { slot, barrier }
             }
-            _ if !replica.node_ready || reason == StopReason::Failed => return,
+            HeldStop::Untested { client, destination } => {
+                self.untested.insert(destination);
+                WaitFor::Network { slot, barrier: Barrier::Tunnel(client, destination) }
+            }
+            _ if !replica.node_ready => return,
             HeldStop::Unreported => WaitFor::Report { slot },
             HeldStop::StandsIn => WaitFor::Remaining { slot },
             HeldStop::Unprepared => WaitFor::Preparation { slot, node },
@@ -427,6 +456,10 @@ impl Stops {
         };
         self.waits.push(wait);
     }
+}
+
+fn require(is_met: bool, held: HeldStop) -> Result<(), HeldStop> {
+    if is_met { Ok(()) } else { Err(held) }
 }
 
 fn hold_for(barrier: Option<Barrier>) -> Result<(), HeldStop> {

@@ -9,13 +9,11 @@
 //!   otherwise succeed there just because its directory is empty.
 
 use zlayer_collections::{SortedMap, SortedSet};
+use zlayer_core::record::NodeId;
+use zlayer_core::rollout::{Exits, Stage, Standing, Suspect};
+use zlayer_core::time::MonoMs;
 
-use crate::record::NodeId;
-use crate::time::MonoMs;
-
-use super::exits::Exits;
-use super::record::{Rollout, Suspect};
-use super::serving::Stage;
+use super::round::Round;
 use super::slot::{Mobility, ReplicaView, SlotView};
 
 /// Time for which a replica has to be healthy, without an exit, to show that its version works,
@@ -66,7 +64,7 @@ impl Evidence {
         for replica in replicas().filter(|replica| replica.version == version && replica.node_ready)
         {
             match (replica.stage, replica.exits) {
-                (Stage::Healthy { since }, None) if !replica.is_in_doubt => {
+                (Stage::Healthy { since }, None) if replica.standing != Standing::Unknown => {
                     let earliest = healthy.entry(replica.node).or_insert(since);
                     *earliest = since.min(*earliest);
                 }
@@ -106,19 +104,17 @@ impl Evidence {
     }
 }
 
-impl Rollout {
+impl Round<'_> {
     /// Whether a replica's exits count as a failure: it is in a crash loop, or it has exited during
     /// the version's trial on a second node.
-    pub(super) fn has_crashed(
-        &self,
-        replica: &ReplicaView,
-        evidence: &Evidence,
-        now: MonoMs,
-    ) -> bool {
-        let is_trial =
-            self.memory.suspect.is_some_and(|suspect| replica.fence > suspect.highest_fence)
-                && evidence.proven_nodes(replica, now).next().is_none();
-        replica.recent_exits(now).is_some_and(|exits| exits.is_loop() || is_trial)
+    pub(super) fn has_crashed(&self, replica: &ReplicaView, evidence: &Evidence) -> bool {
+        let is_trial = self
+            .rollout
+            .memory
+            .suspect
+            .is_some_and(|suspect| replica.fence > suspect.highest_fence)
+            && evidence.proven_nodes(replica, self.now).next().is_none();
+        replica.recent_exits(self.now).is_some_and(|exits| exits.is_loop() || is_trial)
     }
 
     /// Decide what is to blame for the failure of a replica's program during an update.
@@ -127,19 +123,22 @@ impl Rollout {
         view: &SlotView,
         replica: &ReplicaView,
         evidence: &Evidence,
-        now: MonoMs,
     ) -> Blame {
-        let (last_left, moves) = self.memory.moves.get(&view.slot).copied().unzip();
+        let (last_left, moves) = self.rollout.memory.moves.get(&view.slot).copied().unzip();
         let can_try = match replica.mobility {
             Mobility::Free => moves.unwrap_or(0) < MOVES_MAX,
             // The slot can't leave its node, but may try again later: its old replica keeps serving
             // while the other slots are updated.
-            Mobility::Bound => moves.is_none() && view.is_healthy() && evidence.has_old_slot,
+            Mobility::Bound => {
+                moves.is_none()
+                    && view.replicas.iter().any(ReplicaView::serves)
+                    && evidence.has_old_slot
+            }
             Mobility::NoRoom => false,
         };
         let lacks_program = replica.exits.is_some_and(|exits| exits.lacks_program);
         let is_persistent = lacks_program || replica.exits.is_some_and(|exits| exits.is_loop());
-        if evidence.works_only_elsewhere(replica, now) {
+        if evidence.works_only_elsewhere(replica, self.now) {
             return match last_left {
                 _ if can_try => Blame::Node,
                 Some(node) if node != replica.node => Blame::Version,
@@ -148,13 +147,13 @@ impl Rollout {
             };
         }
         let suspect = Suspect { node: replica.node, highest_fence: evidence.highest_fence };
-        let suspect = self.memory.suspect.unwrap_or(suspect);
+        let suspect = self.rollout.memory.suspect.unwrap_or(suspect);
         let is_only_node = suspect.node == replica.node
             && replica.fence <= suspect.highest_fence
             && evidence.failing.iter().all(|node| *node == replica.node)
-            && evidence.proven_nodes(replica, now).next().is_none();
+            && evidence.proven_nodes(replica, self.now).next().is_none();
         if can_try && is_persistent && is_only_node && (lacks_program || evidence.slots > 1) {
-            self.memory.suspect = Some(suspect);
+            self.rollout.memory.suspect = Some(suspect);
             return Blame::Node;
         }
         Blame::Version
@@ -167,20 +166,19 @@ impl Rollout {
         slot: u32,
         replica: &ReplicaView,
         evidence: &Evidence,
-        now: MonoMs,
     ) -> bool {
-        let moves = self.memory.moves.get(&slot).map_or(0, |(_, moves)| *moves);
-        let exits = replica.recent_exits(now).filter(Exits::is_loop);
+        let moves = self.rollout.memory.moves.get(&slot).map_or(0, |(_, moves)| *moves);
+        let exits = replica.recent_exits(self.now).filter(Exits::is_loop);
         replica.mobility == Mobility::Free
-            && now.since(replica.placed) >= MOVE_AFTER_MS << moves.min(DOUBLINGS_MAX)
+            && self.now.since(replica.placed) >= MOVE_AFTER_MS << moves.min(DOUBLINGS_MAX)
             && exits.is_some_and(|exits| {
-                exits.lacks_program || evidence.works_only_elsewhere(replica, now)
+                exits.lacks_program || evidence.works_only_elsewhere(replica, self.now)
             })
     }
 
     /// Record that a slot's replica is abandoned because its program fails on this node.
     pub(super) fn record_move(&mut self, slot: u32, node: NodeId) {
-        let (last, moves) = self.memory.moves.entry(slot).or_insert((node, 0));
+        let (last, moves) = self.rollout.memory.moves.entry(slot).or_insert((node, 0));
         *last = node;
         *moves = moves.saturating_add(1);
     }

@@ -1,15 +1,16 @@
 //! Seeded random histories with failing replicas, lost nodes, pauses and leader changes.
 
 use zlayer_collections::SortedSet;
-
-use super::super::{
-    Cause, Eviction, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, UpdatePolicy,
-    WaitFor,
+use zlayer_core::record::NodeId;
+use zlayer_core::record::node_names::NodeNames;
+use zlayer_core::rollout::{
+    Cause, OnFailure, Order, Phase, Preparation, Rollout, Stage, Standing, UpdatePolicy, WaitFor,
 };
-use super::{Action, Outcome};
-use crate::record::NodeId;
-use crate::record::node_names::NodeNames;
-use crate::time::MonoMs;
+use zlayer_core::service::ReplacementStep::Idle;
+use zlayer_core::time::MonoMs;
+
+use super::{Action, Advance, Outcome, is_healthy};
+use crate::rollout::{Eviction, Mobility, ReplicaView, SlotView};
 
 /// Duration of fault injection, seconds. Afterwards no node is lost, every placement succeeds, and
 /// the rollout is not paused.
@@ -141,15 +142,13 @@ impl World {
             placed: self.now,
             stage: Stage::Starting,
             leaves: false,
-            is_in_doubt: false,
-            is_crash_looping: false,
-            is_unproven: false,
+            standing: Standing::Down,
             start_allowance_ms: 0,
             eviction: Eviction::Waits,
             cause: Cause::Version,
-            successor: crate::rollout::Preparation::Ready,
+            successor: Preparation::Ready,
             exits: None,
-            mobility: crate::rollout::Mobility::NoRoom,
+            mobility: Mobility::NoRoom,
         };
         self.slots[slot as usize].push(Replica { view, fate, stops_within_ms });
     }
@@ -205,7 +204,9 @@ impl World {
         let view =
             |replicas: &Vec<Replica>| replicas.iter().map(|replica| replica.view.clone()).collect();
         let views = (0..).zip(&self.slots);
-        views.map(|(slot, replicas)| SlotView { slot, replicas: view(replicas) }).collect()
+        views
+            .map(|(slot, replicas)| SlotView { slot, step: Idle, replicas: view(replicas) })
+            .collect()
     }
 
     fn step(&mut self) {
@@ -231,7 +232,7 @@ impl World {
                 let now = self.now;
                 let replica = self.replica(*slot, *fence);
                 let was_former = Some(replica.view.version) == former;
-                let was_healthy = replica.view.is_healthy();
+                let was_healthy = is_healthy(&replica.view);
                 replica.view.stage = Stage::Stopping { since: now };
                 let goes_back = self.rollout.goes_back;
                 assert!(
@@ -274,7 +275,9 @@ impl World {
         let is_away = |slot: &&SlotView| {
             !slot.replicas.is_empty() && slot.replicas.iter().all(|replica| !replica.node_ready)
         };
-        let healthy = |slots: &[SlotView]| slots.iter().filter(|slot| slot.is_healthy()).count();
+        let healthy = |slots: &[SlotView]| {
+            slots.iter().filter(|slot| slot.replicas.iter().any(is_healthy)).count()
+        };
         let reachable = before.len() - before.iter().filter(is_away).count();
         let mut after = before.to_vec();
         for action in &step.actions {

@@ -1,12 +1,15 @@
 //! One example for each rule of a rollout.
 
-use super::super::{
-    Cause, Eviction, HoldReason, Mobility, OnFailure, Order, Override, Phase, Preparation,
-    ReplicaView, Rollout, SlotView, Stage, UpdatePolicy, Wait, WaitFor,
+use zlayer_core::record::node_names::NodeNames;
+use zlayer_core::rollout::{
+    Cause, HoldReason, OnFailure, Order, Override, Phase, Preparation, Rollout, Stage, Standing,
+    UpdatePolicy, Wait, WaitFor,
 };
-use super::{Action, Outcome};
-use crate::record::node_names::NodeNames;
-use crate::time::MonoMs;
+use zlayer_core::service::ReplacementStep::Idle;
+use zlayer_core::time::MonoMs;
+
+use super::{Action, Advance, Outcome};
+use crate::rollout::{Eviction, Mobility, ReplicaView, SlotView};
 
 const NOW: MonoMs = MonoMs(1_000_000);
 
@@ -26,9 +29,7 @@ fn replica(fence: u64, version: u64, stage: Stage) -> ReplicaView {
         placed,
         stage,
         leaves: false,
-        is_in_doubt: false,
-        is_crash_looping: false,
-        is_unproven: false,
+        standing: Standing::Down,
         start_allowance_ms: 0,
         eviction: Eviction::Waits,
         cause,
@@ -43,7 +44,7 @@ fn old(fence: u64) -> ReplicaView {
 }
 
 fn slots(replicas: Vec<Vec<ReplicaView>>) -> Vec<SlotView> {
-    (0..).zip(replicas).map(|(slot, replicas)| SlotView { slot, replicas }).collect()
+    (0..).zip(replicas).map(|(slot, replicas)| SlotView { slot, step: Idle, replicas }).collect()
 }
 
 fn start(slot: u32, version: u64) -> Action {
