@@ -24,6 +24,7 @@ from datamodel_code_generator import (
     PythonVersion,
     generate,
 )
+from openapi_coercions import without_request_schemas
 
 ROOT = Path(__file__).resolve().parent.parent
 OPENAPI = ROOT / "python/zlayer_native/api/openapi.json"
@@ -237,7 +238,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="write nothing, fail on a difference")
     check = parser.parse_args().check
-    expected = modules(json.loads(OPENAPI.read_text()))
+    expected = modules(without_request_schemas(json.loads(OPENAPI.read_text())))
     if not check:
         OUT.mkdir(exist_ok=True)
         for name, source in expected.items():

@@ -13,6 +13,7 @@ from http import HTTPStatus
 from typing import Any, Union, get_args, get_origin
 from unittest.mock import Mock
 
+from openapi_coercions import add_request_schemas
 from openapi_schemas import Schemas, prose
 
 # isort: split
@@ -34,7 +35,7 @@ _INFO = {
     "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
     "description": "The HTTP API of a server. Every GET route also supports HEAD. Responses may"
     " gain new fields: ignore those that you do not know. Unknown request parameters and fields"
-    " are rejected.",
+    " are rejected. In a request, some text fields also take a number or a boolean.",
 }
 _TOKEN = {
     "type": "http",
@@ -97,7 +98,9 @@ def document() -> dict[str, Any]:
         "schemas": dict(sorted(schemas.definitions.items())),
         "securitySchemes": {"token": _TOKEN, "monitorToken": _MONITOR_TOKEN},
     }
-    return {"openapi": "3.1.0", "info": _INFO, "paths": paths, "components": components}
+    made = {"openapi": "3.1.0", "info": _INFO, "paths": paths, "components": components}
+    add_request_schemas(made, schemas.request_definitions)
+    return made
 
 
 def _operation(route: ApiRoute, schemas: Schemas) -> dict[str, Any]:
@@ -141,7 +144,7 @@ def _body(kind: Any, schemas: Schemas) -> dict[str, Any]:
     may_be_empty = isinstance(kind, type) and not any(
         field.is_required() for field in kind.model_fields.values()
     )
-    content = {"application/json": {"schema": schemas.of(kind)}}
+    content = {"application/json": {"schema": schemas.of_body(kind)}}
     return {"required": not may_be_empty, "content": content}
 
 

@@ -16,6 +16,7 @@ import typing
 from typing import Any
 
 import typing_extensions
+from openapi_coercions import add_coercions
 from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
@@ -56,6 +57,15 @@ class _Generator(GenerateJsonSchema):
 
     def model_schema(self, schema: Any) -> JsonSchemaValue:
         return _described(super().model_schema(schema), schema["cls"])
+
+
+class _RequestGenerator(_Generator):
+    """Also describes the numbers and booleans that a request may have in text fields."""
+
+    def model_schema(self, schema: Any) -> JsonSchemaValue:
+        made = super().model_schema(schema)
+        add_coercions(made, schema["cls"])
+        return made
 
 
 def _described(schema: JsonSchemaValue, cls: type) -> JsonSchemaValue:
@@ -102,20 +112,34 @@ class Schemas:
 
     def __init__(self) -> None:
         self.definitions: dict[str, JsonSchemaValue] = {}
+        #: The definitions that request bodies use, with all types that they accept.
+        self.request_definitions: dict[str, JsonSchemaValue] = {}
 
     def of(self, kind: Any) -> JsonSchemaValue:
         """Return the schema of a type; that of a class refers to its definition."""
-        made = TypeAdapter(list[kind]).json_schema(  # Alone, a class would have no definition.
-            ref_template=f"{_PREFIX}{{model}}", schema_generator=_Generator
-        )
-        for name, definition in made.get("$defs", {}).items():
-            if self.definitions.setdefault(name, definition) != definition:
-                raise ValueError(f"two types have the name {name}: rename one of them")
-        items: JsonSchemaValue = made["items"]
-        return items
+        return _generate(kind, _Generator, self.definitions)
+
+    def of_body(self, kind: Any) -> JsonSchemaValue:
+        """Like `of`, for the body of a request."""
+        _generate(kind, _RequestGenerator, self.request_definitions)
+        return self.of(kind)
 
     def fields_of(self, kind: type) -> dict[str, JsonSchemaValue]:
         """Return the schemas of a class's fields, without a definition of the class."""
         definition = self.definitions.pop(self.of(kind)["$ref"].removeprefix(_PREFIX))
         fields: dict[str, JsonSchemaValue] = definition.get("properties", {})
         return fields
+
+
+def _generate(
+    kind: Any, generator: type[_Generator], definitions: dict[str, JsonSchemaValue]
+) -> JsonSchemaValue:
+    """Return the schema of a type, and add the classes that it uses to `definitions`."""
+    made = TypeAdapter(list[kind]).json_schema(  # Alone, a class would have no definition.
+        ref_template=f"{_PREFIX}{{model}}", schema_generator=generator
+    )
+    for name, definition in made.get("$defs", {}).items():
+        if definitions.setdefault(name, definition) != definition:
+            raise ValueError(f"two types have the name {name}: rename one of them")
+    items: JsonSchemaValue = made["items"]
+    return items

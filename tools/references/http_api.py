@@ -6,6 +6,8 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
+from openapi_coercions import without_request_schemas
+
 from references.markdown import table
 from zlayer_native.api.document import PATH
 
@@ -14,7 +16,7 @@ _SCHEMAS = "#/components/schemas/"
 
 def page() -> str:
     """Return the page."""
-    document = json.loads(PATH.read_text())
+    document = without_request_schemas(json.loads(PATH.read_text()))
     parts = [
         f"# HTTP API\n\n{document['info']['description']}\n\n"
         "A server answers `GET /api/v1/openapi.json` with this as an OpenAPI document, for client"

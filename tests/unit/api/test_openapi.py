@@ -11,8 +11,9 @@ import pytest
 from starlette.routing import WebSocketRoute, compile_path
 
 from tests.unit.api.api import JTI, Api, problem
-from tests.unit.api.documented import DOCUMENT, check, operation_of
+from tests.unit.api.documented import DOCUMENT, check, operation_of, validator
 from tests.unit.api.routes import GUARDED
+from zlayer_native import ConfigError, Job, Service
 from zlayer_native.api import Scope
 
 ROOT = Path(__file__).parents[3]
@@ -110,6 +111,27 @@ async def test_fields_of_the_body_are_those_that_the_route_takes(
     response = await api.call(method, example_of(path), json={"none": 1})
     assert names_told(response) == list(schema["properties"])
     assert schema["additionalProperties"] is False
+
+
+@pytest.mark.parametrize("model", [Service, Job])
+@pytest.mark.parametrize("value", [False, 30, 0.5])
+def test_text_fields_are_documented_with_the_other_types_that_they_take(model, value) -> None:
+    request = validator(f"{model.__name__}Input")
+    for keys in (
+        {"exec": [value]},
+        {"env": {"A": value}},
+        {"user": value},
+        {"workdir": value},
+        {"stop": {"timeout": value}},
+    ):
+        body = {"name": "web", "exec": ["web"], **keys}
+        try:
+            model(**body)
+        except ConfigError:
+            assert not request.is_valid(body), keys
+        else:
+            assert request.is_valid(body), keys
+        assert not validator(model.__name__).is_valid(body), "a response has only text"
 
 
 def test_the_check_rejects_an_undocumented_response() -> None:

@@ -73,8 +73,8 @@ class Service(Workload):
             embed a `Worker`. Use it in place of `exec`.
         aliases: up to 16 more names of the service in its networks.
         hostname: the host name of all the service's replicas; only with `network`. By default each
-            slot gets its own host name, such as `web-0-d9bc91`. If the service has a volume, the
-            default is the node's host name instead.
+            slot gets its own host name, such as `web-0-d9bc91`. A replica whose volume holds
+            data from before feature level 9 gets the node's host name instead.
         publish: with `network`, up to 64 ports that are open on the nodes that run the service, as
             `[[ADDRESS:]NODE_PORT:]PORT[/udp]`: `"8080:80"`, `"127.0.0.1:9000:9000"`, `"53/udp"`,
             `"7000-7009"`. A single number is both the node's port and the replica's.
