@@ -1,4 +1,4 @@
-"""Services whose replicas start and stop only when a test lets them, so that it can act in each step."""
+"""Services whose replicas start and stop only when a test lets them."""
 
 from __future__ import annotations
 

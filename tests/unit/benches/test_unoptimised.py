@@ -17,12 +17,13 @@ from zlayer_native._bridge import build
 WRITERS = [
     ".".join(path.relative_to(ROOT).with_suffix("").parts)
     for path in sorted((ROOT / "benches").rglob("*.py"))
-    if re.search(r'"benches" / "results"', path.read_text())
+    if re.search(r'"benches" / "results"|write_result\(', source := path.read_text())
+    and "def main(" in source
 ]
 
 
 def test_the_scripts_are_found() -> None:
-    assert {"benches.repeated", "benches.peers.compare"} <= set(WRITERS)
+    assert {"benches.repeated", "benches.peers.compare", "benches.python_calls"} <= set(WRITERS)
 
 
 @pytest.mark.parametrize("module", WRITERS)
