@@ -472,7 +472,7 @@ class ServerNode:
     def next_changes(self, ticket: int, watch: int, prefix: str, seen: int) -> None:
         """Wait for the fields of the next `values.WatchPart` of a watch; `drain` returns them."""
     def next_values(self, ticket: int, watch: int, prefix: str, seen: int, mark: int) -> None:
-        """Wait for the next `coordination.ValuesNews` of a watch; `drain` returns it."""
+        """Wait for the next `coordination.ValueUpdates` of a watch; `drain` returns it."""
     def close_watch(self, watch: int) -> None: ...
     def members(self) -> bytes:
         """Return the servers as this one knows them, an `admin.MembersView`."""

@@ -22,7 +22,7 @@ from zlayer_native.model.generated import admin, commands, views
 from zlayer_native.model.generated.coordination import (
     Claim,
     LockTurn,
-    ValuesNews,
+    ValueUpdates,
 )
 from zlayer_native.model.generated.server_options import ServerOptions
 from zlayer_native.model.generated.spec import Spec
@@ -305,7 +305,7 @@ class Server(Requests, Administers):
         part = await self._call(lambda ticket: self._node.next_changes(ticket, watch, prefix, seen))
         return WatchPart._make(part)
 
-    async def next_values(self, watch: int, prefix: str, seen: int, mark: int = 0) -> ValuesNews:
+    async def next_values(self, watch: int, prefix: str, seen: int, mark: int = 0) -> ValueUpdates:
         """Return a watch's next changes like `next_changes`, but in the HTTP API's format.
 
         `seen` is the last revision that the client received. `mark` came with that revision and
@@ -315,7 +315,7 @@ class Server(Requests, Administers):
         news = await self._call(
             lambda ticket: self._node.next_values(ticket, watch, prefix, seen, mark)
         )
-        return cast("ValuesNews", news)
+        return cast("ValueUpdates", news)
 
     def _applied_index(self) -> int:
         self.check_open()

@@ -22,7 +22,7 @@ from zlayer_native.api.routes.events import Events, EventStream, accepts_stream,
 from zlayer_native.api.security import access
 from zlayer_native.errors import PASSING
 from zlayer_native.model.coordination import watch_numbers
-from zlayer_native.model.generated.coordination import ValueDocument, ValuesNews
+from zlayer_native.model.generated.coordination import ValueDocument, ValueUpdates
 from zlayer_native.model.generated.views import ValuesPage
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 
@@ -200,7 +200,7 @@ class Values:
 
 
 def _frames(
-    news: ValuesNews, reader: Resumption, *, is_listing: bool, own_ids: bool
+    news: ValueUpdates, reader: Resumption, *, is_listing: bool, own_ids: bool
 ) -> Iterator[bytes]:
     """Encode a batch of changes as server-sent events. With `own_ids`, each id is its revision."""
     changes, end = news["changes"], {"revision": news["revision"]}

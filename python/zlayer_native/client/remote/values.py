@@ -26,7 +26,7 @@ from zlayer_native.system.supervision import start
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import NewValue, Transaction
-    from zlayer_native.model.generated.coordination import ValuesNews
+    from zlayer_native.model.generated.coordination import ValueUpdates
 
 
 class RemoteValues:
@@ -99,7 +99,7 @@ class RemoteValues:
             position = {"prefix": prefix, "after": seen}
             self._watches[watch] = position, self._backend.watch(VALUES, position)
         position, parts = self._watches[watch]
-        response: ValuesNews = await anext(parts)
+        response: ValueUpdates = await anext(parts)
         if not response["more"]:
             position |= {"after": response["revision"], "mark": response["mark"]}
         changes = [

@@ -119,7 +119,7 @@ class ValueChange(TypedDict):
     """None: the key was deleted."""
 
 
-class ValuesNews(TypedDict):
+class ValueUpdates(TypedDict):
     """A part of a watch of values."""
 
     changes: list[ValueChange]
