@@ -16,12 +16,9 @@ import time
 from collections.abc import Awaitable, Callable
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
-
-import aetcd
-import etcd_client
 
 import zlayer_native as zl
 from benches.peers.etcd_releases import releases
@@ -29,6 +26,9 @@ from benches.peers.provenance import commit, require_optimised_core, write_resul
 from benches.peers.raft_etcd import EtcdTrio
 from benches.peers.turns import shown, spread
 from tests.cluster.support.servers import servers
+
+if TYPE_CHECKING:
+    import aetcd
 
 VALUE = bytes(100)
 PREFIX = "bench/list/"
@@ -119,6 +119,9 @@ async def compare(
 
 async def measure(ours: zl.Client, etcd_address: str, args: argparse.Namespace) -> dict[str, Any]:
     """Return the comparison of each operation, by its number in flight."""
+    import aetcd  # Only the group `bench` has these two.
+    import etcd_client
+
     host, port = etcd_address.split(":")
     async with (
         ours,
