@@ -136,7 +136,11 @@ impl<'a> Places<'a> {
         let Some(Replacement { back, .. }) = self.plan.replacements.get(&slot) else {
             return false;
         };
-        let failed_on = self.plan.failed_destinations(slot, version, self.fleet);
+        let mut failed_on = self.plan.failed_destinations(slot, version, self.fleet);
+        // Another try costs nothing while the old replica serves beside it.
+        if candidate.predecessor.is_some_and(|old| self.plan.replica(old, self.fleet).serves()) {
+            failed_on.clear();
+        }
         let mut excluded: SortedMap<NodeId, Avoid> =
             failed_on.into_iter().map(|node| (node, Avoid::FOR_THE_RUN)).collect();
         // Placement itself prefers an open seat to a stalled node.

@@ -96,13 +96,15 @@ impl<'a> Round<'a> {
         for (roles, event) in &observed {
             self.count(roles, *event);
         }
-        // Slots that do not serve go first, because they have nothing to lose. Slots whose replica
-        // failed because of its node go last, so that they block no others. Slots that may only
-        // seem to serve go before those that do serve.
+        // Slots that do not serve go first, because they have nothing to lose. Slots that may only
+        // seem to serve are next if they have a turn. Otherwise they go before those that do serve,
+        // but slots whose replica failed because of its node go last, so that they block no others.
         observed.sort_by_key(|(roles, _)| {
+            let may_serve = roles.standing() != Standing::Down;
             let has_failed_by_node = self.rollout.memory.failed_by_node.contains(&roles.slot);
             let is_on_trial = self.stops.slots_on_trial.contains(&roles.slot);
-            (roles.standing() != Standing::Down, has_failed_by_node, !is_on_trial, roles.slot)
+            let is_midway = is_on_trial && roles.step.has_turn();
+            (may_serve, !is_midway, has_failed_by_node, !is_on_trial, roles.slot)
         });
         let mut is_complete = true;
         for (roles, event) in &observed {

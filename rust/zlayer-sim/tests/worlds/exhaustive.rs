@@ -583,3 +583,14 @@ fn a_failed_replica_is_replaced_while_its_slot_waits_for_a_turn() {
 fn no_slot_waits_for_quota_that_a_stalled_worker_holds() {
     assert_holds("quota/3on2", "good,wait,wait,wait,stall:a,wait,wait,wait,wait,crash-loop:b");
 }
+
+#[test]
+fn a_drain_tries_a_node_again_if_the_successor_can_start_first() {
+    assert_holds("start-first/3on2", "off:b,wait,wait,wait,heal,unhealthy:a,drain:b");
+}
+
+#[test]
+fn a_drain_first_moves_the_slot_whose_update_is_unfinished() {
+    let interrupted = format!("secret,{}flaky,{}", "wait,".repeat(5), "wait,".repeat(8));
+    assert_holds("held-quota/3on3", &format!("{interrupted}cut-all,drain:a"));
+}
