@@ -21,7 +21,7 @@ from tests.compat.record import STORED
 from tests.compat.stored import applications, guard, raft_log, samples, slurm, team
 from tests.compat.stored.site import READ_S, Site, address, differences, flat, site
 from tests.compat.stored.write import BEFORE_0_4, unpack
-from tests.harness import eventually
+from tests.harness import eventually, placeable
 from tests.patience import LONG_PATIENCE
 from tests.requirements import require
 from zlayer_native.node.config import load_config, render
@@ -101,6 +101,12 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
     identity = opened.site.root / "worker/worker/identity"
     # Nothing listens there: a worker that has stored the list of servers finds them by that.
     told = {"server": address("restored", 9)} if (identity / "servers.json").exists() else {}
+    # A new leader expects its workers back for a few seconds, and may give them waiting tasks.
+    eventually(
+        lambda: not placeable(opened.site.get("first", "cluster/nodes")["items"]),
+        within=LONG_PATIENCE,
+        what="the stored workers, which are off, take no tasks",
+    )
     node = opened.site.start_worker("worker", "--label", "gpu=a100", **told)
     state = opened.written["servers"]["first"]["state"]
     assert state[f"cluster/nodes {node['id']} name"] == "worker"
