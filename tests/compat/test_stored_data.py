@@ -101,12 +101,13 @@ def test_a_worker_is_the_same_node_without_a_token(opened: Opened) -> None:
     identity = opened.site.root / "worker/worker/identity"
     # Nothing listens there: a worker that has stored the list of servers finds them by that.
     told = {"server": address("restored", 9)} if (identity / "servers.json").exists() else {}
-    # A new leader expects its workers back for a few seconds, and may give them waiting tasks.
-    eventually(
-        lambda: not placeable(opened.site.get("first", "cluster/nodes")["items"]),
-        within=LONG_PATIENCE,
-        what="the stored workers, which are off, take no tasks",
-    )
+    if "applications" in opened.written:
+        # A new leader expects all workers back for 30 s, and may give the waiting script to any.
+        eventually(
+            lambda: not placeable(opened.site.get("first", "cluster/nodes")["items"]),
+            within=LONG_PATIENCE,
+            what="the stored workers, which are off, take no tasks",
+        )
     node = opened.site.start_worker("worker", "--label", "gpu=a100", **told)
     state = opened.written["servers"]["first"]["state"]
     assert state[f"cluster/nodes {node['id']} name"] == "worker"
