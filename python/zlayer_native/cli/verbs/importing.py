@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -14,6 +14,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.system.files.new_file import NewFile
 
 if TYPE_CHECKING:
+    from zlayer_native.client.compose.document import Document
     from zlayer_native.client.compose.importing import Imported
     from zlayer_native.client.compose.secrets import Secret
 
@@ -154,9 +155,7 @@ def command(
     _print_needed_secrets(imported.secrets, secrets)
 
 
-def _check_not_shipped(
-    secrets: Path, documents: Sequence[dict[str, Any]], out: Path | None
-) -> None:
+def _check_not_shipped(secrets: Path, documents: Sequence[Document], out: Path | None) -> None:
     """Refuse to write passwords into a folder that `apply` would upload."""
     beside = out.parent if out else Path()
     for mount in (mount for document in documents for mount in document.get("mounts", {}).values()):

@@ -11,8 +11,10 @@ import posixpath
 import shlex
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
+from zlayer_native.client.compose import schema
+from zlayer_native.client.compose.document import Volume
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.project_files import ProjectFiles, files_below, is_program
 from zlayer_native.client.compose.reading import Project
@@ -64,7 +66,7 @@ class Binds:
         return f"./{path.relative_to(self._folder).as_posix()}".removesuffix("/.")
 
     def carry_over(
-        self, draft: Draft, path: Path, volume: Mapping[str, Any], mount_points: Collection[str]
+        self, draft: Draft, path: Path, volume: Volume, mount_points: Collection[str]
     ) -> Literal["named", "host"] | None:
         """Ship a mount's source, or else return the kind of volume that it has to become."""
         at, is_writable = volume["at"], "read_only" not in volume
@@ -114,7 +116,7 @@ class Binds:
         draft: Draft,
         path: Path,
         files: list[Path],
-        volume: Mapping[str, Any],
+        volume: Volume,
         mount_points: Collection[str],
     ) -> str | None:
         """Add a mounted folder, given its first `files`; if that is not possible, return why."""
@@ -165,6 +167,6 @@ def _is_for_settings(target: str) -> bool:
     return posixpath.normpath(f"/{target.lstrip('/')}").startswith(_OF_SETTINGS)
 
 
-def _binds_of(services: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+def _binds_of(services: Mapping[str, schema.Service]) -> Iterator[schema.Mount]:
     for service in services.values():
         yield from (mount for mount in service.get("volumes", ()) if mount["type"] == "bind")

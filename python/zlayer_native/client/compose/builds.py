@@ -6,11 +6,11 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
-from zlayer_native.client.compose import passwords
+from zlayer_native.client.compose import passwords, schema
 from zlayer_native.client.compose.draft import Draft, free_name, path_text
 from zlayer_native.client.compose.reading import STAND_IN
+from zlayer_native.client.generated import documents as api
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.reporting.problems import shown
 from zlayer_native.model.scalars.image_reference import for_podman
@@ -20,7 +20,7 @@ _CARRIED = frozenset({"context", "dockerfile", "target", "args"})
 _BY_HAND = "if the build needs it, build and push the image yourself"
 
 
-def builds_of(services: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
+def builds_of(services: Mapping[str, schema.Service]) -> dict[str, schema.Build]:
     """Return the build of each service, also of one whose `image` another service builds."""
     own = {name: service["build"] for name, service in services.items() if service.get("build")}
     by_image = {_tagged(services[name].get("image")): build for name, build in own.items()}
@@ -46,7 +46,7 @@ def check_registry(registry: str) -> str:
 
 
 def carry_over(
-    drafts: Sequence[Draft], model: Mapping[str, Any], registry: str, beside: Path | None
+    drafts: Sequence[Draft], model: schema.Model, registry: str, beside: Path | None
 ) -> None:
     """Set `image_build` and replace `image` of the services that are built.
 
@@ -69,9 +69,9 @@ def carry_over(
             draft.document["image_build"] = _image_build(draft, build, beside)
 
 
-def _image_build(draft: Draft, build: Mapping[str, Any], beside: Path | None) -> dict[str, Any]:
-    for key in sorted(build.keys() - _CARRIED):
-        if build[key] and not key.startswith("x-"):
+def _image_build(draft: Draft, build: schema.Build, beside: Path | None) -> api.ImageBuild:
+    for key, value in sorted(build.items()):
+        if value and key not in _CARRIED and not key.startswith("x-"):
             draft.note(f"build.{key}", f"left out; {_BY_HAND}")
     context = build.get("context", ".")
     if not is_remote_context(context):
@@ -88,14 +88,16 @@ def _image_build(draft: Draft, build: Mapping[str, Any], beside: Path | None) ->
         draft.notes.add(
             "build.args", name, f"it has a password, so its value is left out: {advice}"
         )
-    keys = {
-        "context": context,
-        "dockerfile": dockerfile != "Dockerfile" and dockerfile,
-        "target": build.get("target"),
-        "args": {name: value for name, value in args.items() if name not in hidden},
-        "args_from_env": hidden,
-    }
-    return {key: value for key, value in keys.items() if value}
+    image_build: api.ImageBuild = {"context": context}
+    if dockerfile not in ("", "Dockerfile"):
+        image_build["dockerfile"] = dockerfile
+    if target := build.get("target"):
+        image_build["target"] = target
+    if public := {name: value for name, value in args.items() if name not in hidden}:
+        image_build["args"] = public
+    if hidden:
+        image_build["args_from_env"] = hidden
+    return image_build
 
 
 def _has_password(name: str, value: str) -> bool:

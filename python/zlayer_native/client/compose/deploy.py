@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import re
+from typing import Literal
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.keys import ADVICE
 from zlayer_native.client.compose.program import milliseconds
+from zlayer_native.client.generated import documents as api
 from zlayer_native.model.scalars import labels, units
 
 _CONSTRAINT = re.compile(r"node\.labels\.(\S+?) *(?:=(=)|(!=)) *(\S+)")
 _LOG_SIZE = re.compile(r"(\d+) ?([kmg])b?", re.IGNORECASE)
+_ON_FAILURE: dict[str, Literal["hold", "rollback"]] = {"pause": "hold", "rollback": "rollback"}
 #: Minimum value of `logs.max_bytes`.
 _LOG_BYTES_MIN = 128 << 10
 #: Paths of the host that hold no service's data, and are often mounted without `:ro`.
@@ -56,7 +60,7 @@ def set_update(draft: Draft) -> None:
         update["order"] = order.replace("-", "_")
     if monitor := draft.take(f"{key}.monitor"):
         update["healthy_for"] = units.duration_text(milliseconds(monitor))
-    if action := {"pause": "hold", "rollback": "rollback"}.get(draft.peek(f"{key}.failure_action")):
+    if action := _ON_FAILURE.get(draft.peek(f"{key}.failure_action")):
         draft.take(f"{key}.failure_action")
         update["on_failure"] = action
 
@@ -90,12 +94,14 @@ def set_resources(draft: Draft) -> None:
     Compose has separate limits and reservations, but `resources` has one amount for both.
     """
 
-    def amounts(block: str, cpu_key: str, memory_key: str) -> dict[str, float | str]:
+    def amounts(block: str, cpu_key: str, memory_key: str) -> api.Resources:
         cpus = [draft.take(f"deploy.resources.{block}.cpus"), draft.take(cpu_key)]
         sizes = [draft.take(f"deploy.resources.{block}.memory"), draft.take(memory_key)]
         cpu, size = (max(float(item or 0) for item in both) for both in (cpus, sizes))
-        resources: dict[str, float | str] = {"cpu": units.number(round(cpu * 1000))} if cpu else {}
-        return resources | ({"memory": units.size_text(int(size))} if size else {})
+        resources: api.Resources = {"cpu": units.number(round(cpu * 1000))} if cpu else {}
+        if size:
+            resources["memory"] = units.size_text(int(size))
+        return resources
 
     reservation_keys = [
         key for key in ("mem_reservation", "deploy.resources.reservations") if draft.peek(key)
@@ -110,7 +116,8 @@ def set_resources(draft: Draft) -> None:
         for key in reservation_keys:
             draft.note(key, "only the limits are reserved, in place of its CPU and memory")
     for key in ("gpus", "deploy.resources.reservations.devices"):
-        for request in draft.take(key) or []:
+        requests: list[schema.DeviceRequest] = draft.take(key) or []
+        for request in requests:
             if key != "gpus" and "gpu" not in request.get("capabilities", ()):
                 draft.note(key, "a device whose `capabilities` lack `gpu` is left out")
                 continue

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 
 _PING = re.compile(
@@ -28,7 +28,7 @@ _MISSING_ON_HOST = {
 }
 
 
-def note_missing(drafts: Sequence[Draft], model: Mapping[str, Any]) -> None:
+def note_missing(drafts: Sequence[Draft], model: schema.Model) -> None:
     """Add a note for each default of Docker that a service visibly uses, and that is missing."""
     patterns = {name: _container_names(model, name) for name in model["services"]}
     for draft in drafts:
@@ -49,7 +49,7 @@ def note_missing(drafts: Sequence[Draft], model: Mapping[str, Any]) -> None:
             draft.note("defaults", f"ping needs the capability NET_RAW, {reason}")
 
 
-def _container_names(model: Mapping[str, Any], service: str) -> re.Pattern[str]:
+def _container_names(model: schema.Model, service: str) -> re.Pattern[str]:
     """Match the names that Docker derives for a service, such as `shop-db-1`, `db.shop_default`."""
     project = re.escape(model["name"])
     declared = model.get("networks", {}).items()

@@ -7,7 +7,10 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, cast, overload
+
+from zlayer_native.client.compose.document import Document, File, Volume
+from zlayer_native.client.generated import documents as api
 
 
 class Notes:
@@ -44,7 +47,7 @@ class Draft:
     name: str
     left: dict[str, Any]
     notes: Notes
-    document: dict[str, Any] = field(default_factory=dict)
+    document: Document
     settings: dict[str, str] = field(default_factory=dict)
     store_port: int | None = None
     hosts: set[str] = field(default_factory=set)
@@ -78,10 +81,37 @@ class Draft:
         """Remove `links`, and return its (service, alias) pairs. An alias may be empty."""
         return [link.partition(":")[::2] for link in self.take("links") or []]
 
-    def block(self, key: str) -> dict[str, Any]:
+    @overload
+    def block(self, key: Literal["env", "env_from_secret"]) -> dict[str, str]: ...
+    @overload
+    def block(self, key: Literal["files"]) -> dict[str, File]: ...
+    @overload
+    def block(self, key: Literal["mounts"]) -> dict[str, api.Mount | str]: ...
+    @overload
+    def block(self, key: Literal["volumes"]) -> dict[str, Volume]: ...
+    @overload
+    def block(self, key: Literal["ports"]) -> dict[str, int]: ...
+    @overload
+    def block(self, key: Literal["backoff"]) -> api.Backoff: ...
+    @overload
+    def block(self, key: Literal["disconnect"]) -> api.Disconnect: ...
+    @overload
+    def block(self, key: Literal["health"]) -> api.Health: ...
+    @overload
+    def block(self, key: Literal["logs"]) -> api.Logs: ...
+    @overload
+    def block(self, key: Literal["place"]) -> api.Place: ...
+    @overload
+    def block(self, key: Literal["resources"]) -> api.Resources: ...
+    @overload
+    def block(self, key: Literal["restart"]) -> api.Restart: ...
+    @overload
+    def block(self, key: Literal["stop"]) -> api.Stop: ...
+    @overload
+    def block(self, key: Literal["update"]) -> api.Update: ...
+    def block(self, key: str) -> Any:
         """Return or create a mapping in `document`. If it stays empty, the output omits it."""
-        block: dict[str, Any] = self.document.setdefault(key, {})
-        return block
+        return cast("dict[str, Any]", self.document).setdefault(key, {})
 
     def commands(self) -> dict[str, list[str]]:
         """Return the word lists in `document`, by the Compose key that they come from."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from zlayer_native.client.compose.draft import Draft
-from zlayer_native.client.compose.images import Images
+from zlayer_native.client.compose.images import ImageConfig, Images
 from zlayer_native.errors import ConfigError
 
 _DURATIONS = {"Interval": "interval", "Timeout": "timeout", "StartPeriod": "start_period"}
@@ -38,7 +38,7 @@ def add_image_checks(drafts: Sequence[Draft], images: Images) -> None:
             draft.note("healthcheck", "left out; neither it nor the image has a test")
 
 
-def _check_of(config: Mapping[str, Any]) -> dict[str, Any]:
+def _check_of(config: ImageConfig) -> dict[str, Any]:
     """Return an image's check in Compose's form; it is empty if there is none."""
     check = config.get("Healthcheck")
     if not isinstance(check, dict) or check.get("Test") in (None, [], ["NONE"]):

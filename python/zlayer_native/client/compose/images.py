@@ -4,15 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypedDict
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.reading import STAND_IN
 from zlayer_native.errors import ConfigError
 
+
+class ImageConfig(TypedDict, total=False):
+    """The keys that are read from an image's `config`. Their values have not been validated."""
+
+    Env: Any
+    Healthcheck: Any
+    Shell: Any
+
+
 #: Returns the configuration of an image for an architecture, or raises `ConfigError`.
-ReadConfig: TypeAlias = Callable[[str, str], Mapping[str, Any]]
-_Lookup: TypeAlias = Future[Mapping[str, Any]]
+ReadConfig: TypeAlias = Callable[[str, str], ImageConfig]
+_Lookup: TypeAlias = Future[ImageConfig]
 
 _LOOKUPS_AT_ONCE = 8
 
@@ -25,7 +35,7 @@ class Images:
 
     def __init__(
         self,
-        services: Mapping[str, Any],
+        services: Mapping[str, schema.Service],
         read_config: ReadConfig | None,
         built: Container[str] = (),
     ) -> None:
@@ -41,7 +51,7 @@ class Images:
                 self._lookups[image] = pool.submit(self._read, *image)
         return [(draft, self._lookups[self._image_of(draft)]) for draft in drafts]
 
-    def _read(self, image: str, arch: str) -> Mapping[str, Any]:
+    def _read(self, image: str, arch: str) -> ImageConfig:
         if not image:
             raise ConfigError("it has not been built yet")
         if STAND_IN.search(image):

@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import yaml
 
@@ -25,6 +25,7 @@ from zlayer_native.client.compose import (
 )
 from zlayer_native.client.compose.binds import Binds
 from zlayer_native.client.compose.choices import Choices
+from zlayer_native.client.compose.document import Document
 from zlayer_native.client.compose.draft import Draft, Notes
 from zlayer_native.client.compose.exposure import exposure
 from zlayer_native.client.compose.image_checks import add_image_checks
@@ -85,7 +86,7 @@ class Imported:
         data_folders: the project's folders that became named volumes, for the lock file.
     """
 
-    documents: list[dict[str, Any]]
+    documents: list[Document]
     notes: list[str]
     secrets: list[Secret]
     has_data: bool
@@ -162,7 +163,7 @@ def _convert(
 ) -> Imported:
     services, notes = project.model["services"], Notes()
     drafts = [
-        Draft(name, copy.deepcopy(service), notes, {"name": name})
+        Draft(name, copy.deepcopy({**service}), notes, {"name": name})
         for name, service in services.items()
     ]
     ports = Ports()
@@ -254,12 +255,13 @@ def _note_project(project: Project, notes: Notes, *, is_private: bool) -> None:
         notes.add("variables", name if is_meant else "one inside a value", text)
 
 
-def _document(draft: Draft) -> dict[str, Any]:
+def _document(draft: Draft) -> Document:
     entries = sorted(draft.document.items(), key=lambda item: _ORDER.index(item[0]))
-    return {key: value for key, value in entries if value not in (None, "", [], {})}
+    filled = {key: value for key, value in entries if value not in (None, "", [], {})}
+    return cast("Document", filled)
 
 
-def _problems(document: dict[str, Any], project: Project) -> Iterator[str]:
+def _problems(document: Document, project: Project) -> Iterator[str]:
     name = document["name"]
     hidden = [(key, STAND_IN.search(json.dumps(value))) for key, value in document.items()]
     for key, values in hidden:
@@ -268,8 +270,9 @@ def _problems(document: dict[str, Any], project: Project) -> Iterator[str]:
             advice = "if it is no password, rename it"
             yield f"{name}: {key} has the variable {variable}, and can't take a secret; {advice}"
             return
+    keywords: Mapping[str, Any] = document  # The model checks which of them its kind has.
     try:
-        (Job if document.get("kind") == "job" else Service)(**document)
+        (Job if document.get("kind") == "job" else Service)(**keywords)
     except ConfigError as error:
         blank = "; some variables are not set" if project.blank else ""
         yield from (f"{name}: {problem}{blank}" for problem in error.problems or [str(error)])

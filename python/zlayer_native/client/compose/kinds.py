@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any
 
-from zlayer_native.client.compose import program
+from zlayer_native.client.compose import program, schema
 from zlayer_native.client.compose.choices import Choices
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.errors import ConfigError
@@ -17,7 +16,7 @@ _ONE_TIME_NAME = re.compile(
 )
 
 
-def check_choices(choices: Choices, services: Mapping[str, Any]) -> None:
+def check_choices(choices: Choices, services: Mapping[str, schema.Service]) -> None:
     """Raise `ConfigError` unless `--job` and `--service` name different services of the file."""
     for option, names in (("--job", choices.jobs), ("--service", choices.services)):
         if unknown := sorted({*names} - services.keys()):
@@ -29,7 +28,9 @@ def check_choices(choices: Choices, services: Mapping[str, Any]) -> None:
         raise ConfigError(f"{both[0]} is named by --job and by --service; keep one of them")
 
 
-def set_kind(draft: Draft, services: Mapping[str, Any], choices: Choices, *, by_name: bool) -> None:
+def set_kind(
+    draft: Draft, services: Mapping[str, schema.Service], choices: Choices, *, by_name: bool
+) -> None:
     """Turn a service into a job if others wait for it to exit, or if it evidently runs once.
 
     With `by_name`, a name such as `db-init` is evidence.
@@ -60,7 +61,7 @@ def set_kind(draft: Draft, services: Mapping[str, Any], choices: Choices, *, by_
         draft.note("restart", f"by its name it runs once, so it is a job; {advice}")
 
 
-def note_if_one_time(draft: Draft, service: Mapping[str, Any]) -> None:
+def note_if_one_time(draft: Draft, service: schema.Service) -> None:
     """Note that a service without a restart policy will now restart, unless it is a server."""
     policy = service.get("deploy", {}).get("restart_policy", {}).get("condition")
     listens = service.get("ports") or draft.block("ports")

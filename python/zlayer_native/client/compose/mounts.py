@@ -7,9 +7,10 @@ import posixpath
 import re
 from collections.abc import Collection, Sequence
 from pathlib import Path
-from typing import Any
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.binds import Binds
+from zlayer_native.client.compose.document import Volume
 from zlayer_native.client.compose.draft import Draft, free_name
 from zlayer_native.client.compose.project_files import ProjectFiles
 from zlayer_native.client.compose.reading import Project
@@ -17,6 +18,8 @@ from zlayer_native.client.compose.reading import Project
 #: Paths that every node has.
 _OF_EVERY_NODE = re.compile(r"/(etc/localtime|(proc|sys|dev|run|var/run|var/log|tmp|etc)?)/?")
 _ENGINE = re.compile(r".*((docker|podman|containerd)\.sock|docker_engine)")
+#: The folders that relative targets of secrets and configs are in.
+_PLACES: dict[schema.FileKind, str] = {"secrets": "/run/secrets", "configs": "/"}
 
 
 class Mounts:
@@ -42,13 +45,14 @@ class Mounts:
         self._binds = binds
         #: The names of shared volumes, by what Compose calls them.
         self._shared: dict[str, str] = {}
-        self._users: dict[str, list[tuple[Draft, dict[str, Any]]]] = collections.defaultdict(list)
+        self._users: dict[str, list[tuple[Draft, Volume]]] = collections.defaultdict(list)
 
     def carry_over(self, drafts: Sequence[Draft]) -> None:
         """Set `volumes`, `files` and `mounts` of all services."""
         for draft in drafts:
-            for kind, place in (("secrets", "/run/secrets"), ("configs", "/")):
-                for item in draft.take(kind) or []:
+            for kind, place in _PLACES.items():
+                items: list[schema.FileMount] = draft.take(kind) or []
+                for item in items:
                     at = posixpath.join(place, item.get("target") or item["source"])
                     if not self._files.add_declared(draft, kind, item["source"], at):
                         file = self._project.model[kind][item["source"]]["file"]
@@ -68,9 +72,10 @@ class Mounts:
         for source, users in self._users.items():
             self._add_volume(source, users)
 
-    def _mounts_of(self, draft: Draft, name: str) -> list[dict[str, Any]]:
+    def _mounts_of(self, draft: Draft, name: str) -> list[schema.Mount]:
         """Return the own and inherited mounts of the service `name`. Notes go to `draft`."""
-        services, mounts = self._project.model["services"], {}
+        services = self._project.model["services"]
+        mounts: dict[str, schema.Mount] = {}
         # Compose refuses a cycle of `volumes_from`.
         for entry in services[name].get("volumes_from", ()):
             other, _, mode = entry.partition(":")
@@ -84,14 +89,13 @@ class Mounts:
         mounts |= {mount["target"]: mount for mount in services[name].get("volumes", ())}
         return [*mounts.values()]
 
-    def _add_mount(
-        self, draft: Draft, mount: dict[str, Any], mount_points: Collection[str]
-    ) -> None:
+    def _add_mount(self, draft: Draft, mount: schema.Mount, mount_points: Collection[str]) -> None:
         at, source = _target_of(mount), mount.get("source")
-        volume = {"at": at} | ({"read_only": True} if mount.get("read_only") else {})
-        options = {**mount.get("bind", {}), **mount.get("volume", {})}
-        for block in ("bind", "volume"):
-            for key in sorted({*mount.get(block, ())} - {"create_host_path", "nocopy", "subpath"}):
+        volume: Volume = {"at": at, "read_only": True} if mount.get("read_only") else {"at": at}
+        bind_options, volume_options = mount.get("bind", {}), mount.get("volume", {})
+        options = bind_options | volume_options
+        for block, given in (("bind", bind_options), ("volume", volume_options)):
+            for key in sorted(given.keys() - {"create_host_path", "nocopy", "subpath"}):
                 draft.note(f"volumes.{block}.{key}", "this option of a mount is left out")
         if mount.get("consistency"):
             draft.note("volumes.consistency", "this option of a mount is left out")
@@ -101,7 +105,7 @@ class Mounts:
         if mount["type"] != "volume":
             _note_unmounted(draft, f"volumes.{mount['type']}", at)
             return
-        declared = self._project.model.get("volumes", {}).get(source) or {}
+        declared = self._project.model.get("volumes", {}).get(source or "") or {}
         driver = declared.get("driver_opts", {})
         has_own_name = declared.get("name") not in (None, f"{self._project.model['name']}_{source}")
         for key in sorted(declared.keys() - {"name", "driver", "driver_opts", "external"}):
@@ -114,7 +118,7 @@ class Mounts:
                 text = "of the options in `o`, only `bind` and `ro` are carried over"
                 draft.notes.add("volumes.driver_opts", source or "", text)
             path = posixpath.join(driver["device"], *filter(None, [options.get("subpath")]))
-            self._add_host(draft, path, volume | ({"read_only": True} if "ro" in flags else {}))
+            self._add_host(draft, path, {**volume, "read_only": True} if "ro" in flags else volume)
             return
         for key in ("driver", "driver_opts"):
             if declared.get(key, "local") not in ("local", {}):
@@ -135,10 +139,10 @@ class Mounts:
         self.has_data |= bool(source)
         source = source or f"\0{mount.get('owner', draft.name)}\0{posixpath.basename(at)}\0{at}"
         self._users[source].append(
-            (draft, volume | ({} if "nocopy" in options else {"seed": True}))
+            (draft, volume if "nocopy" in options else {**volume, "seed": True})
         )
 
-    def _add_volume(self, source: str, users: list[tuple[Draft, dict[str, Any]]]) -> None:
+    def _add_volume(self, source: str, users: list[tuple[Draft, Volume]]) -> None:
         """Declare one volume, whose `source` begins with NUL if it is anonymous."""
         is_anonymous = source.startswith("\0")
         preferred = source.split("\0")[2] if is_anonymous else source.removeprefix("./")
@@ -173,7 +177,7 @@ class Mounts:
                 draft.note("deploy.mode", "it shares a volume, so it has one replica on that node")
 
     def _add_bind(
-        self, draft: Draft, source: str, volume: dict[str, Any], mount_points: Collection[str]
+        self, draft: Draft, source: str, volume: Volume, mount_points: Collection[str]
     ) -> None:
         if _ENGINE.fullmatch(source):
             advice = "a proxy that reads labels is replaced by `zlayerd ingress print` and routes"
@@ -186,7 +190,7 @@ class Mounts:
             self.has_data = True
             self._users[self._binds.name_of(Path(source))].append((draft, volume))
 
-    def _add_host(self, draft: Draft, source: str, volume: dict[str, Any]) -> None:
+    def _add_host(self, draft: Draft, source: str, volume: Volume) -> None:
         name = re.split(r"[/\\]", source.rstrip("/\\"))[-1] or "root"
         host = source if source.startswith("/") else f"/srv/{self._project.model['name']}/{name}"
         volumes = draft.block("volumes")
@@ -202,5 +206,5 @@ def _note_unmounted(draft: Draft, key: str, at: str) -> None:
     draft.note(key, f"nothing is mounted at {at}, so {effect}: {advice}")
 
 
-def _target_of(mount: dict[str, Any]) -> str:
+def _target_of(mount: schema.Mount) -> str:
     return posixpath.normpath(f"/{mount['target'].lstrip('/')}")

@@ -5,14 +5,14 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.images import Images
 from zlayer_native.errors import ConfigError
 
 
-def settle_waits(drafts: Sequence[Draft], services: Mapping[str, Any]) -> None:
+def settle_waits(drafts: Sequence[Draft], services: Mapping[str, schema.Service]) -> None:
     """Note each wait that is longer than in Compose, and remove those that may never end."""
     by_name = {draft.name: draft for draft in drafts}
     for draft in drafts:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.ports import Ports
 
@@ -61,7 +62,7 @@ def carry_over_in_networks(drafts: Sequence[Draft], ports: Ports) -> None:
 
 def _take_aliases(draft: Draft) -> list[str]:
     """Return the other names that Docker's networks know a service by."""
-    networks = draft.peek("networks") or {}
+    networks: schema.Attachments = draft.peek("networks") or {}
     aliases = [
         alias for network in networks.values() for alias in (network or {}).get("aliases", ())
     ]
@@ -75,7 +76,8 @@ def _take_aliases(draft: Draft) -> list[str]:
 def _take_dependencies(draft: Draft, by_name: Mapping[str, Draft]) -> None:
     """Set `needs` from `depends_on`."""
     needs = draft.document["needs"] = []
-    for name, dependency in (draft.take("depends_on") or {}).items():
+    dependencies: dict[str, schema.Dependency] = draft.take("depends_on") or {}
+    for name, dependency in dependencies.items():
         if (needed := by_name.get(name)) is None:
             continue  # The dependency is optional, and its profile is not enabled.
         needs.append(name)

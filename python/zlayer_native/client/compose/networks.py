@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft, free_name
 from zlayer_native.client.compose.publishing import DEFAULT_ADDRESS_OPTION
 from zlayer_native.model.scalars import labels
@@ -28,7 +29,7 @@ _NODE_HOST = re.compile(r"host\.docker\.internal[=:]host-gateway")
 class Networks:
     """The networks of a Compose project, whose `model` is what Compose has read."""
 
-    def __init__(self, model: Mapping[str, Any]) -> None:
+    def __init__(self, model: schema.Model) -> None:
         self._model = model
         #: Maps Docker's name of each network to its name in the cluster.
         self._names: dict[str, str] = {}
@@ -69,7 +70,7 @@ class Networks:
             case _:
                 return [self._name(f"{project}:{name}:alone")]
 
-    def _declared(self, key: str) -> Mapping[str, Any]:
+    def _declared(self, key: str) -> schema.Network:
         return self._model.get("networks", {}).get(key) or {}
 
     def _name(self, in_docker: str) -> str:
@@ -147,10 +148,14 @@ def _set_aliases(drafts: Sequence[Draft]) -> None:
             draft.note(key, f"{alias} is left out; a service has at most {ALIASES_MAX} aliases")
         else:
             aliases.append(alias)
-            attachments = (draft.peek("networks") or {}).values()
-            has_alias = [alias in (own or {}).get("aliases", ()) for own in attachments]
+            has_alias = [alias in own.get("aliases", ()) for own in _attachments(draft)]
             if any(has_alias) and not all(has_alias):
                 draft.note(key, f"{alias} is its alias in all of its networks")
+
+
+def _attachments(draft: Draft) -> list[schema.Attachment]:
+    networks: schema.Attachments = draft.peek("networks") or {}
+    return [attachment or {} for attachment in networks.values()]
 
 
 def _set_hostname(draft: Draft, hostname: str | None) -> None:
@@ -168,8 +173,8 @@ def _take_claims(drafts: Sequence[Draft]) -> Iterator[tuple[Draft, str, str]]:
     """Yield (service, alias, Compose key) for each additional name that Docker resolves."""
     by_name = {draft.name: draft for draft in drafts}
     for draft in drafts:
-        for attachment in (draft.peek("networks") or {}).values():
-            for alias in (attachment or {}).get("aliases", ()):
+        for attachment in _attachments(draft):
+            for alias in attachment.get("aliases", ()):
                 yield draft, alias, "networks.aliases"
         for key in ("container_name", "hostname"):
             if alias := draft.take(key):

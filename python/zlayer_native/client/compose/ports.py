@@ -7,6 +7,7 @@ import itertools
 import re
 from collections.abc import Sequence
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.errors import ConfigError
 
@@ -26,7 +27,7 @@ class Ports:
 
     def carry_over(self, draft: Draft) -> None:
         """Declare the ports of `ports` and `expose`, or else that of a well-known image."""
-        published = draft.take("ports") or []
+        published: list[schema.Port] = draft.take("ports") or []
         exposed = draft.take("expose") or []
         if draft.is_job:
             for key, entries in (("ports", published), ("expose", exposed)):

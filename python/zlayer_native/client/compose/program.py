@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import Any
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.secrets import Secrets
 from zlayer_native.model.scalars import units
@@ -86,7 +85,7 @@ def set_stop(draft: Draft) -> None:
 
 def set_health(draft: Draft, secrets: Secrets) -> None:
     """Carry over `healthcheck`, with Docker's defaults."""
-    check: Mapping[str, Any] = draft.peek("healthcheck") or {}
+    check: schema.Healthcheck = draft.peek("healthcheck") or schema.Healthcheck()
     form, *words = check.get("test") or [""]
     if check.get("disable") or form == "NONE":
         draft.take("healthcheck")

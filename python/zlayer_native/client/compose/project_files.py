@@ -11,6 +11,8 @@ import stat
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from zlayer_native.client.compose import schema
+from zlayer_native.client.compose.document import File
 from zlayer_native.client.compose.draft import Draft, free_name, path_text
 from zlayer_native.client.compose.reading import Project
 from zlayer_native.client.compose.secrets import Secrets
@@ -71,7 +73,7 @@ class ProjectFiles:
             if self._secrets.are_in(text):
                 self._add_secret(draft, file, target, content)
             else:
-                _add_file(draft, target, {"from": path_text(file, self._beside)} | _mode_of(file))
+                _add_file(draft, target, {"from": path_text(file, self._beside), **_mode_of(file)})
         return True
 
     def ship(
@@ -124,7 +126,7 @@ class ProjectFiles:
             draft.block("mounts")[at] = {"path": path, "writable": True} if is_writable else path
         return None
 
-    def add_declared(self, draft: Draft, kind: str, name: str, at: str) -> bool:
+    def add_declared(self, draft: Draft, kind: schema.FileKind, name: str, at: str) -> bool:
         """Carry over one of the project's `secrets` or `configs`; False if its file is unusable."""
         declared = self._project.model[kind][name]
         for key in sorted(declared.keys() - {"name", "file", "environment", "content", "external"}):
@@ -162,7 +164,7 @@ class ProjectFiles:
 
     def _add_secret(self, draft: Draft, file: Path, at: str, content: bytes) -> None:
         secret = self._secrets.of_file(draft, file.name, f"the file {file}", content)
-        _add_file(draft, at, {"secret": secret} | _mode_of(file))
+        _add_file(draft, at, {"secret": secret, **_mode_of(file)})
         effect = "so it becomes a secret, and `apply` does not read the file"
         advice = f"after an edit, run `zlayerd secret put {secret} FILE`"
         draft.notes.add("volumes", self._shown(file), f"it has a password, {effect}: {advice}")
@@ -202,7 +204,7 @@ def is_program(file: Path) -> bool:
     return start.startswith((b"#!", b"\x7fELF")) or (file.suffix == ".sh" and bool(_mode_of(file)))
 
 
-def _mode_of(file: Path) -> dict[str, str]:
+def _mode_of(file: Path) -> File:
     return {"mode": _EXECUTABLE_MODE} if file.stat().st_mode & stat.S_IXUSR else {}
 
 
@@ -229,7 +231,7 @@ def _decoded(content: bytes) -> str:
     return "" if b"\0" in content else content.decode(errors="replace")
 
 
-def _add_file(draft: Draft, at: str, source: dict[str, str]) -> None:
+def _add_file(draft: Draft, at: str, source: File) -> None:
     files = draft.block("files")
     files[free_name(posixpath.basename(at), files, signs="_.-")] = {**source, "at": at}
 

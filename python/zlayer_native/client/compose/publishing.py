@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import collections
 from collections.abc import Mapping, Sequence
-from typing import Any
 
+from zlayer_native.client.compose import schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.model.workload.network import (
     PUBLISHED_MAX,
@@ -19,7 +19,7 @@ DEFAULT_ADDRESS_OPTION = "com.docker.network.bridge.host_binding_ipv4"
 _ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - nothing is bound
 
 
-def set_published(drafts: Sequence[Draft], model: Mapping[str, Any]) -> None:
+def set_published(drafts: Sequence[Draft], model: schema.Model) -> None:
     """Set `publish` of all services; `model` is what Compose has read."""
     users = collections.defaultdict(list)
     for draft in drafts:
@@ -35,7 +35,7 @@ def set_published(drafts: Sequence[Draft], model: Mapping[str, Any]) -> None:
             draft.note("ports", f"only one service can publish {port}: give the others another")
 
 
-def _mappings(draft: Draft, model: Mapping[str, Any]) -> list[PortMapping]:
+def _mappings(draft: Draft, model: schema.Model) -> list[PortMapping]:
     service = model["services"][draft.name]
     address = _default_address(service, model.get("networks", {}))
     if address is None:
@@ -54,7 +54,9 @@ def _mappings(draft: Draft, model: Mapping[str, Any]) -> list[PortMapping]:
     return [*chosen.values()][:PUBLISHED_MAX]
 
 
-def _default_address(service: Mapping[str, Any], declared: Mapping[str, Any]) -> str | None:
+def _default_address(
+    service: schema.Service, declared: Mapping[str, schema.Network | None]
+) -> str | None:
     """Return where Docker publishes a port that names no address; None if it publishes none."""
     if mode := service.get("network_mode"):
         return _ALL_ADDRESSES if mode in ("bridge", "default") else None
@@ -67,7 +69,7 @@ def _default_address(service: Mapping[str, Any], declared: Mapping[str, Any]) ->
     return min(addresses, key=lambda address: address == _ALL_ADDRESSES, default=None)
 
 
-def _mapping(draft: Draft, port: Mapping[str, Any], default_address: str) -> PortMapping | None:
+def _mapping(draft: Draft, port: schema.Port, default_address: str) -> PortMapping | None:
     target, subject = port["target"], f"{draft.name}:{port['target']}"
     first, _, last = str(port.get("published", "")).partition("-")
     if first in ("", "0"):

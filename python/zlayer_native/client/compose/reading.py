@@ -10,9 +10,9 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
-from zlayer_native.client.compose import passwords
+from zlayer_native.client.compose import passwords, schema
 from zlayer_native.client.compose.raw_files import read_raw
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.reporting.redaction import shown_path
@@ -50,8 +50,8 @@ class Project:
         folder: the project's folder.
     """
 
-    model: dict[str, Any]
-    written: dict[str, Any]
+    model: schema.Model
+    written: schema.Written
     folder: Path
     variables: Mapping[str, str | None] = field(default_factory=dict)
     stand_ins: Mapping[str, str] = field(default_factory=dict)
@@ -100,7 +100,7 @@ def read_project(
 
 def _read_uninterpolated(
     label: str, compose: list[str], files: Sequence[Path]
-) -> tuple[dict[str, Any], list[re.Match[str]]]:
+) -> tuple[schema.Written, list[re.Match[str]]]:
     """Return the project before its variables are replaced, and each use of a variable."""
     listed: dict[str, Any] = {}
     try:
@@ -118,7 +118,7 @@ def _read_uninterpolated(
     for name in listed.keys() - {use["name"] for use in uses}:
         has_default = listed[name].get("DefaultValue") or listed[name].get("PresenceValue")
         uses += VARIABLE.finditer(f"${{{name}{':-' * bool(has_default)}}}")
-    return written, uses
+    return cast("schema.Written", written), uses
 
 
 def _stand_in(number: int) -> str:
@@ -210,7 +210,7 @@ def _without_values(errors: str) -> str:
     return (line if is_reason else line[:start]).rstrip(". ")[:500]
 
 
-def _unescaped(model: dict[str, Any]) -> dict[str, Any]:
+def _unescaped(model: dict[str, Any]) -> schema.Model:
     """Replace `$$` with `$`. Compose escapes each `$` to keep its output a valid Compose file."""
-    unescaped: dict[str, Any] = json.loads(json.dumps(model).replace("$$", "$"))
+    unescaped: schema.Model = json.loads(json.dumps(model).replace("$$", "$"))
     return unescaped

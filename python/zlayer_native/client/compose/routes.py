@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import Any
 
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.ports import Ports
+from zlayer_native.client.generated import documents as api
 
 _RULE = re.compile(r"traefik\.http\.routers\.([^.]+)\.rule")
 _PORT = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port", re.IGNORECASE)
@@ -43,7 +43,7 @@ def _note_left_out(draft: Draft, key: str, labels: set[str]) -> None:
 
 def _route(
     draft: Draft, labels: dict[str, str], router: str, ports: Ports, taken: set[tuple[str, str]]
-) -> dict[str, Any] | None:
+) -> api.Route | None:
     """Convert one Traefik router to a route and remove its labels; None if that is not possible."""
     rule = _SIMPLE.fullmatch(labels[f"{router}.rule"].replace(" ", ""))
     stated = [key for key in labels if _PORT.fullmatch(key) and labels[key].isdigit()]
@@ -59,8 +59,9 @@ def _route(
     taken |= places
     for key in (f"{router}.rule", f"{router}.service", *stated):
         labels.pop(key, None)
-    route: dict[str, Any] = {"host": hosts if hosts[1:] else hosts[0]}
-    route |= {"path": path} if path != "/" else {}
+    route: api.Route = {"host": hosts if hosts[1:] else hosts[0]}
+    if path != "/":
+        route["path"] = path
     route["port"] = port
     # Keep the middlewares. Until they are defined the route answers 503, which is better than
     # serving a site without its login.

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import TypeAlias, TypedDict, cast
 
 import yaml
 
+from zlayer_native.client.compose.document import Document
 from zlayer_native.errors import ConfigError
 from zlayer_native.system.files.whole_file import whole_file
 
@@ -31,7 +32,13 @@ _HEADER = """\
 """
 
 
-def holders_in(documents: Sequence[Mapping[str, Any]]) -> Holders:
+class _Lock(TypedDict, total=False):
+    version: int
+    secrets: Holders
+    data_folders: list[str]
+
+
+def holders_in(documents: Sequence[Document]) -> Holders:
     """Return the secrets that imported services and jobs use."""
     holders: Holders = {}
     for document in documents:
@@ -40,11 +47,11 @@ def holders_in(documents: Sequence[Mapping[str, Any]]) -> Holders:
     return holders
 
 
-def _uses(document: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _uses(document: Document) -> Iterator[tuple[str, str]]:
     texts = {
         **document.get("env", {}),
         "command": " ".join(document.get("exec") or document.get("args", ())),
-        "healthcheck": " ".join(document.get("health", {}).get("exec", ())),
+        "healthcheck": " ".join(document.get("health", {}).get("exec") or ()),
     }
     for variable, name in document.get("env_from_secret", {}).items():
         yield name, variable
@@ -84,8 +91,7 @@ def read_lock(path: Path) -> Holders:
     Raises:
         ConfigError: it can't be read, is damaged, or has a newer format.
     """
-    holders: Holders = _read(path).get("secrets", {})
-    return holders
+    return _read(path).get("secrets", {})
 
 
 def read_data_folders(path: Path) -> list[str]:
@@ -96,7 +102,7 @@ def read_data_folders(path: Path) -> list[str]:
     return folders
 
 
-def _read(path: Path) -> dict[str, Any]:
+def _read(path: Path) -> _Lock:
     try:
         with path.open("rb") as file:
             content = file.read(_BYTES_MAX + 1)
@@ -117,7 +123,7 @@ def _read(path: Path) -> dict[str, Any]:
                 " upgrade zlayer-native"
             )
         case {"version": int(), "secrets": dict(holders)} if all(map(_is_entry, holders.items())):
-            return dict(lock)
+            return cast("_Lock", lock)
     raise ConfigError(f"{path}: expected the services of each secret; {_REPAIR}")
 
 
@@ -135,8 +141,9 @@ def _is_entry(entry: tuple[object, object]) -> bool:
 
 def write_lock(path: Path, holders: Holders, data_folders: Collection[str] = ()) -> None:
     """Replace a lock file. Raises `OSError` if it can't be written."""
-    lock = {"version": _VERSION, "secrets": holders}
-    lock |= {"data_folders": sorted(data_folders)} if data_folders else {}
+    lock: _Lock = {"version": _VERSION, "secrets": holders}
+    if data_folders:
+        lock["data_folders"] = sorted(data_folders)
     text = yaml.safe_dump(lock, default_flow_style=None, width=1000)
     with whole_file(path) as file:
         file.write((_HEADER + text).encode())

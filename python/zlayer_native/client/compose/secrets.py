@@ -6,9 +6,8 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from zlayer_native.client.compose import passwords
+from zlayer_native.client.compose import passwords, schema
 from zlayer_native.client.compose.draft import Draft
 from zlayer_native.client.compose.passwords import SEPARATOR, Span
 from zlayer_native.client.compose.reading import STAND_IN, Project
@@ -75,13 +74,19 @@ class Secrets:
 
         A database reads its password only on initialisation, so a new value must not restart it.
         """
-        shared = {block[key] for other in others for block, key in _uses(other)}
-        for block, key in _uses(database):
-            if (name := block[key]) in shared:
-                origin = f"the same as {name}, for making the database {database.name}"
-                block[key] = self.of_file(
-                    database, f"{name}-initial", origin, self.used[name].value
-                )
+        shared = {name for other in others for name in _used_by(other)}
+
+        def own(name: str) -> str:
+            if name not in shared:
+                return name
+            origin = f"the same as {name}, for making the database {database.name}"
+            return self.of_file(database, f"{name}-initial", origin, self.used[name].value)
+
+        variables = database.block("env_from_secret")
+        variables |= {key: own(name) for key, name in variables.items()}
+        for file in database.block("files").values():
+            if "secret" in file:
+                file["secret"] = own(file["secret"])
 
     def are_in(self, text: str, *, is_code: bool = False) -> bool:
         """Whether the text of a file has a password. In source code, only a literal counts."""
@@ -155,7 +160,7 @@ class Secrets:
         written = self._project.written.get("services", {}).get(service, {})
         inline = written.get("environment") or {}
         if isinstance(inline, list):
-            inline = dict(item.split("=", 1) for item in inline if "=" in item)
+            inline = dict(item.partition("=")[::2] for item in inline if "=" in item)
         is_from_file = inline.get(key) is None
         return _looks_secret(key, value) if is_from_file else passwords.is_random(value)
 
@@ -220,11 +225,10 @@ class Secrets:
         return key
 
 
-def _uses(draft: Draft) -> Iterator[tuple[dict[str, str], str]]:
-    """Yield (mapping, key) for each place where a service's document names a secret."""
-    variables = draft.block("env_from_secret")
-    yield from ((variables, key) for key in variables)
-    yield from ((file, "secret") for file in draft.block("files").values() if "secret" in file)
+def _used_by(draft: Draft) -> Iterator[str]:
+    """Yield the secrets that a service's document names."""
+    yield from draft.block("env_from_secret").values()
+    yield from (file["secret"] for file in draft.block("files").values() if "secret" in file)
 
 
 def _looks_secret(name: str, value: str) -> bool:
@@ -233,25 +237,27 @@ def _looks_secret(name: str, value: str) -> bool:
     return passwords.may_be_password(name, value) or passwords.is_random(value)
 
 
-def _environment(service: Mapping[str, Any]) -> dict[str, str]:
+def _environment(service: schema.Service) -> dict[str, str]:
     return {
         key: value for key, value in (service.get("environment") or {}).items() if value is not None
     }
 
 
-def _commands(service: Mapping[str, Any]) -> dict[str, str]:
+def _commands(service: schema.Service) -> dict[str, str]:
     test = (service.get("healthcheck") or {}).get("test") or []
     command = [*(service.get("entrypoint") or []), *(service.get("command") or [])]
     commands = {"command": command, "healthcheck": test[1:]}
     return {key: "".join(SEPARATOR + word for word in words) for key, words in commands.items()}
 
 
-def _public_texts(model: Mapping[str, Any]) -> Iterator[str]:
+def _public_texts(model: schema.Model) -> Iterator[str]:
     """Yield the names that the output has to show, whether or not a password equals one."""
     yield model["name"]
     for name, service in model["services"].items():
         yield name
-        yield from (service.get(key, "") for key in ("user", "working_dir", "container_name"))
+        yield service.get("user", "")
+        yield service.get("working_dir", "")
+        yield service.get("container_name", "")
         yield from service.get("image", "").split("/")
         for key, value in _environment(service).items():
             if re.search(r"(?i)(users?|name|db|database|host)$", key) and re.fullmatch(

@@ -6,8 +6,9 @@ import json
 import re
 import shutil
 import subprocess
-from typing import Any
+from typing import cast
 
+from zlayer_native.client.compose.images import ImageConfig
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.image_reference import (
     IMAGE_LOOKUP_SECS,
@@ -23,7 +24,7 @@ _REASONS = {
 }
 
 
-def read_config(reference: str, arch: str) -> dict[str, Any]:
+def read_config(reference: str, arch: str) -> ImageConfig:
     """Return the `config` of an image; of a multi-architecture image, the one for `arch`.
 
     Raises:
@@ -55,6 +56,6 @@ def read_config(reference: str, arch: str) -> dict[str, Any]:
         reasons = (reason for words, reason in _REASONS.items() if re.search(words, done.stderr))
         raise ConfigError(next(reasons, f"`skopeo inspect docker://{image}` says why"))
     try:
-        return dict(json.loads(done.stdout).get("config") or {})
+        return cast("ImageConfig", dict(json.loads(done.stdout).get("config") or {}))
     except (AttributeError, RecursionError, TypeError, ValueError):
         raise ConfigError("its configuration is malformed") from None

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any
+
+from zlayer_native.client.compose import schema
 
 #: Where the usual images of data stores listen. Compose files seldom say so.
 _PORTS = {
@@ -26,7 +27,7 @@ _CLIENT = re.compile(r"\b(psql|pg_\w+|mysql\w*|mariadb[\w-]*|mongo\w*|\w+-cli|sl
 _DATA = re.compile(r"/var/lib/(postgresql|mysql|rabbitmq)|/bitnami|/data/db")
 
 
-def store_port(name: str, services: Mapping[str, Any]) -> int | None:
+def store_port(name: str, services: Mapping[str, schema.Service]) -> int | None:
     """Return the usual port of the data store that a Compose service runs; None if it runs none."""
     service = services[name]
     image = re.split("[:@]", (service.get("image") or "").rpartition("/")[2])[0]
