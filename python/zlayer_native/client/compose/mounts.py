@@ -90,7 +90,7 @@ class Mounts:
         return [*mounts.values()]
 
     def _add_mount(self, draft: Draft, mount: schema.Mount, mount_points: Collection[str]) -> None:
-        at, source = _target_of(mount), mount.get("source")
+        at, source = _target_of(mount), mount.get("source", "")
         volume: Volume = {"at": at, "read_only": True} if mount.get("read_only") else {"at": at}
         bind_options, volume_options = mount.get("bind", {}), mount.get("volume", {})
         options = bind_options | volume_options
@@ -105,18 +105,18 @@ class Mounts:
         if mount["type"] != "volume":
             _note_unmounted(draft, f"volumes.{mount['type']}", at)
             return
-        declared = self._project.model.get("volumes", {}).get(source or "") or {}
+        declared = self._project.model.get("volumes", {}).get(source) or {}
         driver = declared.get("driver_opts", {})
         has_own_name = declared.get("name") not in (None, f"{self._project.model['name']}_{source}")
         for key in sorted(declared.keys() - {"name", "driver", "driver_opts", "external"}):
-            draft.notes.add(f"volumes.{key}", source or "", "a volume has no such setting")
+            draft.notes.add(f"volumes.{key}", source, "a volume has no such setting")
         flags = {*driver.get("o", "").split(",")}
         if "bind" in flags and "device" in driver:
             if has_own_name:
-                draft.notes.add("volumes.name", source or "", "left out; it is a path of the host")
+                draft.notes.add("volumes.name", source, "left out; it is a path of the host")
             if flags - {"bind", "ro", "rw"}:
                 text = "of the options in `o`, only `bind` and `ro` are carried over"
-                draft.notes.add("volumes.driver_opts", source or "", text)
+                draft.notes.add("volumes.driver_opts", source, text)
             path = posixpath.join(driver["device"], *filter(None, [options.get("subpath")]))
             self._add_host(draft, path, {**volume, "read_only": True} if "ro" in flags else volume)
             return
@@ -124,16 +124,18 @@ class Mounts:
             if declared.get(key, "local") not in ("local", {}):
                 advice = "mount the storage on the nodes, and name its path in `host`"
                 text = f"it is a folder of one node: {advice}"
-                draft.notes.add(f"volumes.{key}", source or "", text)
+                draft.notes.add(f"volumes.{key}", source, text)
         if declared.get("external"):
-            draft.notes.add("volumes.external", source or "", "it is a new volume here")
+            draft.notes.add("volumes.external", source, "it is a new volume here")
         if has_own_name:
             advice = "to share it between applications, give it one name and `shared: true` in each"
             text = (
                 f"{declared['name']} is left out, and the volume is named after its key; {advice}"
             )
-            draft.notes.add("volumes.name", source or "", text)
-        if subpath := options.get("subpath"):
+            draft.notes.add("volumes.name", source, text)
+        if (subpath := options.get("subpath")) and not source:
+            draft.note("volumes.volume.subpath", "left out; the volume is anonymous")
+        elif subpath:
             source = f"{source}/{subpath}"
             draft.note("volumes.volume.subpath", f"{source} is a volume of its own")
         self.has_data |= bool(source)

@@ -242,6 +242,15 @@ def test_replicas_share_a_named_volume_and_not_an_anonymous_one():
     }
 
 
+def test_an_anonymous_volume_with_a_subpath_stays_anonymous():
+    mount = {"type": "volume", "target": "/cache", "volume": {"subpath": "a"}}
+    result = imported({"web": {"volumes": [mount]}, "api": {"volumes": [mount]}})
+    for document in result.documents:
+        assert document["volumes"] == {"cache": {"at": "/cache", "seed": True}}
+    assert "volumes.volume.subpath (web, api)" in named(result)
+    assert not result.has_data
+
+
 def test_a_folder_that_may_have_data_is_never_replaced_by_its_files(tmp_path: Path):
     for name in ("data/table", "conf/a.conf", "empty/.gitkeep"):
         (tmp_path / name).parent.mkdir()
