@@ -10,11 +10,14 @@ import json
 import socket
 import struct
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.client.slurm.launcher.loop import Loop
 
-Message = dict[str, Any]
+if TYPE_CHECKING:
+    from zlayer_native.client.slurm.launcher.messages import Message as Message
+else:
+    Message = dict
 
 CHUNK_BYTES = 1 << 16
 #: The lengths of the object and of the data.
@@ -92,7 +95,9 @@ class Channel:
         text = self._incoming[_HEADER.size : middle]
         data = bytes(self._incoming[middle:end])
         del self._incoming[:end]
-        return {**json.loads(text), "data": data}
+        message: Message = json.loads(text)
+        message["data"] = data
+        return message
 
 
 def accept_all(

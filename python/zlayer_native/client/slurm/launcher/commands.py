@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.client.slurm.launcher.environment import read_variables
 from zlayer_native.client.slurm.launcher.folder import open_socket
 from zlayer_native.client.slurm.launcher.hostlists import expand
 from zlayer_native.client.slurm.launcher.plan import Refusal
+
+if TYPE_CHECKING:
+    from zlayer_native.client.slurm.launcher.messages import Kind, Message, Whom
 
 _CLIENT = "zlayer_native.cli.slurm"
 #: The internal options of `salloc` that run the two ends in `entering.py`.
@@ -85,12 +88,12 @@ def _scancel(words: list[str], folder: str) -> int | None:
     number = int(text) if text.isdecimal() else signal.Signals.__members__.get(f"SIG{text}", 0)
     if number not in signal.valid_signals():
         raise Refusal(f"--signal: expected a signal such as USR1, got {text[:60]!r}")
-    whom = "full" if "f" in given else "batch" if "b" in given else "steps"
-    kind = "signal" if "s" in given else "cancel"
+    whom: Whom = "full" if "f" in given else "batch" if "b" in given else "steps"
+    kind: Kind = "signal" if "s" in given else "cancel"
     return _request(folder, {"kind": kind, "job": jobs[0], "number": number, "whom": whom})
 
 
-def _request(folder: str, request: dict[str, Any]) -> int | None:
+def _request(folder: str, request: Message) -> int | None:
     from zlayer_native.client.slurm.launcher.channel import Channel
     from zlayer_native.client.slurm.launcher.loop import Loop
 
@@ -98,7 +101,7 @@ def _request(folder: str, request: dict[str, Any]) -> int | None:
     # code.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     loop = Loop()
-    answers = list[dict[str, Any]]()
+    answers: list[Message] = []
     channel = Channel(loop, open_socket(folder), lambda _, response: answers.append(response))
     channel.send(request)
     loop.run_until(lambda: answers)

@@ -145,7 +145,7 @@ class FirstNode:
         if "step" in message:
             self._steps.report(message)
         elif message["kind"] == "stopping":
-            self._stop(message["reason"], requeues=True)
+            self._stop(message["reason"] or "", requeues=True)
         elif message["kind"] == "closed":
             self._stop(NODE_FAILURE, requeues=True)
             self._kill_later()

@@ -45,5 +45,5 @@ def _control(
             f"job {slurm['SLURM_JOB_ID']} can't be requeued: it has reached its time limit."
             " Have it signalled before that, as with --signal=B:TERM@60"
         )
-    act(caller, {**request, "only": match[2] and int(match[2])})
+    act(caller, {**request, "only": int(match[2]) if match[2] else None})
     caller.send({"kind": "accepted"})

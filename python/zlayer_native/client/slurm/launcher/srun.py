@@ -72,7 +72,7 @@ class _Step:
         set_limits({"NOFILE": -1})  # Each task may have files of its own.
         self._loop = Loop()
         self._channel = Channel(self._loop, open_socket(folder), self._receive)
-        self._number: int | None = None
+        self._number = -1  # Until the step is placed.
         #: The start order of each node whose tasks have not finished, and the exit codes by rank.
         self._nodes: dict[int, Message] = {}
         self._codes: dict[int, int] = {}
@@ -84,7 +84,7 @@ class _Step:
 
     def run(self) -> int:
         self._channel.send({"kind": "step", "demand": self._options.demand()._asdict()})
-        self._loop.run_until(lambda: self._number is not None and not self._nodes)
+        self._loop.run_until(lambda: self._number >= 0 and not self._nodes)
         # As under Slurm, a signal outranks any exit code.
         code = max(self._codes.values(), key=lambda item: (item < 0, abs(item)), default=0)
         return 128 - code if code < 0 else code or int(self._is_cut_short)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from typing import TYPE_CHECKING
 
 from zlayer_native.client.slurm.launcher.channel import Message
 from zlayer_native.client.slurm.launcher.environment import FOLDER
@@ -11,6 +12,9 @@ from zlayer_native.client.slurm.launcher.hostlists import counts_text
 from zlayer_native.client.slurm.launcher.layout import Host, Share
 from zlayer_native.client.slurm.launcher.plan import Refusal
 from zlayer_native.client.slurm.launcher.srun_options import Options
+
+if TYPE_CHECKING:
+    from zlayer_native.client.slurm.launcher.messages import StepProgram, StepTask
 
 
 def start_orders(
@@ -24,7 +28,7 @@ def start_orders(
     os.umask(umask := os.umask(0o077))
     folder = os.path.join(os.getcwd(), given.get("chdir", ""))
     command = [_find_program(options.command[0], folder, env), *options.command[1:]]
-    program = {"command": command, "folder": folder, "umask": umask, "limits": limits}
+    program: StepProgram = {"command": command, "folder": folder, "umask": umask, "limits": limits}
     exported, is_bare = _exported(given.get("export", "ALL"), env)
     for name, value in placed["slurm"].items():
         if name.startswith("SLURM_JOB_"):  # Snakemake removes them before it calls srun.
@@ -35,7 +39,7 @@ def start_orders(
     source = given.get("input", "all").lower()
     if source.isdecimal() and int(source) >= sum(len(share.ranks) for share in shares):
         raise Refusal(f"--input: the step has no task {source}")
-    orders = []
+    orders: list[Message] = []
     for position, share in enumerate(shares):
         host = hosts[share.node]
         gpus = [*range(host.gpus)] if share.gpus is None else share.gpus
@@ -47,7 +51,7 @@ def start_orders(
             "SLURM_CPUS_ON_NODE": str(share.cpus if is_exact else host.cpus),
             **({"SLURM_GPUS_ON_NODE": str(len(gpus))} if host.gpus else {}),
         }
-        tasks = [
+        tasks: list[StepTask] = [
             {
                 "rank": rank,
                 "env": {"SLURM_PROCID": str(rank), "SLURM_LOCALID": str(local)},
@@ -56,8 +60,8 @@ def start_orders(
             }
             for local, rank in enumerate(share.ranks)
         ]
-        order = {"kind": "start", "node": share.node, "program": program, "is_bare": is_bare}
-        orders.append({**order, "env": {**exported, **of_node}, "tasks": tasks})
+        order: Message = {"kind": "start", "node": share.node, "program": program}
+        orders.append({**order, "is_bare": is_bare, "env": {**exported, **of_node}, "tasks": tasks})
     return orders
 
 

@@ -85,8 +85,8 @@ class Steps:
         if shares := place(demand, self._hosts, self._taken(demand)):
             number = next(self._numbers)
             self.running[number] = _Step(srun, demand, shares)
-            job = {"hosts": self._hosts, "slurm": self._slurm}
-            srun.send({"kind": "placed", "step": number, "shares": shares, **job})
+            placed: Message = {"kind": "placed", "step": number, "shares": shares}
+            srun.send({**placed, "hosts": self._hosts, "slurm": self._slurm})
         return bool(shares)
 
     def _from_srun(self, srun: Channel, message: Message) -> None:
