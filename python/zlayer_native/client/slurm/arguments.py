@@ -7,14 +7,14 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from zlayer_native.client.slurm.launcher.command_line import quoted, take_option
-from zlayer_native.client.slurm.launcher.options import OF_COMMAND, Option
+from zlayer_native.client.slurm.launcher.options import OF_COMMAND, Option, OptionName
 from zlayer_native.client.slurm.launcher.plan import Refusal
 from zlayer_native.errors import ConfigError
 
 __all__ = ["CommandLine", "Given", "merged", "of_variables", "only_one", "quoted", "read_words"]
 
 #: Groups of alternatives: setting one in a later source removes the others.
-_ALTERNATIVES = (
+_ALTERNATIVES: tuple[set[OptionName], ...] = (
     {"mem", "mem-per-cpu", "mem-per-gpu"},
     {"cpus-per-task", "cpus-per-gpu"},
     {"gres", "gpus", "gpus-per-node", "gpus-per-task"},
@@ -23,7 +23,7 @@ _ALTERNATIVES = (
     {"exclusive", "oversubscribe"},
 )
 #: Options that undo each other, even within one source.
-_OPPOSITES = {"requeue": "no-requeue", "no-requeue": "requeue"}
+_OPPOSITES: dict[OptionName, OptionName] = {"requeue": "no-requeue", "no-requeue": "requeue"}
 
 
 class Given(NamedTuple):
@@ -110,21 +110,22 @@ def of_variables(environment: Mapping[str, str], command: str = "sbatch") -> lis
     return options
 
 
-def merged(*sources: Iterable[Given]) -> dict[str, Given]:
+def merged(*sources: Iterable[Given]) -> dict[OptionName, Given]:
     """Return the options by name. If an option is given twice, the later value wins."""
-    by_name: dict[str, Given] = {}
+    by_name: dict[OptionName, Given] = {}
     for source in sources:
-        new: dict[str, Given] = {}
+        new: dict[OptionName, Given] = {}
         for item in source:
-            for earlier in (by_name, new):
-                earlier.pop(_OPPOSITES.get(item.option.name, ""), None)
+            if opposite := _OPPOSITES.get(item.option.name):
+                by_name.pop(opposite, None)
+                new.pop(opposite, None)
             new[item.option.name] = item
         replaced = {name for names in _ALTERNATIVES if names & new.keys() for name in names}
         by_name = {name: value for name, value in by_name.items() if name not in replaced} | new
     return by_name
 
 
-def only_one(given: Mapping[str, Given], *names: str) -> Given | None:
+def only_one(given: Mapping[OptionName, Given], *names: OptionName) -> Given | None:
     """Return the one of these options that is given; raises `ConfigError` if several are."""
     present = [given[name] for name in names if name in given]
     if len(present) > 1:

@@ -7,7 +7,7 @@ release 0.4.0 wrote instead, which describe the cluster as it is at the submissi
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Final
 
 from zlayer_native.client.following.backend import run_of
 from zlayer_native.client.http.client import Api
@@ -19,46 +19,50 @@ from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ApiError
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Node
+    from zlayer_native.client.generated.documents import Job, Node
 
 #: The keys of feature level 8, in the job itself, its `place` and its `resources`.
-_NEW_KEYS = frozenset(
-    {"requeue", "serial_group", "partitions", "features", "gpu_type", "exclusive", "all_memory"}
-)
+_NEW_OF_JOB: Final = ("requeue", "serial_group")
+_NEW_OF_PLACE: Final = ("partitions", "features", "gpu_type")
+_NEW_KEYS = frozenset({*_NEW_OF_JOB, *_NEW_OF_PLACE, "exclusive", "all_memory"})
 #: With `--dependency=singleton`, a job waits for at most this many of the newest jobs with the same
 #: name. Those jobs wait for the older ones.
 _NAMESAKES_MAX = 32
 
 
-def is_too_new(job: Mapping[str, Any], error: ApiError) -> bool:
+def is_too_new(job: Job, error: ApiError) -> bool:
     """Return whether a job was rejected because of its keys of feature level 8."""
     has_new_keys = not _NEW_KEYS.isdisjoint([*job, *job["place"], *job["resources"]])
     is_unknown = "unknown key" in str(error) or "unknown field" in str(error)
     return has_new_keys and (error.code == "feature_level_too_low" or is_unknown)
 
 
-def without_new_keys(
-    job: Mapping[str, Any], request: Request, placed: Placement, api: Api, owner: str
-) -> dict[str, Any]:
+def without_new_keys(job: Job, request: Request, placed: Placement, api: Api, owner: str) -> Job:
     """Return the job with older keys only. The launcher then enforces `--no-requeue`.
 
     Raises:
         ConfigError: the script wants whole nodes, and too few of them are equal.
     """
-    older = {key: value for key, value in job.items() if key not in _NEW_KEYS}
-    older |= frozen_placement(request, placed)
+    older = job | frozen_placement(request, placed)
+    for key in _NEW_OF_JOB:
+        if key in older:
+            del older[key]
     older["env"] = job["env"] | older["env"]
     if group := job.get("serial_group"):
         needed = job.get("needs", [])
         namesakes = _namesakes(api, group, owner)[-_NAMESAKES_MAX:]
-        if ends := {name: "any" for name in namesakes if name not in needed}:
-            older |= {"needs": [*ends, *needed], "needs_end": ends | job.get("needs_end", {})}
+        if added := [name for name in namesakes if name not in needed]:
+            older["needs"] = [*added, *needed]
+            older["needs_end"] = {**dict.fromkeys(added, "any"), **job.get("needs_end", {})}
     return older
 
 
-def frozen_placement(request: Request, placed: Placement) -> dict[str, Any]:
+def frozen_placement(request: Request, placed: Placement) -> Job:
     """Return `select`, `place`, `resources` and `env` for today's nodes."""
-    place = {key: value for key, value in placed.place.items() if key not in _NEW_KEYS}
+    place = placed.place.copy()
+    for key in _NEW_OF_PLACE:
+        if key in place:
+            del place[key]
     # A selector can't express "or" between labels, so such a choice becomes a list of node ids.
     rules = [choice[0] for choice in placed.choices if len(choice) == 1]
     is_narrowed = len(rules) < len(placed.choices)

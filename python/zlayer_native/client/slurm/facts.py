@@ -11,6 +11,15 @@ import os
 import re
 import sys
 from collections.abc import Mapping
+from typing import Literal, cast
+
+#: The names of the facts. They are stored, in upper case.
+Fact = Literal[
+    "account", "array", "batch", "command", "comment", "constraint", "cpus_per_gpu",
+    "cpus_per_task", "dependency", "error", "exclude", "exclusive", "gid", "gpus", "gpus_per_task",
+    "group", "host", "input", "mem_per_gpu", "nodelist", "ntasks", "ntasks_per_node", "output",
+    "partition", "qos", "requeue", "uid", "user", "wckey",
+]  # fmt: skip
 
 #: Prefix of the variables that hold the metadata.
 PREFIX = "SBATCH_JOB_"
@@ -28,9 +37,9 @@ def login_name() -> str:
         return ""
 
 
-def account_facts() -> dict[str, str]:
+def account_facts() -> dict[Fact, str]:
     """Return the facts `uid`, `gid` and `group` of the caller, as far as its system has them."""
-    facts: dict[str, str] = {}
+    facts: dict[Fact, str] = {}
     if sys.platform != "win32":
         import grp
 
@@ -40,7 +49,7 @@ def account_facts() -> dict[str, str]:
     return facts
 
 
-def written_facts(facts: Mapping[str, str]) -> dict[str, str]:
+def written_facts(facts: Mapping[Fact, str]) -> dict[str, str]:
     """Return the variables that store metadata such as `user`; omit empty or overlong values."""
     env = {}
     for name, value in facts.items():
@@ -50,10 +59,10 @@ def written_facts(facts: Mapping[str, str]) -> dict[str, str]:
     return env
 
 
-def read_facts(env: Mapping[str, str]) -> dict[str, str]:
+def read_facts(env: Mapping[str, str]) -> dict[Fact, str]:
     """Return the facts in a job's `env`. A job that 0.3.0 submitted has none."""
     return {
-        name.removeprefix(PREFIX).lower(): re.sub(
+        cast("Fact", name.removeprefix(PREFIX).lower()): re.sub(
             r"\\u([0-9a-f]{4})", lambda match: chr(int(match[1], 16)), value
         )
         for name, value in env.items()

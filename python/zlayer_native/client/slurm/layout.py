@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given, only_one
 from zlayer_native.client.slurm.launcher.hostlists import counts_text
+from zlayer_native.client.slurm.launcher.options import OptionName
 
-GPU_OPTIONS = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
-MEMORY_OPTIONS = ("mem", "mem-per-cpu", "mem-per-gpu")
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job, Resources
+
+GPU_OPTIONS: tuple[OptionName, ...] = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
+MEMORY_OPTIONS: tuple[OptionName, ...] = ("mem", "mem-per-cpu", "mem-per-gpu")
 #: Maximum number of nodes of a script, which is the size limit of a gang.
 NODES_MAX = 2_000
 
@@ -34,13 +38,13 @@ class Layout(NamedTuple):
     size: Size
     variables: dict[str, str]
 
-    def keys(self) -> dict[str, Any]:
+    def keys(self) -> Job:
         """Return the job file's keys for this layout."""
         cores, gpus, mebibytes = self.size
-        resources: dict[str, Any] = {"cpu": cores, "devices": {"gpu": gpus} if gpus else {}}
+        resources: Resources = {"cpu": cores, "devices": {"gpu": gpus} if gpus else {}}
         if mebibytes:
             resources["memory"] = f"{mebibytes}MiB"
-        gang = {"gang": True, "count": self.nodes} if self.nodes > 1 else {}
+        gang: Job = {"gang": True, "count": self.nodes} if self.nodes > 1 else {}
         return {"resources": resources, **gang}
 
 
@@ -57,7 +61,7 @@ class Demand:
         ConfigError: a value can't be read, or contradicts another.
     """
 
-    def __init__(self, given: Mapping[str, Given]) -> None:
+    def __init__(self, given: Mapping[OptionName, Given]) -> None:
         self._given = given
         self.notes: list[str] = []
         self.gpu_type: Given | None = None
@@ -109,15 +113,15 @@ class Demand:
         }
         return Layout(nodes, size, {name: str(value) for name, value in variables.items()})
 
-    def whole_keys(self) -> dict[str, bool]:
+    def whole_keys(self) -> Resources:
         """Return the keys of `resources` that leave an amount to the size of the node."""
-        keys = {"exclusive": True} if "exclusive" in self._given else {}
+        keys: Resources = {"exclusive": True} if "exclusive" in self._given else {}
         # Memory for each core or GPU grows with a whole node, which no other job can use anyway.
         if self._memory and (not self._mebibytes or (keys and self._memory.option.name != "mem")):
             keys["all_memory"] = True
         return keys
 
-    def _count(self, name: str) -> int:
+    def _count(self, name: OptionName) -> int:
         return values.count(self._given[name]) if name in self._given else 0
 
     def _read_gpus(self, given: Given) -> int:

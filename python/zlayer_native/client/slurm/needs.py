@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given
-from zlayer_native.client.slurm.facts import read_facts
+from zlayer_native.client.slurm.facts import Fact, read_facts
 from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.task_selection import only_text
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job
 
 #: `SLURM_JOB_ID` of an array's task is its job's number times this, plus its index.
 _TASK_ID_FACTOR = 10**7
 
 
-def needs(api: Api, request: Request) -> dict[str, Any]:
+def needs(api: Api, request: Request) -> Job:
     """Translate `--dependency` into the dependency keys of a job declaration.
 
     If any outcome is accepted, a missing job counts as ended, and the request gets a note.
@@ -25,7 +28,7 @@ def needs(api: Api, request: Request) -> dict[str, Any]:
     Raises:
         ConfigError: a job or a task does not exist.
     """
-    ends: dict[str, str] = {}
+    ends: dict[str, values.End] = {}
     indices: dict[str, list[str]] = {}  # An empty index means the whole job.
     jobs = _Jobs(api)
     for job_id, end in request.dependencies.ends.items():
@@ -48,19 +51,24 @@ def needs(api: Api, request: Request) -> dict[str, Any]:
         for name, wanted in indices.items()
         if all(wanted)
     }
-    group = request.name if request.dependencies.is_singleton else None
-    others = {name: end for name, end in ends.items() if end != "success"}
-    keys = {"needs": [*ends], "needs_end": others, "needs_tasks": tasks, "serial_group": group}
-    return {key: value for key, value in keys.items() if value}
+    keys: Job = {"needs": [*ends]} if ends else {}
+    for name, end in ends.items():
+        if end != "success":
+            keys.setdefault("needs_end", {})[name] = end
+    if tasks:
+        keys["needs_tasks"] = tasks
+    if request.dependencies.is_singleton and request.name:
+        keys["serial_group"] = request.name
+    return keys
 
 
-class _Jobs(dict[str, Mapping[str, str] | None]):
+class _Jobs(dict[str, Mapping[Fact, str] | None]):
     """Caches the `sbatch` metadata of each job by name; None if there is no such job."""
 
     def __init__(self, api: Api) -> None:
         self._api = api
 
-    def __missing__(self, name: str) -> Mapping[str, str] | None:
+    def __missing__(self, name: str) -> Mapping[Fact, str] | None:
         try:
             job = self._api.jobs_show(name, max_lanes=0)
             self[name] = None if job["removing"] else read_facts(job["spec"].get("env", {}))
@@ -71,7 +79,7 @@ class _Jobs(dict[str, Mapping[str, str] | None]):
         return self[name]
 
 
-def _tasks(given: Given, name: str, facts: Mapping[str, str], indices: list[str]) -> str:
+def _tasks(given: Given, name: str, facts: Mapping[Fact, str], indices: list[str]) -> str:
     """Return the numbers of the tasks that have these indices."""
     if "array" not in facts:
         raise given.error(f"job {name} has no array indices; name the whole job")

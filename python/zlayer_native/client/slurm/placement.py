@@ -10,18 +10,18 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given, quoted
-from zlayer_native.client.slurm.launcher.options import BY_NAME
+from zlayer_native.client.slurm.launcher.options import BY_NAME, OptionName
 from zlayer_native.client.slurm.layout import Demand, Layout, Size
 from zlayer_native.client.slurm.request import Request
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Inventory, Node
+    from zlayer_native.client.generated.documents import Inventory, Node, Place
 
-_PARTITION = "partition"
+_PARTITION: Final = "partition"
 #: The label, on any node, whose value is the partition of scripts that name none.
 DEFAULT_PARTITION = "default-partition"
 #: Labels that name a node's GPUs: the one that the cluster sets, and the one that people do.
@@ -61,7 +61,7 @@ def default_partition(nodes: Nodes) -> str:
 def depends_on_nodes(request: Request) -> bool:
     """Return whether `placement` needs the list of nodes even without a default partition."""
     demand = request.demand
-    options = {_PARTITION, "constraint", "nodelist", "exclude"}
+    options: set[OptionName] = {_PARTITION, "constraint", "nodelist", "exclude"}
     is_sized = demand.whole or len(demand.node_counts) > 1
     return bool(is_sized or demand.gpu_type or request.given.keys() & options)
 
@@ -77,7 +77,7 @@ class Placement(NamedTuple):
         layout: the number of nodes, and the least that the script needs on each.
     """
 
-    place: dict[str, Any]
+    place: Place
     choices: list[list[LabelRule]]
     nodes: Nodes
     sizes: Mapping[int, Size]
@@ -119,21 +119,21 @@ def placement(request: Request, nodes: Nodes) -> Placement:
     return Placement(place, choices, suitable, sizes, layout)
 
 
-def only_nodes(ids: Iterable[int]) -> dict[str, Any]:
+def only_nodes(ids: Iterable[int]) -> Place:
     """Return the key of `place` that limits a job to these nodes."""
     first, *others = sorted(ids)
     return {"nodes": [first, *others]} if others else {"node": first}
 
 
 def _requirements(
-    request: Request, given: Mapping[str, Given], nodes: Nodes
-) -> tuple[dict[str, Any], list[list[LabelRule]]]:
+    request: Request, given: Mapping[OptionName, Given], nodes: Nodes
+) -> tuple[Place, list[list[LabelRule]]]:
     """Return the requirements on labels, as `Placement.place` and as `Placement.choices`."""
     labels: dict[str, set[str]] = {}
     for node in nodes:
         for key, value in node["labels"].items():
             labels.setdefault(key, set()).add(value)
-    place: dict[str, Any] = {}
+    place: Place = {}
     choices = []
     partition = given.get(_PARTITION)
     if not partition and (default := default_partition(nodes)):

@@ -12,11 +12,13 @@ import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Final, cast
 
 from zlayer_native.client.slurm import launching, values
 from zlayer_native.client.slurm.arguments import Given, only_one, quoted
-from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX, account_facts, login_name
+from zlayer_native.client.slurm.facts import ARRAY_CHARS_MAX, Fact, account_facts, login_name
+from zlayer_native.client.slurm.launcher.options import OptionName
+from zlayer_native.client.slurm.launcher.plan import Plan
 from zlayer_native.client.slurm.layout import GPU_OPTIONS, MEMORY_OPTIONS, Demand, Layout
 from zlayer_native.client.slurm.script import Script
 from zlayer_native.client.slurm.step_checks import check_steps
@@ -25,12 +27,15 @@ from zlayer_native.client.slurm.workdir import absolute
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job
+
 #: Maximum length of a job's name, which is stored as its version's message.
 _NAME_CHARS_MAX = 200
 #: Variables that a shell changes between two submissions.
 _OF_EACH_CALL = ("PWD", "OLDPWD", "SHLVL", "_")
 #: The options that can ask for each key of the job, for errors about that key.
-_OPTIONS_OF_KEYS = {
+_OPTIONS_OF_KEYS: dict[str, tuple[OptionName, ...]] = {
     "resources.cpu": (
         "exclusive", "cpus-per-task", "ntasks", "ntasks-per-node", "cpus-per-gpu", "mincpus",
     ),
@@ -50,7 +55,7 @@ _OPTIONS_OF_KEYS = {
     "workdir": ("chdir",),
 }  # fmt: skip
 #: The options whose values become variables as they are written.
-_AS_WRITTEN = {
+_AS_WRITTEN: dict[OptionName, str] = {
     "account": "SLURM_JOB_ACCOUNT",
     "qos": "SLURM_JOB_QOS",
     "partition": "SLURM_JOB_PARTITION",
@@ -67,15 +72,15 @@ _AS_WRITTEN = {
     "gpus-per-task": "SLURM_GPUS_PER_TASK",
 }
 #: The options that make up `SLURM_TRES_PER_TASK`, such as `cpu=4,gres/gpu:a100=1`.
-_PER_TASK = {"cpus-per-task": "cpu=", "gpus-per-task": "gres/gpu="}
+_PER_TASK: dict[OptionName, str] = {"cpus-per-task": "cpu=", "gpus-per-task": "gres/gpu="}
 #: The options, and Slurm's variables without `SLURM_`, whose values `squeue` and `sacct` show.
-_SHOWN_OPTIONS = (
+_SHOWN_OPTIONS: Final = (
     "partition", "account", "qos", "comment", "wckey", "constraint", "nodelist", "exclude",
     "dependency", "input",
 )  # fmt: skip
-_SHOWN_VARIABLES = (
-    "NTASKS", "NTASKS_PER_NODE", "CPUS_PER_TASK", "CPUS_PER_GPU", "MEM_PER_GPU", "GPUS",
-    "GPUS_PER_TASK",
+_SHOWN_VARIABLES: tuple[Fact, ...] = (
+    "ntasks", "ntasks_per_node", "cpus_per_task", "cpus_per_gpu", "mem_per_gpu", "gpus",
+    "gpus_per_task",
 )  # fmt: skip
 _NULL = "/dev/null"
 #: Delay of a `--signal` for steps that is already due at the start; Slurm sends it at its next
@@ -96,7 +101,7 @@ class Caller:
     #: Whether the command was called as `sbatch`, and not as `zlayerd sbatch`. It then follows
     #: Slurm in the details in which release 0.3.0 differed.
     as_slurm: bool = False
-    account: Mapping[str, str] = field(default_factory=dict)
+    account: Mapping[Fact, str] = field(default_factory=dict)
 
     @classmethod
     def current(cls, *, as_slurm: bool) -> Caller:
@@ -134,7 +139,11 @@ class Request:
     """
 
     def __init__(
-        self, given: Mapping[str, Given], script: Script, words: Sequence[str], caller: Caller
+        self,
+        given: Mapping[OptionName, Given],
+        script: Script,
+        words: Sequence[str],
+        caller: Caller,
     ) -> None:
         self.given = given
         self.notes = [*script.notes]
@@ -164,10 +173,10 @@ class Request:
         if "dependency" in given:
             self.dependencies = values.dependencies(given["dependency"])
         minutes = values.minutes(given["time"]) if "time" in given else 0
-        self.keys: dict[str, Any] = {
+        self.keys: Job = {
             "workdir": absolute(caller.folder, self._text("chdir")),
             "timeout": f"{minutes}m" if minutes else None,
-            "priority": self._priority(),
+            "priority": cast("int", self._priority()),  # The server takes null as unset.
             **self._tasks(),
         }
         variables, notes = exported(given.get("export"), caller.environment)
@@ -178,14 +187,15 @@ class Request:
             for name, value in sorted(variables.items())
             if caller.environment.get(name) == value and name not in _OF_EACH_CALL
         }
-        self.plan: dict[str, Any] = {
+        self.plan: Plan = {
             "script": script.text,
             "arguments": [*words[1:]],
             "variables": variables,
             "umask": caller.umask,
             "slurm": {name: str(value) for name, value in self._slurm.items()},
-            "array": self.array
-            and [(item.start, item.stop, item.step) for item in self.array.ranges],
+            "array": [(item.start, item.stop, item.step) for item in self.array.ranges]
+            if self.array
+            else None,
             "time_limit": minutes * 60 or None,
             "requeue": "no-requeue" not in given,
             "limits": values.propagated(given.get("propagate"), caller.limits),
@@ -197,9 +207,10 @@ class Request:
         }
         if "open-mode" in given:
             self.plan["slurm"]["SLURM_OPEN_MODE"] = "a" if self.plan["appends"] else "t"
-        self.facts = {
+        self.facts: dict[Fact, str] = {
             **{name: self._text(name) for name in _SHOWN_OPTIONS},
-            **{name: self.plan[name] for name in ("output", "error")},
+            "output": self.plan["output"],
+            "error": self.plan["error"],
             **caller.account,
             "host": caller.host,
             "exclusive": "yes" if "exclusive" in given else "",
@@ -221,7 +232,7 @@ class Request:
         self.keys["resources"] |= self.demand.whole_keys()
         self.plan["slurm"] |= layout.variables
         for name in _SHOWN_VARIABLES:
-            self.facts[name.lower()] = self.plan["slurm"].get(f"SLURM_{name}", "")
+            self.facts[name] = self.plan["slurm"].get(f"SLURM_{name.upper()}", "")
         if layout.nodes > 1 and "key" not in self.plan:
             self.plan["key"] = launching.new_job_key()
         if layout.nodes > 1 and self.plan.get("awaits_caller"):  # See `launcher/entering.py`.
@@ -247,7 +258,7 @@ class Request:
         own = {
             name: value for name, value in self._variables.items() if name not in self._inherited
         }
-        plan = {**self.plan, "variables": own, "inherits": True}
+        plan: Plan = {**self.plan, "variables": own, "inherits": True}
         return {"variables": _packed(self._inherited), "plan": _packed(plan)}
 
     def option_of(self, key: str) -> Given | None:
@@ -255,10 +266,10 @@ class Request:
         names = (all_ for known, all_ in _OPTIONS_OF_KEYS.items() if key.startswith(known))
         return self._first(*next(names, ()))
 
-    def _first(self, *names: str) -> Given | None:
+    def _first(self, *names: OptionName) -> Given | None:
         return next((self.given[name] for name in names if name in self.given), None)
 
-    def _text(self, name: str) -> str:
+    def _text(self, name: OptionName) -> str:
         return self.given[name].value if name in self.given else ""
 
     def _refuse_and_ignore(self) -> None:
@@ -277,7 +288,7 @@ class Request:
             more = "".join(f", --{other.option.name}" for other in others)
             self.notes.append(first.about(f"{more} {'are' if others else 'is'} ignored: {reason}"))
 
-    def _login(self, caller: Caller) -> dict[str, bool]:
+    def _login(self, caller: Caller) -> Plan:
         modes = export_modes(self.given.get("export"))
         is_asked = "get-user-env" in self.given
         return {
@@ -292,7 +303,7 @@ class Request:
             return values.whole(given)
         return -values.whole(given) if given.value else -100
 
-    def _tasks(self) -> dict[str, int]:
+    def _tasks(self) -> Job:
         if (array := self.array) is None:
             return {}
         self._slurm |= {
@@ -303,7 +314,7 @@ class Request:
         }
         return {"count": array.size, "parallel": min(array.parallel, array.size)}
 
-    def _signal(self, minutes: int) -> dict[str, Any]:
+    def _signal(self, minutes: int) -> Plan:
         if (given := self._first("signal")) is None:
             return {"signal": None}
         number, seconds, is_for_script = values.early_signal(given)
@@ -314,20 +325,21 @@ class Request:
             delay = 1 if is_for_script else _OVERDUE_SIGNAL_SECS
         return {"signal": (number, delay), "signal_steps": not is_for_script}
 
-    def _files(self) -> dict[str, Any]:
+    def _files(self) -> Plan:
         mode = self._first("open-mode")
         if mode and not re.fullmatch("a(ppend)?|t(runcate)?", mode.value.lower()):
             raise mode.error(f"expected append or truncate, got {quoted(mode.value)}")
         output = self._text("output") or ("slurm-%A_%a.out" if self.array else "slurm-%j.out")
-        patterns = {
-            "input": self._text("input") or _NULL,
-            "output": output,
-            "error": self._text("error") or output,
-        }
         return {
-            **{key: _NULL if value.lower() == "none" else value for key, value in patterns.items()},
+            "input": _file_pattern(self._text("input") or _NULL),
+            "output": _file_pattern(output),
+            "error": _file_pattern(self._text("error") or output),
             "appends": self._text("open-mode").lower().startswith("a"),
         }
+
+
+def _file_pattern(text: str) -> str:
+    return _NULL if text.lower() == "none" else text
 
 
 def _packed(document: object) -> bytes:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.launcher import srun_options
 from zlayer_native.client.slurm.launcher.command_line import take_option
-from zlayer_native.client.slurm.launcher.options import Option
+from zlayer_native.client.slurm.launcher.options import Option, OptionName
 from zlayer_native.client.slurm.launcher.plan import Refusal
 from zlayer_native.client.slurm.launcher.shells import shell_of
 from zlayer_native.client.slurm.script import Script
@@ -18,7 +18,7 @@ from zlayer_native.client.slurm.shell_commands import Command, commands_in, is_e
 from zlayer_native.errors import ConfigError
 
 #: The options of a job that only serve as the defaults of its steps.
-_STEP_DEFAULTS = ("distribution", "gpu-bind")
+_STEP_DEFAULTS: tuple[OptionName, ...] = ("distribution", "gpu-bind")
 #: Arguments with which `srun` only prints something.
 _QUERIES = ("--version", "-V", "--help", "-h", "--usage", "--mpi=list", "--mpi list")
 _DEFINES_SRUN = re.compile(r"\bsrun *\(\)|\b(function|alias) +srun\b")
@@ -33,7 +33,7 @@ class _Problem(NamedTuple):
 
 
 def check_steps(
-    script: Script, given: Mapping[str, Given], variables: Mapping[str, str]
+    script: Script, given: Mapping[OptionName, Given], variables: Mapping[str, str]
 ) -> list[str]:
     """Return warnings about steps that would fail, but that the script may not need.
 
@@ -52,7 +52,7 @@ def check_steps(
 
 
 def _problems(
-    script: Script, given: Mapping[str, Given], variables: Mapping[str, str]
+    script: Script, given: Mapping[OptionName, Given], variables: Mapping[str, str]
 ) -> Iterator[_Problem]:
     text = script.text
     shell, _ = shell_of(text)

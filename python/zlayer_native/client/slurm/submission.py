@@ -6,7 +6,7 @@ import base64
 import contextlib
 import os
 import re
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING
 
 from zlayer_native.client.following.backend import key_of
 from zlayer_native.client.http.client import Api
@@ -22,7 +22,7 @@ from zlayer_native.model.jobs.queue import SBATCH_LAUNCHER
 from zlayer_native.model.scalars.projects import DEFAULT
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Job, JobChanged, NewSecret, Node
+    from zlayer_native.client.generated.documents import Job, JobChanged, NewSecret, Node, Resources
 
 #: How long an ended job and its variables are kept: over a weekend, or one hour if the submitter
 #: waits for it.
@@ -48,15 +48,17 @@ class Submission:
         self._new_secrets: list[str] = []
         self._caller = api.sign_in_whoami()
         self._placed = placement(request, self._nodes())
-        requeues = "no-requeue" not in request.given
+        requeuing: Job = {"requeue_on": [launching.REQUEUE_CODE]}
+        if "no-requeue" in request.given:
+            requeuing = {"requeue": False}
         self._plan = request.packed_plan()
         label = re.sub(r"[^\w.-]", "_", request.name)
-        self._job: dict[str, Any] = {
+        self._job: Job = {
             # The last word is only for people who read the queue or a list of processes.
             "exec": [*SBATCH_LAUNCHER, label],
             "files": {"sbatch": {"text": ""}},  # A placeholder until the secrets are stored.
             "env": written_facts(request.facts),
-            **({"requeue_on": [launching.REQUEUE_CODE]} if requeues else {"requeue": False}),
+            **requeuing,
             "temporary": True,
             "keep_for": _KEEP_AWAITED_FOR if "wait" in request.given else _KEEP_FOR,
             **request.keys,
@@ -64,7 +66,7 @@ class Submission:
             **needs(api, request),
         }
         if (self._caller.get("project") or api.project) not in ("", DEFAULT):
-            self._job["workdir"] = without_users_links(self._job["workdir"])
+            self._resolve_workdir()
 
     def check(self) -> JobChanged:
         """Have the cluster check the job, and change nothing; return its answer."""
@@ -96,6 +98,10 @@ class Submission:
             if isinstance(error, ApiError) and error.code == "limit_reached":
                 error.hint = "jobs that have ended count too: see `zlayerd job rm --ended`"
             raise
+
+    def _resolve_workdir(self) -> None:
+        if folder := self._job["workdir"]:
+            self._job["workdir"] = without_users_links(folder)
 
     def _nodes(self) -> list[Node]:
         """List the nodes, unless nothing depends on them."""
@@ -146,9 +152,9 @@ class Submission:
                 raise
         return int(self._api.now())  # Mode `static` has no values.
 
-    def _with_less_memory(self) -> dict[str, Any] | None:
+    def _with_less_memory(self) -> Resources | None:
         """Return `resources` with an amount in place of an `all_memory` that was only implied."""
-        resources = {**self._job["resources"]}
+        resources = self._job["resources"].copy()
         least = self._placed.layout
         if not resources.pop("all_memory", False) or not least.size.mebibytes:
             return None
@@ -159,10 +165,9 @@ class Submission:
         return resources | {"memory": f"{amounts[-least.nodes]}MiB"}
 
     def _put(self, name: str, *, dry_run: bool = False) -> JobChanged:
-        job = cast("Job", self._job)  # The server validates the keys.
         try:
             return self._api.jobs_apply(
-                name, job, dry_run=dry_run, if_revision=0, message=self._request.name
+                name, self._job, dry_run=dry_run, if_revision=0, message=self._request.name
             )
         except UnicodeEncodeError:
             raise ConfigError("the path of the job's folder must be valid UTF-8") from None
@@ -185,7 +190,8 @@ class Submission:
                 self._job["resources"] = resources
                 return self._put(name, dry_run=dry_run)
             elif key == "sandbox" and key not in self._job:  # The project requires one.
-                self._job |= {key: True, "workdir": without_users_links(self._job["workdir"])}
+                self._job["sandbox"] = True
+                self._resolve_workdir()
                 return self._put(name, dry_run=dry_run)
             elif given := self._request.option_of(key):
                 if key in _KEYS_OF_0_4 and "unknown" in message:

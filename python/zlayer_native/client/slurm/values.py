@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from zlayer_native.client.slurm.arguments import Given, quoted
 from zlayer_native.client.slurm.launcher import hostlists
 from zlayer_native.errors import ConfigError
+
+#: How a job that another depends on must end.
+End = Literal["success", "failure", "any"]
 
 #: Highest index of an array, as under Slurm.
 INDEX_MAX = 4_000_000
@@ -26,7 +29,7 @@ _SIGNALS = {
 _SIGNAL_MAX = 64
 _LIMITS = ("AS", "CORE", "CPU", "DATA", "FSIZE", "MEMLOCK", "NOFILE", "NPROC", "RSS", "STACK")
 #: For each kind of dependency, the outcome that the needed job must have.
-_ENDS = {"afterok": "success", "afterany": "any", "afternotok": "failure"}
+_ENDS: dict[str, End] = {"afterok": "success", "afterany": "any", "afternotok": "failure"}
 
 
 def expected(given: Given, what: str) -> ConfigError:
@@ -178,7 +181,7 @@ def _ranges(indices: list[int]) -> list[range]:
 class Dependencies(NamedTuple):
     """The end that each needed job `7` or task `7_2` must have: `success`, `failure` or `any`."""
 
-    ends: dict[str, str]
+    ends: dict[str, End]
     is_singleton: bool
 
 
@@ -186,7 +189,7 @@ def dependencies(given: Given) -> Dependencies:
     """Read conditions such as `afterok:7:8,singleton`."""
     if "?" in given.value:
         raise given.error("a job waits for all of its dependencies; separate them with commas")
-    ends: dict[str, str] = {}
+    ends: dict[str, End] = {}
     terms = given.value.split(",") if given.value not in ("", "0") else []
     kind = "afterany"
     for term in (item for item in terms if item != "singleton"):

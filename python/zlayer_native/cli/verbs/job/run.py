@@ -10,7 +10,7 @@ import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -23,6 +23,9 @@ from zlayer_native.cli.verbs.job import local_files, results, run_keys
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
 from zlayer_native.cli.verbs.job.submitting import repeat_of, submit, uploaded
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job
 
 app = options.new_app()
 
@@ -285,7 +288,7 @@ def run(
         raise typer.BadParameter(
             "-i and -t can't be combined with --count, --detach, --label or --retries"
         )
-    job: dict[str, Any] = {
+    unchecked = {
         **of_inputs,
         **({"needs": needs} if needs else {}),
         "args" if args and command else "exec": [*run_keys.SPLITTER, *(command or ())]
@@ -308,17 +311,24 @@ def run(
         "logs": {"files": _LOG_FILES} if count == 1 and not detach else {},
         **run_keys.retention_keys(keep_for, is_detached=detach),
     }
-    outputs = [item.replace(os.sep, "/") for item in fetch or ()]
-    saved = [item.replace(os.sep, "/") for item in checkpoint or ()]
+    job = cast("Job", unchecked)  # The server parses the values, and takes null as unset.
     # Left out unless they are given: an older server does not know them.
-    newer = {"outputs": outputs, "checkpoint": saved, "interactive": has_caller}
-    job |= {key: value for key, value in newer.items() if value}
+    if fetch:
+        job["outputs"] = [item.replace(os.sep, "/") for item in fetch]
+    if checkpoint:
+        job["checkpoint"] = [item.replace(os.sep, "/") for item in checkpoint]
+    if has_caller:
+        job["interactive"] = True
     if port:
         job["ports"] = dict(map(run_keys.port_of, port))
     if preemptible:
         job["preemptible"] = True
-    contained = {"image": image, "image_secret": image_secret, "sandbox": sandbox or None}
-    job |= {key: value for key, value in contained.items() if value is not None}
+    if image is not None:
+        job["image"] = image
+    if image_secret is not None:
+        job["image_secret"] = image_secret
+    if sandbox:
+        job["sandbox"] = True
     if network:
         job["network"] = network
     if hard_limits:
@@ -353,7 +363,8 @@ def run(
             return
         signals = Signals()
         with signals.handled():
-            job |= {} if has_caller else {"wait_for_reader": True}
+            if not has_caller:
+                job["wait_for_reader"] = True
             new = submit(api, chosen, job, is_generated=name is None, repeat=repeat)
             if repeat is not None and count > 1:
                 output.note(f"{chosen}: repeating {_tasks_text(repeat.only)}")

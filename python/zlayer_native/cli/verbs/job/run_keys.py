@@ -6,8 +6,9 @@ import contextlib
 import os
 import re
 import shlex
+from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import typer
 
@@ -18,9 +19,12 @@ from zlayer_native.errors import ApiError
 from zlayer_native.model.workload import requirements_file
 from zlayer_native.system.files.limited_input import read_limited
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job, Volume
+
 #: Keys that `--like` takes from a service, beside its variables.
-_OF_SERVICE = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
-_OF_CONTAINER = ("image", "image_digests", "image_secret", "sandbox")
+_OF_SERVICE: Final = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
+_OF_CONTAINER: Final = ("image", "image_digests", "image_secret", "sandbox")
 #: Seconds for which a run without results is kept: attached, and detached.
 _KEPT_SECS = (3600, 86_400)
 #: Runs its arguments, followed by the words of the task's line. `_quoted_words` has quoted each
@@ -28,7 +32,7 @@ _KEPT_SECS = (3600, 86_400)
 SPLITTER = ("sh", "-c", r'eval exec \"\$@\" "$TASK_INPUT"', "sh")
 
 
-def retention_keys(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]:
+def retention_keys(keep_for: str | None, *, is_detached: bool) -> Job:
     """Return the keys that set how long the job is retained."""
     wanted = None if keep_for is None else options.seconds(keep_for, "--keep-for")
     plain = "1d" if is_detached else "1h"
@@ -37,42 +41,31 @@ def retention_keys(keep_for: str | None, *, is_detached: bool) -> dict[str, Any]
     return {"temporary": True, "keep_for": plain, "keep_results_for": keep_for or "7d"}
 
 
-def resolve_node_and_like(
-    api: Api, job: dict[str, Any], node: str | None, like: str | None
-) -> None:
+def resolve_node_and_like(api: Api, job: Job, node: str | None, like: str | None) -> None:
     """Resolve `--node` and `--like` into job keys. Other options override the service's keys."""
     if node is not None:
         job["place"]["node"] = Directory(api).node(node)["id"]
     if like is not None:
         service = api.services_show(like)["spec"]
         own_names = job["env"].keys() | job["env_from_secret"].keys()
-        variables = {
-            "env": service.get("env", {}),
-            "env_from_secret": service.get("env_from_secret", {}),
-        }
-        for key, inherited in variables.items():
-            job[key] |= {name: value for name, value in inherited.items() if name not in own_names}
-        job |= {
-            key: value
-            for key, value in service.items()
-            if key in _OF_SERVICE and value and not job.get(key)
-        }
+        for own, inherited in (
+            (job["env"], service.get("env", {})),
+            (job["env_from_secret"], service.get("env_from_secret", {})),
+        ):
+            own.update(item for item in inherited.items() if item[0] not in own_names)
+        job |= _part(service, [key for key in _OF_SERVICE if service.get(key) and not job.get(key)])
         # Copy the needed services for their addresses. Skip needed jobs, so that a shell still
         # opens after a failed migration.
         if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
             job["needs"] = [*job.get("needs", ()), *needed]
         if "image" not in job:
-            job |= {
-                key: value
-                for key, value in service.items()
-                if key in _OF_CONTAINER and key not in job
-            }
+            job |= _part(service, [key for key in _OF_CONTAINER if key not in job])
         if "mounts" in service and job["artifact"] == service["artifact"]:
             job["mounts"] = service["mounts"]
         if "network" in service:
             job.setdefault("network", service["network"])
         # Copy the service's ports too, because its variables may refer to them.
-        job["ports"] = dict.fromkeys(service["ports"], "auto") | job.get("ports", {})
+        job["ports"] = {**dict.fromkeys(service["ports"], "auto"), **job.get("ports", {})}
         declared = service.get("volumes", {})
         if shared := {name: item for name, item in declared.items() if item.get("shared")}:
             job["volumes"] = shared | job.get("volumes", {})
@@ -81,6 +74,11 @@ def resolve_node_and_like(
                 f"the task lacks the volumes of {like} ({volumes}):"
                 f" `zlayerd exec {like} -- COMMAND` has them"
             )
+
+
+def _part(service: Mapping[str, object], keys: Collection[str]) -> Job:
+    """Return those of a service's keys, which mean the same in a job."""
+    return cast("Job", {key: value for key, value in service.items() if key in keys})
 
 
 def inputs_of(file: Path | None, count: int, *, split: bool = False) -> tuple[dict[str, Any], Any]:
@@ -117,15 +115,15 @@ def _is_service(api: Api, name: str) -> bool:
         return False
 
 
-def port_of(word: str) -> tuple[str, int | str]:
-    """Read `NAME`, `NAME=NUMBER` or `NUMBER`."""
+def port_of(word: str) -> tuple[str, Any]:
+    """Read `NAME`, `NAME=NUMBER` or `NUMBER`. The server rejects any other value."""
     name, _, number = (f"p{word}={word}" if word.isdecimal() else word).partition("=")
     return name, int(number) if number.isdecimal() and len(number) < 10 else number or "auto"
 
 
-def volumes_of(words: list[str], job: dict[str, Any]) -> dict[str, Any]:
+def volumes_of(words: list[str], job: Job) -> dict[str, Volume]:
     """Read each `PATH[:AT][:ro]` as a folder of the host; they are named by number."""
-    volumes = {}
+    volumes: dict[str, Volume] = {}
     for number, word in enumerate(words, 1):
         if (match := re.fullmatch("(/[^:]*)(?::(/[^:]*))?(?::(ro|rw))?", word)) is None:
             message = (

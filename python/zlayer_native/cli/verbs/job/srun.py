@@ -11,13 +11,21 @@ from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.slurm import arguments
 from zlayer_native.client.slurm.launcher import srun_options
-from zlayer_native.client.slurm.launcher.options import BY_NAME, OF_COMMAND
+from zlayer_native.client.slurm.launcher.options import BY_NAME, OF_COMMAND, OptionName
 from zlayer_native.client.slurm.launcher.plan import Refusal
 from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ConfigError
 
 #: Options that `sbatch` has too, but that `srun` applies to its step and not to the new job.
-_OF_STEP = ("output", "error", "input", "open-mode", "distribution", "gpu-bind", "quiet")
+_OF_STEP: tuple[OptionName, ...] = (
+    "output",
+    "error",
+    "input",
+    "open-mode",
+    "distribution",
+    "gpu-bind",
+    "quiet",
+)
 
 
 def srun(words: list[str], remote: Remote) -> int:

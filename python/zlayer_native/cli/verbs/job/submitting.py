@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import typer
 
@@ -15,7 +15,7 @@ from zlayer_native.model.text import suggested
 from zlayer_native.system.processes.exits import UNKNOWN_CODE
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Job, JobChanged
+    from zlayer_native.client.generated.documents import Artifact, Job, JobChanged
 
 #: The option of `zlayerd run` for each job key whose option is not named after it.
 _OPTIONS = {
@@ -35,7 +35,7 @@ _OPTIONS = {
     "keep_for": "--keep-for",
 }
 #: Keys that a run can do without, and that earlier servers refuse; the newest first.
-_OPTIONAL = ("keep_results_for", "wait_for_reader")
+_OPTIONAL: Final = ("keep_results_for", "wait_for_reader")
 
 
 class Submitted(NamedTuple):
@@ -71,7 +71,7 @@ def repeat_of(api: Api, name: str, only: str) -> Repeat:
     return Repeat(only, earlier["revision"], frozenset(lane["fence"] for lane in earlier["lanes"]))
 
 
-def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any]:
+def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> Artifact:
     """Pack an artifact, and upload it or list its files; return its key."""
     from zlayer_native.cli.following import complete
     from zlayer_native.cli.verbs.service import uploading
@@ -90,7 +90,7 @@ def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> dict[str, Any
 def submit(
     api: Api,
     name: str,
-    job: dict[str, Any],
+    job: Job,
     *,
     is_generated: bool,
     dry_run: bool = False,
@@ -120,7 +120,7 @@ def submit(
 def _put(
     api: Api,
     name: str,
-    job: dict[str, Any],
+    job: Job,
     *,
     is_generated: bool,
     dry_run: bool,
@@ -130,19 +130,18 @@ def _put(
     optional = [key for key in _OPTIONAL if key in job]
     only, revision = (repeat.only, repeat.revision) if repeat else (None, 0)
     while True:
-        body = cast("Job", job)  # The server validates the keys.
         try:
             if is_generated:  # The same declaration again starts no second run.
-                return api.repeatable().jobs_apply(name, body)
-            return api.jobs_apply(name, body, if_revision=revision, only=only, dry_run=dry_run)
+                return api.repeatable().jobs_apply(name, job)
+            return api.jobs_apply(name, job, if_revision=revision, only=only, dry_run=dry_run)
         except ApiError as error:
             if error.code != "invalid_request" or not optional:
                 raise
-        left_out = optional.pop(0)
-        job = {key: value for key, value in job.items() if key != left_out}
+        job = job.copy()
+        del job[optional.pop(0)]
 
 
-def _as_usage_error(error: ApiError, job: dict[str, Any]) -> typer.BadParameter:
+def _as_usage_error(error: ApiError, job: Job) -> typer.BadParameter:
     """Convert a validation error into a usage error that names the option instead of the key."""
     key, problem = key_of(error)
     if (top := key.partition(".")[0]) not in (*job, "only"):

@@ -14,7 +14,7 @@ from zlayer_native.client.slurm import values
 from zlayer_native.client.slurm.arguments import Given
 from zlayer_native.client.slurm.commands import notation
 from zlayer_native.client.slurm.commands.states import UNFINISHED, reason_of, state_of
-from zlayer_native.client.slurm.facts import read_facts
+from zlayer_native.client.slurm.facts import Fact, read_facts
 from zlayer_native.client.slurm.launcher.files import file_name
 from zlayer_native.client.slurm.launcher.options import BY_NAME
 from zlayer_native.errors import ConfigError
@@ -296,7 +296,7 @@ class Row:
             return ": ".join(filter(None, (verdict["reason"], run["message"])))
         return "AssociationResourceLimit" if "quota" in (run["message"] or "") else "Resources"
 
-    def file(self, stream: str) -> str:
+    def file(self, stream: Fact) -> str:
         """Return the path of `input`, `output` or `error`; unknown `%` fields stay as they are."""
         job = self.job
         default = "/dev/null" if stream == "input" else job.facts.get("output")

@@ -11,6 +11,7 @@ from zlayer_native.client.slurm.commands.notation import duration, moment, size
 from zlayer_native.client.slurm.commands.rows import Row
 from zlayer_native.client.slurm.commands.states import UNFINISHED
 from zlayer_native.client.slurm.commands.syntax import CLUSTER
+from zlayer_native.client.slurm.facts import Fact
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import Usage
@@ -114,7 +115,7 @@ def _waiting_times(name: str, prefix: str) -> list[Column]:
     ]
 
 
-def _fact(name: str) -> Callable[[Row], str]:
+def _fact(name: Fact) -> Callable[[Row], str]:
     return lambda row: row.job.facts.get(name, "")
 
 

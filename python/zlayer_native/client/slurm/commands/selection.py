@@ -14,7 +14,7 @@ from zlayer_native.client.slurm.commands import notation
 from zlayer_native.client.slurm.commands.context import Context
 from zlayer_native.client.slurm.commands.rows import INDEX_DIGITS, Job, Row, read_indices
 from zlayer_native.client.slurm.commands.syntax import CommandLine, split_list
-from zlayer_native.client.slurm.facts import PREFIX
+from zlayer_native.client.slurm.facts import PREFIX, Fact
 from zlayer_native.errors import ApiError, ConfigError
 
 if TYPE_CHECKING:
@@ -79,7 +79,8 @@ class Selection:
         # A name may contain commas.
         self._names = {*line.items("name"), line.text("name")} - {""}
         self._partitions = {*line.items("partition")}
-        self._facts = {name: line.items(name) for name in ("account", "qos") if name in line}
+        facts: tuple[Fact, ...] = ("account", "qos")
+        self._facts = {name: line.items(name) for name in facts if name in line}
         self._nodes = {*notation.read_hosts(line.items("nodelist"))}
         self.ids: dict[str, list[JobId]] = {}
         self.missing: list[str] = []

@@ -10,6 +10,7 @@ from zlayer_native.client.slurm.commands.notation import moment, short_duration,
 from zlayer_native.client.slurm.commands.rows import Row
 from zlayer_native.client.slurm.commands.states import SHORT
 from zlayer_native.client.slurm.commands.syntax import CLUSTER
+from zlayer_native.client.slurm.facts import Fact
 
 
 def _place(row: Row) -> str:
@@ -30,11 +31,11 @@ def _wait_status(row: Row) -> int:
     return code << 8 | signal
 
 
-def _fact(name: str, default: str = "(null)") -> Callable[[Row], str]:
+def _fact(name: Fact, default: str = "(null)") -> Callable[[Row], str]:
     return lambda row: row.job.facts.get(name, default)
 
 
-def _gpu_fact(name: str) -> Callable[[Row], str]:
+def _gpu_fact(name: Fact) -> Callable[[Row], str]:
     return lambda row: f"gres:gpu:{row.job.facts[name]}" if name in row.job.facts else "N/A"
 
 

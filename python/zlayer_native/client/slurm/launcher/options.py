@@ -7,10 +7,22 @@ comes from here too.
 from __future__ import annotations
 
 import re
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, cast
 
 #: An option is ignored only if the script does the same work without it.
 Treatment = Literal["honoured", "ignored", "refused"]
+#: The options that code refers to by name. The tables below have these, and many more.
+OptionName = Literal[
+    "account", "array", "begin", "chdir", "comment", "constraint", "cpus-per-gpu", "cpus-per-task",
+    "dependency", "distribution", "error", "exact", "exclude", "exclusive", "export",
+    "external-launcher", "get-user-env", "gpu-bind", "gpus", "gpus-per-node", "gpus-per-task",
+    "gres", "help", "input", "job-name", "jobid", "kill-on-bad-exit", "label", "mem", "mem-per-cpu",
+    "mem-per-gpu", "mincpus", "mpi", "nice", "no-requeue", "nodelist", "nodes", "ntasks",
+    "ntasks-per-gpu", "ntasks-per-node", "open-mode", "output", "overcommit", "overlap",
+    "oversubscribe", "parsable", "partition", "preserve-env", "priority", "propagate", "pty", "qos",
+    "quiet", "relative", "requeue", "signal", "tasks-per-node", "test-only", "time", "unbuffered",
+    "version", "wait", "wckey", "wrap",
+]  # fmt: skip
 
 
 class Option(NamedTuple):
@@ -24,7 +36,7 @@ class Option(NamedTuple):
         text: its effect if it is honoured, and otherwise why it is not.
     """
 
-    name: str
+    name: OptionName
     letter: str
     value: Literal["required", "optional", "none"]
     variable: str
@@ -41,7 +53,8 @@ def _group(treatment: Treatment, forms: str, text: str) -> list[Option]:
     options = []
     for form in forms.split():
         names, mark, variable = re.split("([=?!]|$)", form, maxsplit=1)
-        name, _, letter = names.partition(",")
+        long, _, letter = names.partition(",")
+        name = cast("OptionName", long)
         value: Literal["required", "optional", "none"]
         value = "required" if mark == "=" else "optional" if mark == "?" else "none"
         options.append(
@@ -167,7 +180,7 @@ GROUPS = [
     *(_group("ignored", *one) for one in _IGNORED.items()),
     *(_group("refused", *one) for one in _REFUSED.items()),
 ]
-BY_NAME = {option.name: option for group in GROUPS for option in group}
+BY_NAME: dict[str, Option] = {option.name: option for group in GROUPS for option in group}
 
 #: `salloc` and `srun` have the options of `sbatch`, except these.
 _ONLY_OF_SBATCH = (
@@ -211,7 +224,7 @@ _OF_SRUN = [
     *_group("refused", "bcast? bcast-exclude= send-libs?", "use a folder that the nodes share"),
 ]
 #: The options of each command, by name.
-OF_COMMAND = {
+OF_COMMAND: dict[str, dict[str, Option]] = {
     "sbatch": BY_NAME,
     "salloc": {option.name: option for option in _OF_SALLOC},
     "srun": {option.name: option for option in _OF_SRUN},

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from zlayer_native.client.slurm.launcher.command_line import help_text, quoted, take_option
 from zlayer_native.client.slurm.launcher.hostlists import expand
 from zlayer_native.client.slurm.launcher.layout import Demand
-from zlayer_native.client.slurm.launcher.options import OF_COMMAND, Option
+from zlayer_native.client.slurm.launcher.options import OF_COMMAND, Option, OptionName
 from zlayer_native.client.slurm.launcher.plan import Refusal
 
 NO_TERMINAL = (
@@ -16,7 +16,7 @@ NO_TERMINAL = (
     " is its number; add -it for a shell"
 )
 HETEROGENEOUS = "':' joins the parts of a heterogeneous step; call srun for each of them"
-_VARIABLES = {
+_VARIABLES: dict[str, OptionName] = {
     "SRUN_CPUS_PER_TASK": "cpus-per-task",
     "SRUN_EXPORT_ENV": "export",
     "SLURM_GPU_BIND": "gpu-bind",
@@ -28,14 +28,17 @@ _VARIABLES = {
     "SLURM_WAIT": "wait",
 }
 #: Variables that apply only if the step does not request GPUs itself.
-_GPU_VARIABLES = {"SLURM_GPUS_PER_TASK": "gpus-per-task", "SLURM_NTASKS_PER_GPU": "ntasks-per-gpu"}
-_GPU_OPTIONS = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
+_GPU_VARIABLES: dict[str, OptionName] = {
+    "SLURM_GPUS_PER_TASK": "gpus-per-task",
+    "SLURM_NTASKS_PER_GPU": "ntasks-per-gpu",
+}
+_GPU_OPTIONS: tuple[OptionName, ...] = ("gres", "gpus", "gpus-per-node", "gpus-per-task")
 _NUMBER = "([0-9]{1,9})"
 _NUMBERS = f"{_NUMBER}(?:,{_NUMBER})*"
 _COUNT = "0*([1-9][0-9]{0,8})", "a number from 1"
 _GPUS = f"(?:[^:,]+:)?{_NUMBER}", "a number of GPUs"
 #: The form of each value, whose first group is its number, and how an error describes it.
-_VALUES = {
+_VALUES: dict[OptionName, tuple[str, str]] = {
     **dict.fromkeys(("ntasks", "ntasks-per-node", "cpus-per-task", "ntasks-per-gpu"), _COUNT),
     **dict.fromkeys(("gpus", "gpus-per-node", "gpus-per-task"), _GPUS),
     **dict.fromkeys(("wait", "relative"), (_NUMBER, "a number")),
@@ -89,7 +92,7 @@ class Options:
     """
 
     def __init__(self, words: Sequence[str], env: Mapping[str, str]) -> None:
-        self.given: dict[str, str] = {}
+        self.given: dict[OptionName, str] = {}
         self.command = [*words]
         self._env = env
         while self.command and self.command[0].startswith("-"):
@@ -107,7 +110,7 @@ class Options:
         if ":" in self.command:
             raise Refusal(HETEROGENEOUS)
 
-    def number(self, name: str) -> int | None:
+    def number(self, name: OptionName) -> int | None:
         """Return the number in an option's value; `--gres=gpu` and a bare `-K` mean 1."""
         if name not in self.given:
             return None
@@ -155,7 +158,7 @@ class Options:
             raise Refusal(f"{variable}: expected a number, got {value[:60]!r}")
         return int(value)
 
-    def _nodes(self, name: str) -> list[str]:
+    def _nodes(self, name: OptionName) -> list[str]:
         try:
             return expand(self.given.get(name, ""))
         except ValueError as error:

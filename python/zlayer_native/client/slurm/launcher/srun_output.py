@@ -7,6 +7,7 @@ import select
 
 from zlayer_native.client.slurm.launcher.channel import CHUNK_BYTES
 from zlayer_native.client.slurm.launcher.files import file_name, open_output
+from zlayer_native.client.slurm.launcher.options import OptionName
 
 
 class Output:
@@ -17,7 +18,7 @@ class Output:
         tasks: Slurm's variables for each rank.
     """
 
-    def __init__(self, given: dict[str, str], tasks: dict[int, dict[str, str]]) -> None:
+    def __init__(self, given: dict[OptionName, str], tasks: dict[int, dict[str, str]]) -> None:
         self._label_width = len(str(len(tasks) - 1)) if "label" in given else 0
         self._keeps_lines = "label" in given or (len(tasks) > 1 and "unbuffered" not in given)
         #: For each (rank, stream): the descriptor to write to, and the unfinished last line.
