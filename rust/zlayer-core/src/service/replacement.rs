@@ -30,9 +30,34 @@ pub struct Replacement {
     pub reason: ReplacementReason,
     /// The place to which the slot can return.
     pub back: Seat,
-    /// Nodes on which the successor of a move has failed. The move is not tried there again.
+    /// The place that a rollback needs, if the slot has moved again since its update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_update: Option<Seat>,
+    /// Nodes on which a successor with the version of `back` has failed. They are not tried again.
     #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
     pub failed_on: SortedSet<NodeId>,
+}
+
+impl Replacement {
+    /// Return a replacement that has one seat, and no failures.
+    pub fn new(step: ReplacementStep, reason: ReplacementReason, back: Seat) -> Self {
+        Self { step, reason, back, before_update: None, failed_on: SortedSet::new() }
+    }
+
+    /// Return the places to which the slot can return, the newest first.
+    pub fn seats(&self) -> impl Iterator<Item = Seat> {
+        std::iter::once(self.back).chain(self.before_update)
+    }
+
+    /// Whether the slot returns to `back` if its successor fails on another node. That is so unless
+    /// the slot has left that place because its replica failed there.
+    pub fn is_reversible(&self) -> bool {
+        match self.reason {
+            ReplacementReason::Move => true,
+            ReplacementReason::Restart => self.step != ReplacementStep::Repairing,
+            ReplacementReason::Eviction => false,
+        }
+    }
 }
 
 /// How far the replacement of a slot's replica has come.
@@ -77,9 +102,10 @@ pub struct Seat {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplacementReason {
-    /// The slot starts again after a change of version, a failure or a copy of its volumes.
+    /// The slot starts again after a change of version or a failure.
     Restart,
-    /// The slot goes to another node, because of a drain, a rebalance or the loss of its node.
+    /// The slot keeps its version, and may change its node: because of a drain, a rebalance, the
+    /// loss of its node or a copy of its volumes.
     Move,
     /// A plain drain has given up a replica that kept exiting.
     Eviction,

@@ -194,13 +194,8 @@ fn advance(
 
     let mut wanted: SortedMap<u64, Vec<u32>> = SortedMap::new();
     for (slot, version) in starts {
-        // A move changes no version, although the rollout would refill the slot with another one.
-        let is_emptied = || !service.slots.contains_key(&slot);
-        let replacement = plan.move_of(slot).filter(|_| plan.is_halted() && is_emptied());
-        wanted
-            .entry(replacement.map_or(version, |replacement| replacement.back.version))
-            .or_default()
-            .push(slot);
+        let version = plan.version_after_move(slot, change.rollout.target()).unwrap_or(version);
+        wanted.entry(version).or_default().push(slot);
     }
     // The capacity that an old replica has freed is meant for its own slot, so the versions that
     // empty slots need are placed first. Otherwise the target version comes first.

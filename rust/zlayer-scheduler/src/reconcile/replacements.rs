@@ -1,10 +1,10 @@
-//! Keeps the [`Replacement`] of each slot: its step, its seat, and the nodes on which a move has
-//! failed.
+//! Keeps the [`Replacement`] of each slot: its step, its seat, and the nodes on which its successors
+//! have failed.
 //!
 //! Below feature level 9, only the leader keeps the replacements. A new leader then derives them
 //! from the replica that each slot has stopped last.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Cause, Rollout, Stage, Standing, Wait, WaitFor};
 use zlayer_core::service::ReplacementReason::{self, Eviction, Move, Restart};
@@ -115,10 +115,9 @@ impl Plan<'_> {
             && remaining.iter().any(|replica| seat_of(replica) == back);
         match step {
             _ if self.is_surplus(slot) => None,
-            Idle if self.serves_rollback(slot, back, &change.rollout, fleet) => {
-                Some(Replacement { step, reason: Restart, back, failed_on: SortedSet::new() })
-            }
-            Idle if !remembers_failures => None,
+            Idle if !remembers_failures => (replacement.seats())
+                .find(|seat| self.serves_rollback(slot, *seat, &change.rollout, fleet))
+                .map(|seat| Replacement::new(Idle, Restart, seat)),
             _ => Some(Replacement { step, ..replacement }),
         }
     }
@@ -147,11 +146,11 @@ impl Plan<'_> {
     ) -> Option<Replacement> {
         let seat = seat_of(replica);
         let is_proven = replica.standing == Standing::Proven;
-        let is_untried = self.service.rollout.fallback().is_some_and(|other| other != seat.version);
+        let fallback = self.service.rollout.fallback().filter(|other| *other != seat.version);
         let reason = match self.reason_for(cause?, seat.node)? {
             Eviction if replica.keeps_exiting() => Eviction,
             // A move keeps the version, and an untried version has no claim to that.
-            Eviction | Move if is_proven || !is_untried => Move,
+            Eviction | Move if is_proven || fallback.is_none() => Move,
             _ => Restart,
         };
         let Some(mut current) = current else { return Some(replacement_of(reason, replica)) };
@@ -160,8 +159,9 @@ impl Plan<'_> {
             // A failure in the seat does not make a move forget where it has failed.
             current.reason = if reason == Restart && !is_proven { current.reason } else { reason };
         } else if is_proven && (reason == Move || is_same_version) {
-            return Some(replacement_of(reason, replica));
-        } else if current.reason == Move
+            let before_update = current.seats().find(|seat| Some(seat.version) == fallback);
+            return Some(Replacement { before_update, ..replacement_of(reason, replica) });
+        } else if current.is_reversible()
             && is_same_version
             && cause == Some(StopCause::Failed)
             && replica.cause != Cause::Passing
@@ -215,12 +215,7 @@ impl Plan<'_> {
             _ => Repairing,
         };
         let reason = self.reason_for(cause?, node)?;
-        Some(Replacement {
-            step,
-            reason,
-            back: Seat { node, version },
-            failed_on: SortedSet::new(),
-        })
+        Some(Replacement::new(step, reason, Seat { node, version }))
     }
 
     /// Return the reason of a replacement that begins with this stop; none if the user has ordered
@@ -229,23 +224,29 @@ impl Plan<'_> {
     fn reason_for(&self, cause: StopCause, node: NodeId) -> Option<ReplacementReason> {
         use StopCause as C;
         match cause {
-            C::Update | C::Rollback | C::Restart | C::Secret | C::Failed | C::VolumeCopy => {
-                Some(Restart)
-            }
-            C::WorkerShutdown | C::Replaced | C::Rebalance => Some(Move),
+            C::Update | C::Rollback | C::Restart | C::Secret | C::Failed => Some(Restart),
+            C::WorkerShutdown | C::Replaced | C::Rebalance | C::VolumeCopy => Some(Move),
             C::Drain if self.spec.kind != Kind::Service => None,
             C::Drain => Some(if self.view.keep_serving.contains(&node) { Move } else { Eviction }),
             _ => None,
         }
     }
 
-    /// Return a slot's replacement if that is a move.
-    pub(super) fn move_of(&self, slot: u32) -> Option<&Replacement> {
-        self.replacements.get(&slot).filter(|replacement| replacement.reason == Move)
+    /// Return the version that an empty slot gets if that is not the rollout's choice: a move
+    /// changes no version, although the rollout would refill the slot with another one.
+    pub(super) fn version_after_move(&self, slot: u32, target: u64) -> Option<u64> {
+        let Replacement { reason, back, .. } = self.replacements.get(&slot)?;
+        let is_kept = *reason == Move && (self.is_halted() || back.version == target);
+        (is_kept && self.running(slot).next().is_none()).then_some(back.version)
     }
 
-    /// Return the nodes that a slot's move must not try again. A slot that can't return has nothing
-    /// to lose, and tries them anyway.
+    /// Return a slot's replacement if the slot returns to its seat after a failure elsewhere.
+    pub(super) fn reversible(&self, slot: u32) -> Option<&Replacement> {
+        self.replacements.get(&slot).filter(|replacement| replacement.is_reversible())
+    }
+
+    /// Return the nodes that a slot must not try again. A slot that can't return has nothing to
+    /// lose, and tries them anyway.
     pub(super) fn failed_destinations(
         &self,
         slot: u32,
@@ -255,7 +256,7 @@ impl Plan<'_> {
         let applies = |replacement: &&Replacement| {
             replacement.back.version == version && self.takes_back(replacement.back.node, fleet)
         };
-        let replacement = self.move_of(slot).filter(applies);
+        let replacement = self.reversible(slot).filter(applies);
         replacement.into_iter().flat_map(|replacement| &replacement.failed_on).copied().collect()
     }
 
@@ -272,7 +273,7 @@ impl Plan<'_> {
 
 /// Return a replacement that can return to the place of this replica.
 fn replacement_of(reason: ReplacementReason, replica: &ReplicaView) -> Replacement {
-    Replacement { step: Idle, reason, back: seat_of(replica), failed_on: SortedSet::new() }
+    Replacement::new(Idle, reason, seat_of(replica))
 }
 
 fn seat_of(replica: &ReplicaView) -> Seat {

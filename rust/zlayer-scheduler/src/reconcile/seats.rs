@@ -66,7 +66,7 @@ impl Plan<'_> {
             };
             self.takes_back(seat.node, fleet) && !is_evicted && replicas.iter().all(may_leave)
         };
-        let seats = replacements.iter().map(|replacement| replacement.back);
+        let seats = replacements.iter().flat_map(Replacement::seats);
         // A slot follows its volumes to their new node.
         let seats = seats.map(|seat| Seat { node: bound_to.unwrap_or(seat.node), ..seat });
         seats.filter(is_open_to_slot).collect()
@@ -89,8 +89,9 @@ impl Plan<'_> {
             // Labels and quotas have admitted only what ran in the seat.
             let is_admitted = service.spec(seat.version).is_ok_and(|ran| ran.place == spec.place);
             if is_admitted {
-                let stored = self.replacements.get(&slot).map(|stored| stored.back.node);
-                let has_run_there = [stored, service.last_node(slot)].contains(&Some(seat.node));
+                let stored = self.replacements.get(&slot).into_iter().flat_map(Replacement::seats);
+                let mut nodes = stored.map(|stored| stored.node).chain(service.last_node(slot));
+                let has_run_there = nodes.any(|node| node == seat.node);
                 if spec.kind == Kind::Service && has_run_there {
                     ignore_labels(demand.to_mut(), spec.has_named_volumes());
                 }

@@ -35,7 +35,7 @@ impl Seats for SeatSearch<'_> {
     }
 
     fn can_return(&mut self, slot: u32, successor: &ReplicaView) -> bool {
-        let Some(back) = self.plan.move_of(slot).map(|replacement| replacement.back) else {
+        let Some(back) = self.plan.reversible(slot).map(|replacement| replacement.back) else {
             return false;
         };
         // A transient fault is retried first, as anywhere else.

@@ -14,9 +14,7 @@ use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_DEVICE};
 use zlayer_core::rollout::{Phase, Rollout};
-use zlayer_core::service::{
-    FormerReplica, Intent, Kind, ReplacementReason, Seat, ServiceRecord, Spec, StopCause,
-};
+use zlayer_core::service::{FormerReplica, Intent, Kind, Seat, ServiceRecord, Spec, StopCause};
 
 use crate::placement::{Availability, Fleet};
 
@@ -147,18 +145,20 @@ pub(crate) fn reserve(
     }
 }
 
-/// Reserve the seats of the slots whose successors run on other nodes after a move. A return needs
-/// no quota.
+/// Reserve the seats that slots have left for other nodes. A return needs no quota.
 fn reserve_vacated_seats(service: &ServiceRecord, fleet: &mut Fleet) {
     for (slot, replacement) in &service.replacements {
-        let Seat { node, version } = replacement.back;
-        let has_moved = (service.slots.get(slot))
-            .is_some_and(|slot| slot.replicas.iter().all(|replica| replica.grant.node != node));
-        if replacement.reason == ReplacementReason::Move
-            && has_moved
-            && let Ok(spec) = service.spec(version)
-        {
-            fleet.reserve(service.id, excess(&spec.place, &[]), node);
+        let is_occupied = |node: NodeId| match service.slots.get(slot) {
+            Some(slot) => slot.replicas.iter().any(|replica| replica.grant.node == node),
+            None => service.last_node(*slot) == Some(node),
+        };
+        for Seat { node, version } in replacement.seats() {
+            if replacement.is_reversible()
+                && !is_occupied(node)
+                && let Ok(spec) = service.spec(version)
+            {
+                fleet.reserve(service.id, excess(&spec.place, &[]), node);
+            }
         }
     }
 }

@@ -16,9 +16,10 @@ fn unhealthy_replica_leaves_a_draining_node_immediately() {
     world.observe(0, Stage::Unhealthy { since: world.now });
     (0..200).for_each(|_| drop(world.step()));
     assert_eq!((world.nodes(), world.service.rollout.phase), (vec![1_001], Phase::Done));
-    // The successor misses its deadline, so the slot returns.
-    (0..200).for_each(|_| drop(world.step()));
-    assert_eq!((world.nodes(), world.service.rollout.phase), (vec![1_000], Phase::Done));
+    // The successor misses its deadline, so the slot returns. It then moves without a gap.
+    let starts = (0..200).flat_map(|_| world.step().start);
+    assert_eq!(starts.map(|new| new.grant.node).collect::<Vec<_>>(), [1_000, 1_001]);
+    assert_eq!((world.nodes(), world.service.rollout.phase), (vec![1_001], Phase::Done));
 }
 
 #[test]
