@@ -197,17 +197,27 @@ def test_a_project_reaches_only_its_own_volumes_and_a_drain_moves_all(
     operator.zlayerd("node", "undrain", node)
 
 
-def test_a_move_reports_a_replica_that_fails_on_the_new_node(operator: Operator, api: Any) -> None:
+@pytest.mark.parametrize("drains", [False, True])
+def test_a_move_reports_a_replica_that_fails_on_the_new_node(
+    operator: Operator, api: Any, drains: bool
+) -> None:
     # The program works only in the folder in which it first ran.
     program = (
         'cd $VOLUME_DATA; [ -e home ] || pwd >home; [ "$(cat home)" = $PWD ] && exec sleep 600'
     )
-    operator.deploy("picky", exec=["sh", "-c", program], volumes={"data": {}})
-    home = operator.shown("volume", "inspect", "picky.0.data")
+    name = "fussy" if drains else "picky"
+    volume = f"{name}.0.data"
+    operator.deploy(name, exec=["sh", "-c", program], volumes={"data": {}})
+    home = operator.shown("volume", "inspect", volume)
     eventually(Path(home["path"], "home").exists, within=PATIENCE, what="the first start")
 
-    error = operator.refused("volume", "move", "picky.0.data", "--yes")
-    assert f"picky.0 fails on node {OTHER[home['node']]}" in error
-    operator.zlayerd(*error.split("`")[-2].split()[1:], "--yes")
-    assert operator.shown("volume", "inspect", "picky.0.data")["node"] == home["node"]
-    api.services.remove("picky")
+    if drains:
+        error = operator.refused("node", "drain", home["node"], "--move-volumes")
+        operator.zlayerd("node", "undrain", home["node"])
+    else:
+        error = operator.refused("volume", "move", volume, "--yes")
+    warning = next(line for line in error.splitlines() if " fails on node " in line)
+    assert f"{name}.0 fails on node {OTHER[home['node']]}" in warning
+    operator.zlayerd(*warning.split("`")[-2].split()[1:], "--yes")
+    assert operator.shown("volume", "inspect", volume)["node"] == home["node"]
+    api.services.remove(name)

@@ -22,7 +22,7 @@ from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
     from zlayer_native.client.following.volumes import Tell, TransferProgress
-    from zlayer_native.client.generated.documents import VolumeCopied
+    from zlayer_native.client.generated.documents import VolumeCopied, VolumeSummary
     from zlayer_native.client.http.volumes import HttpVolumes
 
 Name = Annotated[
@@ -199,8 +199,7 @@ def move(
     Example:
         zlayerd volume move db.0.data --to worker-2
     """
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.client.following.waits import failed_start
+    from zlayer_native.cli.following import complete
 
     check_can_ask(yes)
     with remote.connect() as api:
@@ -219,16 +218,26 @@ def move(
         with _transfers(api) as (volumes, progress_callback):
             done = complete(volumes.move(name, progress_callback(name), to=to))
         output.outcome(output_format, done, name, _move_message(done))
-        if item["state"] == "unused" or item.get("shared") or item["node_id"] == done["node_id"]:
-            return
-        service, slot = item["service"], item["slot"]
-        if failure := complete(failed_start(backend_of(api), service, slot, done["node_id"])):
-            node_id, project = item["node_id"], done["project"]
-            back = f"`zlayerd volume move {name} --to {node_id} --project {project}` moves it back"
-            output.note(
-                f"warning: {service}.{slot} fails on node {done['node']}: {failure}; {back}"
-            )
+        if not _watch_start(api, item, done):
             raise typer.Exit(exits.DEGRADED)
+
+
+def _watch_start(api: Api, before: VolumeSummary, done: VolumeCopied) -> bool:
+    """Watch the replica of a moved volume start; warn and return False if it fails."""
+    from zlayer_native.cli.following import backend_of, complete
+    from zlayer_native.client.following.waits import failed_start
+
+    if before["state"] == "unused" or before.get("shared") or before["node_id"] == done["node_id"]:
+        return True
+    service, slot, project = before["service"], before["slot"], done["project"]
+    backend = backend_of(api.in_project(project))
+    if failure := complete(failed_start(backend, service, slot, done["node_id"])):
+        back = f"zlayerd volume move {before['name']} --to {before['node_id']} --project {project}"
+        output.note(
+            f"warning: {service}.{slot} fails on node {done['node']}: {failure};"
+            f" `{back}` moves it back"
+        )
+    return not failure
 
 
 def _move_message(done: VolumeCopied) -> str:
@@ -236,7 +245,7 @@ def _move_message(done: VolumeCopied) -> str:
 
 
 def move_all(api: Api, node_ids: list[int]) -> bool:
-    """Move all volumes off these nodes, and say what happens; return whether all have moved."""
+    """Move all volumes off these nodes; return whether all have moved, and no replica fails."""
     from zlayer_native.cli.following import each
     from zlayer_native.client.following.volumes import move_off
 
@@ -244,10 +253,10 @@ def move_all(api: Api, node_ids: list[int]) -> bool:
     with _transfers(api) as (volumes, progress_callback):
         for node_id in node_ids:
             for volume, done in each(move_off(volumes, node_id, progress_callback)):
-                have_moved &= not isinstance(done, ZLayerError)
                 message = (
                     f"not moved: {done}" if isinstance(done, ZLayerError) else _move_message(done)
                 )
                 project = "" if volume["project"] == "default" else f"project {volume['project']}: "
                 output.note(project + message)
+                have_moved &= not isinstance(done, ZLayerError) and _watch_start(api, volume, done)
     return have_moved
