@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypedDict, cast
 
 from zlayer_native.client.apply.backend import ApplyBackend
 from zlayer_native.client.apply.parts import ApplyOptions, Part, error_of
@@ -23,6 +23,13 @@ _LOOKUPS_MAX = 8
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import ServiceChanged
+
+
+class _Postponed(TypedDict, total=False):
+    """Keys that a dry run leaves empty, because they are only valid after earlier parts."""
+
+    needs: tuple[()]
+    route: None
 
 
 def check_routes(parts: Sequence[Part]) -> None:
@@ -140,7 +147,7 @@ async def _plan(
         how: the options.
         earlier: the parts that are applied before it.
     """
-    postponed: dict[str, Any] = {}
+    postponed: _Postponed = {}
     while True:
         try:
             await dry_run(backend, part, how, postponed)

@@ -128,7 +128,8 @@ class KV(ProcessBound):
 
     def _held_lock(self, lock: Bound, parameter: str) -> HeldLock:
         """Return the name and fence of a lock, after checking that it belongs to this cluster."""
-        if (held := getattr(lock, "held", None)) is None:
+        held: HeldLock | None = getattr(lock, "held", None)
+        if held is None:
             raise TypeError(
                 f"{parameter}: expected a lock or a term, as in `with client.lock(name) as lock`;"
                 f" got {lock!r}"
@@ -141,7 +142,7 @@ class KV(ProcessBound):
                 f" are in cluster {own_cluster}: acquire the lock in this cluster",
                 code="invalid",
             )
-        return cast("HeldLock", held)
+        return held
 
     async def delete(
         self, key: str, *, if_revision: int | None = None, if_held: Bound | None = None

@@ -6,7 +6,17 @@ import asyncio
 import contextlib
 import copy
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, BinaryIO, Concatenate, ParamSpec, Self, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    BinaryIO,
+    Concatenate,
+    ParamSpec,
+    Self,
+    TypedDict,
+    TypeVar,
+    cast,
+)
 
 from zlayer_native.client.following.backend import RETRY_SECS, Kind, is_transient
 from zlayer_native.client.generated.paths import (
@@ -35,6 +45,15 @@ _SOCKET_PARAMETERS = ("tail", "raw", "hold")
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+
+
+class _Position(TypedDict, total=False):
+    """The parameters of a request for output that change from one part to the next."""
+
+    cursors: str
+    run: int | None
+    after_revision: int
+    wait_ms: int | None
 
 
 class HttpBackend:
@@ -120,7 +139,7 @@ class HttpBackend:
         """Yield chunks of output from a WebSocket, or by polling if none can be opened."""
         with self.errors():
             path = job_logs_path(name) if kind == "jobs" else service_logs_path(name)
-            parameters = dict(query)
+            parameters = cast("_Position", dict(query))
             while True:
                 try:
                     socket = await self._open(path, parameters)
@@ -144,9 +163,11 @@ class HttpBackend:
                     yield await socket.receive_part()
                     self.check()
 
-    async def _poll(self, kind: Kind, name: str, parameters: dict[str, Any]) -> Output | RunOutput:
+    async def _poll(self, kind: Kind, name: str, parameters: _Position) -> Output | RunOutput:
         """Request the next part of the output, and advance `parameters` past it."""
-        query = {key: value for key, value in parameters.items() if key not in _SOCKET_PARAMETERS}
+        query: dict[str, Any] = {
+            key: value for key, value in parameters.items() if key not in _SOCKET_PARAMETERS
+        }
         if kind == "services":
             output = await self.read(Api.service_logs_show, name, **query)
             parameters["cursors"] = output["cursors"]
@@ -156,9 +177,10 @@ class HttpBackend:
         if "revision" in part:
             parameters |= {
                 "after_revision": part["revision"],
-                "run": part["run"] and part["run"]["run"],
+                "run": part["run"]["run"] if part["run"] else None,
             }
-            parameters["wait_ms"] = parameters.get("wait_ms") and min(parameters["wait_ms"], 1000)
+            wait_ms = parameters.get("wait_ms")
+            parameters["wait_ms"] = wait_ms and min(wait_ms, 1000)
         return part
 
     def service_news(self, names: Sequence[str]) -> AsyncGenerator[Any]:  # noqa: D102

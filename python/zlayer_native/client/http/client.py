@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict
 
 from zlayer_native.client.generated import paths
 from zlayer_native.client.generated.operations import Operations
@@ -34,6 +34,7 @@ from zlayer_native.system.processes.exits import UNKNOWN_CODE
 if TYPE_CHECKING:
     import ssl
 
+    from zlayer_native.client.generated.documents import Job, Service
     from zlayer_native.model.applications.submission import Submission
 
 #: Maximum size of a response. It repeats the core's limit, so that commands need not load the
@@ -52,6 +53,10 @@ _LEADERLESS = ("no_leader", "no_quorum", "not_leader")
 
 #: OpenSSL's verification codes for a host name mismatch and an IP address mismatch.
 _OTHER_NAME = (62, 64)
+
+
+class _ProjectQuery(TypedDict, total=False):
+    project: str
 
 
 class ConnectionSettings(NamedTuple):
@@ -79,7 +84,7 @@ class Api(Operations):
         project: str = "",
     ) -> None:
         #: The query parameter that selects the project of each request; empty for none.
-        self.project_query = {"project": project} if project else {}
+        self.project_query: _ProjectQuery = {"project": project} if project else {}
         #: The selected project, even if requests omit it; empty for none.
         self.project = project
         #: Number of other projects that the token may see, according to the last response.
@@ -215,7 +220,8 @@ class Api(Operations):
 
     def _timeout_for(self, body: Mapping[str, Any]) -> float:
         """Return the timeout for a request, extended if the server must look up image tags."""
-        has_image = any(declared.get("image") for declared in body.get("declarations", [body]))
+        declarations: list[Service | Job] = body.get("declarations", [body])
+        has_image = any(declared.get("image") for declared in declarations)
         return self._timeout + IMAGE_LOOKUP_SECS * has_image
 
     def delete(self, path: str, query: Query | None = None) -> dict[str, Any]:

@@ -52,9 +52,10 @@ def warn_of_token_argument() -> None:
 
 def as_problem(document: dict[str, Any]) -> Problem:
     """Convert an older server's `error` object into a problem document."""
-    error = document.get("error")
+    problem = cast("Problem", document)
+    error = problem.get("error")
     if "detail" in document or not isinstance(error, dict):
-        return cast("Problem", document)
+        return problem
     return cast("Problem", {**error, "detail": error.get("message"), "is_old": True})
 
 

@@ -13,7 +13,7 @@ import stat
 import sys
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 
 from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.system.files.limited_input import read_limited
@@ -77,6 +77,12 @@ class Contexts:
         return Contexts(current="" if self.current == name else self.current, named=named)
 
 
+class _File(TypedDict):
+    current: NotRequired[str]
+    #: The fields of each `Context`, by its name.
+    contexts: dict[str, dict[str, Any]]
+
+
 def path() -> Path:
     """Return the file's place: `~/.config` or `%APPDATA%`, or an absolute `XDG_CONFIG_HOME`."""
     home = Path(os.environ.get("XDG_CONFIG_HOME", ""))
@@ -109,7 +115,7 @@ def load() -> Contexts:
     if mode & _PRIVATE_BITS and sys.platform != "win32":
         raise ConfigError(f"{file}: mode {mode:04o} lets others read its secrets: chmod 600 {file}")
     try:
-        document = json.loads(content)
+        document: _File = json.loads(content)
         named = {name: _context(value) for name, value in document["contexts"].items()}
         return Contexts(current=str(document.get("current", "")), named=named)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
@@ -141,7 +147,7 @@ def save(contexts: Contexts) -> None:
     Raises:
         IdentityError: it can't be written.
     """
-    document = {
+    document: _File = {
         "current": contexts.current,
         "contexts": {name: _document(context) for name, context in contexts.named.items()},
     }

@@ -15,7 +15,7 @@ import stat
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 from zlayer_native.client.http import context_file
 
@@ -31,13 +31,18 @@ class DevCluster(NamedTuple):
     token_file: Path
 
 
+class _Record(TypedDict):
+    addr: str
+    token_file: str
+
+
 def find() -> DevCluster | None:
     """Return this user's running `dev` cluster; of several, the one that started first."""
     with contextlib.suppress(OSError, RuntimeError), _opened_folder() as folder:
         for name in _names(folder):
             with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
                 if content := _read_if_locked(folder, name):
-                    record = json.loads(content)
+                    record: _Record = json.loads(content)
                     return DevCluster(str(record["addr"]), Path(record["token_file"]))
     return None
 
@@ -64,7 +69,7 @@ def announced(cluster: DevCluster) -> Iterator[None]:
     with os.fdopen(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as stream:
         try:
             fcntl.flock(stream, fcntl.LOCK_EX)
-            json.dump({"addr": cluster.addr, "token_file": str(cluster.token_file)}, stream)
+            json.dump(_Record(addr=cluster.addr, token_file=str(cluster.token_file)), stream)
             stream.flush()
             partial.rename(file)
             yield

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, cast
+from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar, cast
 
 from zlayer_native.client.generated import paths
 from zlayer_native.client.http.client import Api
@@ -24,6 +24,12 @@ class Page(TypedDict, Generic[_Item]):
     """Any response that has a list of items."""
 
     items: list[_Item]
+
+
+class _AnyPage(Page[object], total=False):
+    more: bool
+    #: Only the list of services has this field.
+    published: dict[str, object]
 
 
 def read_list(
@@ -47,11 +53,12 @@ def read_list(
         ApiError: the pages do not advance.
     """
     items: list[object] = []
-    published: dict[str, object] = {}  # Only the list of services has this field.
+    published: dict[str, object] = {}
     after = first
     while True:
         size = PAGE_MAX if limit is None else min(PAGE_MAX, limit - len(items))
-        page: Any = read_page(after, size)
+        response = read_page(after, size)
+        page = cast("_AnyPage", response)
         items += page["items"]
         published |= page.get("published", {})
         # The server ends a page early if the page reaches its size limit in bytes.
@@ -61,7 +68,7 @@ def read_list(
             if published:
                 merged["published"] = published
             return cast("_Page", merged)
-        last = last_id(page)
+        last = last_id(response)
         if last <= after:
             raise ApiError(
                 f"the server keeps returning the same page of {path}", code="not_our_api"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypedDict
 from urllib.parse import urlencode
 
 from websockets.asyncio.client import connect
@@ -19,10 +19,25 @@ from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.threads import in_thread
 from zlayer_native.system.time_limits import time_limit
 
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import ProblemDocument
+
 #: Read timeout in seconds. The server sends a keepalive every five.
 SILENCE_SECS = 30.0
 #: Maximum size of a message. A part of a log is less than half of this.
 MESSAGE_BYTES_MAX = 32 << 20
+
+
+class _Item(TypedDict, total=False):
+    size: int
+    raw: memoryview
+
+
+class _Message(TypedDict, total=False):
+    """The fields of a text message that the socket itself handles."""
+
+    items: list[_Item]
+    end: ProblemDocument
 
 
 class _Connect(connect):
@@ -40,8 +55,7 @@ class Socket(Stream):
         self._api = api
         self._way = api.way_to()
         base = self._way.address.url.removeprefix("http")
-        query = {**api.project_query, **query}
-        self._url = f"ws{base}{path}?{urlencode(query, doseq=True)}"
+        self._url = f"ws{base}{path}?{urlencode({**api.project_query, **query}, doseq=True)}"
         self._open_secs = min(api.timeout, SILENCE_SECS)
         self._ending: ZLayerError | None = None
 
@@ -90,7 +104,7 @@ class Socket(Stream):
 
     async def receive_part(self) -> Any:
         """Wait for the next document. Items that have a `size` get their bytes as `raw`."""
-        part = await self._receive()
+        part: _Message = await self._receive()
         if sized := [item for item in part.get("items", ()) if "size" in item]:
             data = memoryview(await self.receive_frame())
             at = 0
@@ -125,7 +139,7 @@ class Socket(Stream):
         raise self._disconnect_error()
 
     def _decoded(self, message: str | bytes) -> Any:
-        decoded = json.loads(message) if isinstance(message, str) else message
+        decoded: _Message | bytes = json.loads(message) if isinstance(message, str) else message
         if isinstance(decoded, dict) and (problem := decoded.get("end")):
             raise self._problem(problem["status"], json.dumps(problem).encode())
         return decoded

@@ -28,6 +28,12 @@ if TYPE_CHECKING:
     )
     from zlayer_native.model.workload.workload import Workload
 
+    class _Frame(TransferProgress, total=False):
+        """The head of a frame from the server. The last one has the result."""
+
+        result: VolumeCopied
+
+
 #: The declaration's keys that decide on which nodes it can run, and as which account.
 _PLACING = {"name", "replicas", "volumes", "select", "os", "arch", "place", "resources", "ports"}
 _PLACING |= {"user", "image", "image_digests", "sandbox", "network"}
@@ -131,12 +137,14 @@ class HttpVolumes:
 async def _result(
     stream: Stream, report_progress: Tell, write: Write | None = None
 ) -> VolumeCopied:
-    while "result" not in (frame := await stream.receive())[0]:
-        if write and "fd" in frame[0]:
-            await write(frame[1])
+    while True:
+        head, data = cast("tuple[_Frame, bytes]", await stream.receive())
+        if "result" in head:
+            return head["result"]
+        if write and "fd" in head:
+            await write(data)
         else:
-            await report_progress(cast("TransferProgress", frame[0]))
-    return cast("VolumeCopied", frame[0]["result"])
+            await report_progress(head)
 
 
 async def _change(name: str, stream: Stream, report_progress: Tell) -> VolumeCopied:

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
+from typing import TypedDict, cast
 
 from zlayer_native.errors import Refused, Unreachable
 from zlayer_native.model.streams.frames import CHUNK_BYTES, Head
 from zlayer_native.model.streams.stream import Stream, check_request
 from zlayer_native.system.supervision import start
+
+
+class _Output(TypedDict, total=False):
+    """The head of a frame from the worker: the descriptor of its data, or the exit code."""
+
+    fd: int
+    exit: int
 
 
 def exec_request(argv: list[str], user: str | None) -> Head:
@@ -42,7 +50,7 @@ class Command:
             raise Refused(message, code="older_worker")
         sending = start(self._send())
         try:
-            while "exit" not in (frame := await self._stream.receive())[0]:
+            while "exit" not in (frame := await self._receive())[0]:
                 yield frame[0]["fd"], frame[1]
             self.code = frame[0]["exit"]
         except Unreachable:
@@ -51,6 +59,9 @@ class Command:
             raise
         finally:
             sending.cancel()
+
+    async def _receive(self) -> tuple[_Output, bytes]:
+        return cast("tuple[_Output, bytes]", await self._stream.receive())
 
     async def _send(self) -> None:
         try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Self
+from typing import Self, TypedDict, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.following.backend import Backend
@@ -14,6 +14,12 @@ from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.tunnel import tunnel
 from zlayer_native.system.network.errors import reason_of
 from zlayer_native.system.supervision import start
+
+
+class _Checked(TypedDict):
+    """A worker's response to the check of a port, which may have been given by its name."""
+
+    port: int
 
 
 @public
@@ -50,7 +56,7 @@ class PortForward:
             self._backend, "port-forward"
         ) as stream:
             await stream.send({"port": self._far, "check": True})
-            number = (await stream.receive())[0]["port"]
+            number = cast("_Checked", (await stream.receive())[0])["port"]
         local = number if local is None else local
         try:
             server = await asyncio.start_server(self._accept, "127.0.0.1", local, limit=CHUNK_BYTES)

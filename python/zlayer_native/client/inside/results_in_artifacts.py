@@ -5,20 +5,21 @@ from __future__ import annotations
 import contextlib
 import os
 import shlex
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
+
+if TYPE_CHECKING:
+    from zlayer_native.client.generated.documents import Job
 
 #: Maximum number and size of the files searched for declarations, to keep downloads fast.
 _FILES_MAX, _BYTES_MAX = 200, 1 << 20
 _EXTENSIONS = (".yaml", ".yml", ".json")
 
 
-def warning(
-    written: Collection[Path], to: Path, spec: Mapping[str, Any], artifact: Path | None
-) -> str | None:
+def warning(written: Collection[Path], to: Path, spec: Job, artifact: Path | None) -> str | None:
     """Return a warning if downloaded files are inside an artifact's directory and not ignored.
 
     The cluster does not record an artifact's source folder. If `artifact` is None, check the
@@ -59,7 +60,7 @@ def _files_to_pack(folder: Path, files: Collection[Path]) -> list[Path]:
     return []
 
 
-def _folder_with_script(spec: Mapping[str, Any]) -> Iterator[Path]:
+def _folder_with_script(spec: Job) -> Iterator[Path]:
     """Yield the current folder if the job has an artifact, and its command names a file here."""
     command = spec.get("exec") or ()
     with contextlib.suppress(ValueError, OSError):

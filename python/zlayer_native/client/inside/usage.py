@@ -41,6 +41,13 @@ class ReplicaUsage(TypedDict):
     detail: str
 
 
+class _Measured(TypedDict):
+    """A worker's response."""
+
+    #: Cores and bytes of memory, by the replica's fence.
+    usage: dict[str, tuple[float | None, int | None]]
+
+
 async def measure(
     backend: Backend, names: Sequence[str], *, all_projects: bool = False
 ) -> list[ReplicaUsage]:
@@ -62,7 +69,7 @@ async def measure(
         try:
             async with room, time_limit(_ANSWER_SECS):
                 with await backend.open_stream(node_id, "usage", "") as stream:
-                    used = (await stream.receive())[0]["usage"]
+                    used = cast("_Measured", (await stream.receive())[0])["usage"]
         except (ZLayerError, TimeoutError) as error:
             detail = str(error) or "its worker did not answer"
         for fence, row in rows.items():

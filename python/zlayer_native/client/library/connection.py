@@ -6,7 +6,7 @@ import contextlib
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, cast
+from typing import TYPE_CHECKING, Literal, cast
 
 from zlayer_native._public import public, undocumented
 from zlayer_native.client.apply.applying import apply_all
@@ -476,12 +476,12 @@ class Connection(ProcessBound):
             waiting: only work that waits.
             all_projects: ignore a chosen project.
         """
-        pages: list[Any] = []
+        pages: list[documents.QueueView] = []
         backend = self._backend_for(all_projects)
         for window in page_windows(pages, None):
             page = await backend.queue(owner=owner or None, waiting=waiting, **window)
             pages.append(page)
-        return [*map(QueueEntry.of, merge_pages(pages)["items"])]
+        return [*map(QueueEntry.of, cast("documents.QueueView", merge_pages(pages))["items"])]
 
     async def usage_report(
         self, since: float = 7 * 86_400, *, all_projects: bool = False

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         UsageReport,
     )
     from zlayer_native.client.http.socket import Socket
+    from zlayer_native.client.library.events import EventsPart
     from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.generated.spec import VersionNote
     from zlayer_native.model.packing.packing import Contents, Packed
@@ -321,9 +322,10 @@ class RemoteBackend(HttpBackend):
             Api.events_index, after=after, limit=limit, consistency="linearizable"
         )
 
-    async def event_news(self, after: int) -> AsyncGenerator[Any]:
+    async def event_news(self, after: int) -> AsyncGenerator[EventsPart]:
         position = {"after": after}
-        async with contextlib.aclosing(self.watch(EVENTS, position)) as parts:
+        parts: AsyncGenerator[EventsPart] = self.watch(EVENTS, position)
+        async with contextlib.aclosing(parts):
             async for part in parts:
                 position["after"] = part["revision"]
                 yield part

@@ -99,14 +99,10 @@ def connect(
     if token:  # Check it here: the error of `http.client` would quote the secret.
         checked_secret(token.strip(), "the argument `token`")
     given = {"addr": addr, "token_file": token_file, "ca": ca}
-    variables = {"addr": "ZLAYER_ADDR", "token_file": "ZLAYER_TOKEN_FILE", "ca": "ZLAYER_CACERT"}
-    resolved = {
-        name: value or os.environ.get(variables[name]) or None for name, value in given.items()
-    }
-    file, authority = (item and Path(item) for item in (resolved["token_file"], resolved["ca"]))
     typed = frozenset(name for name, value in given.items() if value)
-    address = resolved["addr"] and str(resolved["addr"])
-    remote = Remote(
-        address or None, file or None, authority or None, timeout, context, typed, token, project
-    )
+    addr = addr or os.environ.get("ZLAYER_ADDR")
+    files = token_file or os.environ.get("ZLAYER_TOKEN_FILE"), ca or os.environ.get("ZLAYER_CACERT")
+    file, authority = (Path(item) if item else None for item in files)
+    address = str(addr) if addr else None
+    remote = Remote(address, file, authority, timeout, context, typed, token, project)
     return RemoteConnection(remote.connect())
