@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, TypedDict, cast
 
 import typer
 
@@ -115,12 +115,21 @@ class DefaultTimeout:
 ChangingRemote = Annotated[Remote, DefaultTimeout(SERVICE_CHANGE_SECS)]
 
 
+class _Params(TypedDict, total=False):
+    """The connection options among a command's parameters."""
+
+    addr: str | None
+    token_file: str | None
+    ca: str | None
+    context_name: str | None
+    project: str | None
+
+
 def remote_of(command: typer.Context, timeout: float) -> Remote:
     """Read the options of a command that runs, or that a shell is completing."""
-    params = command.params
-    token_file, ca = (
-        None if params.get(name) is None else Path(params[name]) for name in ("token_file", "ca")
-    )
+    params = cast("_Params", command.params)
+    files = params.get("token_file"), params.get("ca")
+    token_file, ca = (None if file is None else Path(file) for file in files)
     sources = {name: command.get_parameter_source(name) for name in params}
     typed = frozenset(name for name, by in sources.items() if by and by.name == "COMMANDLINE")
     return Remote(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple, TypedDict, cast
 
 from pydantic import BaseModel
 
@@ -25,6 +25,19 @@ class FileKey(NamedTuple):
     key: str
     default: str
     meaning: str
+
+
+class _Schema(TypedDict, total=False):
+    """The keywords of a JSON schema that describe a type."""
+
+    type: str
+    anyOf: list[_Schema]
+    enum: list[object]
+    const: object
+    default: object
+    items: _Schema | bool
+    properties: dict[str, _Schema]
+    additionalProperties: _Schema | bool
 
 
 def file_keys(model: type[BaseModel], above: str = "") -> Iterator[FileKey]:
@@ -50,7 +63,7 @@ def file_keys(model: type[BaseModel], above: str = "") -> Iterator[FileKey]:
 
 def key_types(model: type[BaseModel], above: str = "") -> dict[str, str]:
     """Return the type of each key, such as `[string, ...]`, by the key's path."""
-    schema = model.model_json_schema()
+    schema = cast("_Schema", model.model_json_schema())
     types = {}
     for key, field in schema["properties"].items():
         types[f"{above}{key}"] = _type_of(field)
@@ -59,7 +72,7 @@ def key_types(model: type[BaseModel], above: str = "") -> dict[str, str]:
     return types
 
 
-def _type_of(schema: dict[str, Any]) -> str:
+def _type_of(schema: _Schema) -> str:
     """Describe a JSON schema in the terms of a YAML file."""
     if "anyOf" in schema:
         choices = [_type_of(item) for item in schema["anyOf"] if item.get("type") != "null"]
@@ -70,7 +83,7 @@ def _type_of(schema: dict[str, Any]) -> str:
         return f"[{_type_of(items)}, ...]"
     if isinstance(values := schema.get("additionalProperties"), dict):
         return f"{{NAME: {_type_of(values)}, ...}}"
-    kind: str = schema.get("type", "object")
+    kind = schema.get("type", "object")
     if kind == "string" and re.fullmatch(r"[0-9.]+(ms|[smhd])", str(schema.get("default"))):
         return "duration, such as 30s or 5m"
     return {"boolean": "`true` or `false`", "object": "{KEY: VALUE, ...}"}.get(kind, kind)

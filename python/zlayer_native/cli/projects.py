@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Any, TypedDict, TypeVar, cast
 
 import typer
 
@@ -16,6 +16,10 @@ if TYPE_CHECKING:  # Offline verbs import this module too, and must stay fast.
     from zlayer_native.client.http.client import Api
     from zlayer_native.client.http.connection import Remote
 
+    class _Named(TypedDict):
+        name: str
+
+
 AllProjects = Annotated[
     bool,
     typer.Option(
@@ -23,7 +27,7 @@ AllProjects = Annotated[
     ),
 ]
 
-_Item = TypeVar("_Item", bound=Mapping[str, Any])
+_Item = TypeVar("_Item", bound="_Named")
 _Suggests = TypeVar("_Suggests", bound=Callable[..., Any])
 #: The completions of arguments that name something in a project.
 _IN_PROJECT: set[Callable[..., Any]] = set()

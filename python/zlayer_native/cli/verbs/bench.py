@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal, cast
 
 import typer
 
@@ -14,6 +14,7 @@ from zlayer_native.client.generated.paths import STATUS
 from zlayer_native.model.text.text_table import aligned
 
 if TYPE_CHECKING:
+    from zlayer_native.cli.verbs.bench_reports import HeartbeatReport, PlacementReport
     from zlayer_native.client.generated.documents import Status
 
 app = options.new_app(group=True)
@@ -100,7 +101,7 @@ def heartbeats(
             }
         )
         report["server"] = _server_view(cluster.get(STATUS), cluster.metrics())
-    _show(report, output_format, as_json, lambda: _text(report))
+    _show(report, output_format, as_json, lambda: _text(cast("HeartbeatReport", report)))
 
 
 @app.command()
@@ -173,7 +174,8 @@ def placement(
     """
     from zlayer_native._bridge.load import run_load
 
-    report = run_load({"kind": "placement", "nodes": nodes, "repeats": repeats})
+    load = {"kind": "placement", "nodes": nodes, "repeats": repeats}
+    report = cast("PlacementReport", run_load(load))
     _show(report, output_format, as_json, lambda: _placement_text(report))
 
 
@@ -273,7 +275,7 @@ def raft_server(
 
 
 def _show(
-    report: dict[str, Any], output_format: Format, as_json: bool, text: Callable[[], str]
+    report: Mapping[str, object], output_format: Format, as_json: bool, text: Callable[[], str]
 ) -> None:
     """Print a report; `-o name` prints its keys."""
     if as_json:
@@ -301,12 +303,13 @@ def _server_view(status: Status, metrics: dict[str, float]) -> dict[str, Any]:
     }
 
 
-def _text(report: dict[str, Any]) -> str:
+def _text(report: HeartbeatReport) -> str:
+    paced = report["paced"]
     rows = [
         ("workers", f"{report['workers']}"),
         ("heartbeats", f"{report['heartbeats']}"),
         ("heartbeats per server CPU-second", _number(report["heartbeats_per_cpu_second"])),
-        ("the same, paced", _number((report["paced"] or {}).get("heartbeats_per_cpu_second"))),
+        ("the same, paced", _number(paced["heartbeats_per_cpu_second"] if paced else None)),
         ("server memory per worker", f"{report['server_rss_bytes_per_worker'] / 1024:.1f} KiB"),
         ("ack p50", f"{_number(report['ack_p50_ms'], 2)} ms"),
         ("ack p99", f"{_number(report['ack_p99_ms'], 2)} ms"),
@@ -317,15 +320,17 @@ def _text(report: dict[str, Any]) -> str:
     return "\n".join(aligned(rows))
 
 
-def _placement_text(report: dict[str, Any]) -> str:
+def _placement_text(report: PlacementReport) -> str:
     rows = [("nodes, in classes of equal ones", f"{report['nodes']}, {report['classes']}")]
     for name, shape in report["shapes"].items():
         services, replicas = name.split("x")
         took = f"{_number(shape['ms'], 1)} ms, {shape['placed']} placed"
         rows.append((f"services x replicas: {services} x {replicas}", took))
-    for name, key in (("one replica more", "one_change"), ("one node lost", "one_node_lost")):
-        p50, p99 = (_number(report[f"{key}_{which}_ms"], 3) for which in ("p50", "p99"))
-        rows.append((f"{name}, p50 and p99", f"{p50} and {p99} ms"))
+    for name, p50, p99 in (
+        ("one replica more", report["one_change_p50_ms"], report["one_change_p99_ms"]),
+        ("one node lost", report["one_node_lost_p50_ms"], report["one_node_lost_p99_ms"]),
+    ):
+        rows.append((f"{name}, p50 and p99", f"{_number(p50, 3)} and {_number(p99, 3)} ms"))
     moved = f"{report['replicas_moved']} of {report['replicas_lost_at_once']} moved"
     rows += [
         ("many nodes lost at once", f"{_number(report['nodes_lost_at_once_ms'], 1)} ms, {moved}"),

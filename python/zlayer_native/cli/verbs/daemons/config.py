@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -12,6 +12,9 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.daemons.server import resolve_as_server
 from zlayer_native.errors import ConfigError
+
+if TYPE_CHECKING:
+    from zlayer_native.node.config.display.reference import Key
 
 app = options.new_app(
     "Validate a configuration, show the source of each value, or list all keys.", group=True
@@ -140,20 +143,19 @@ def reference(
             f"there is no key {key!r}; `zlayerd config reference -o name` lists all configuration"
             " keys"
         )
-    _KEYS.show(
-        output_format, {"items": [{**vars(item), "modes": list(item.modes)} for item in wanted]}
-    )
+    page = {"items": [{**vars(item), "modes": list(item.modes)} for item in wanted]}
+    output.show(output_format, page, map(_KEYS.name, wanted), lambda wide: _KEYS.draw(wanted, wide))
 
 
 def _is_below(key: str, block: str) -> bool:
     return not block or key.startswith((f"{block}.", f"{block}[]"))
 
 
-def _row(key: dict[str, Any], wide: bool) -> list[Cell]:
-    default = "required" if key["required"] else _shown(key["default"])
-    modes = ", ".join(key["modes"]) or "all"
-    row = [key["key"], key["kind"], default, key["since"], modes, key["values"]]
-    return [Cell(value) for value in (*row, *((key["variable"], key["text"]) if wide else ()))]
+def _row(key: Key, wide: bool) -> list[Cell]:
+    default = "required" if key.required else _shown(key.default)
+    modes = ", ".join(key.modes) or "all"
+    row = [key.key, key.kind, default, key.since, modes, key.values]
+    return [Cell(value) for value in (*row, *((key.variable, key.text) if wide else ()))]
 
 
 def _shown(value: object) -> object:
@@ -162,11 +164,11 @@ def _shown(value: object) -> object:
     return value if value not in ({}, []) else None
 
 
-_KEYS: Listing[dict[str, Any]] = Listing(
+_KEYS: Listing[Key] = Listing(
     headers=("KEY", "TYPE", "DEFAULT", "SINCE", "MODES", "RANGE"),
     wide_headers=("VARIABLE", "WHAT IT DOES"),
     row=_row,
-    name=lambda key: key["key"],
+    name=lambda key: key.key,
     empty="no keys",
     gives_way=("MODES",),
 )

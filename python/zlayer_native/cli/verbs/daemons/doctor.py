@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from pathlib import Path
 from typing import Annotated
 
@@ -37,7 +38,7 @@ def doctor(
 
     findings = examine(config)
     checks = [{"daemon": role, **check} for role, results in findings.items() for check in results]
-    failures = [check["name"] for check in checks if check["status"] == "failed"]
+    failures = [check["name"] for check in chain(*findings.values()) if check["status"] == "failed"]
 
     def draw(_: bool) -> None:
         for role, results in findings.items():

@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 import json
-from typing import Any
+from typing import NotRequired, TypedDict
 
 from zlayer_native.model.output.lines import ENDED
 from zlayer_native.model.text.text import size, span
 from zlayer_native.replicas.status import exit_text
+
+
+class ProcessEnd(TypedDict):
+    """The guard's record of how a process ended. `exit_text` knows the other fields."""
+
+    reason: str
+    ran_ms: int
+    after_ms: NotRequired[int]
+    killed: NotRequired[bool]
+    limit: NotRequired[int | None]
 
 
 def readable(lines: str) -> str:
@@ -19,13 +29,13 @@ def _readable_line(line: str) -> str:
     if not line.startswith(ENDED):
         return line
     try:
-        end = json.loads(line.removeprefix(ENDED))
+        end: ProcessEnd = json.loads(line.removeprefix(ENDED))
         return f"ended after {span(end['ran_ms'])}: {_detailed_reason(end)}"
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return line  # Cut short, or of another version.
 
 
-def _detailed_reason(end: dict[str, Any]) -> str:
+def _detailed_reason(end: ProcessEnd) -> str:
     """Say why, with the figures that the short text of a status leaves out."""
     match end:
         case {"reason": "timeout", "after_ms": limit_ms}:

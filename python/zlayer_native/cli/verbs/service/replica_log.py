@@ -16,6 +16,7 @@ from zlayer_native.model.text import cluster_clock
 from zlayer_native.replicas.status import exit_text
 
 if TYPE_CHECKING:
+    from zlayer_native.cli.verbs.service.guard_notes import ProcessEnd
     from zlayer_native.client.generated.documents import FormerReplica, Output, ReplicaView
 
 #: Prefix of the guard's line at each start of the program.
@@ -95,6 +96,6 @@ class _Attempts:
         attempt.at_ms = at_ms
         if note.startswith(ENDED):
             with contextlib.suppress(ValueError, TypeError, KeyError):  # It may be cut short.
-                end = json.loads(note.removeprefix(ENDED))
+                end: ProcessEnd = json.loads(note.removeprefix(ENDED))
                 attempt.end = "" if end["reason"] == "stopped" else exit_text(end)
         attempt.last_note = "" if note.startswith((_STARTED, ENDED)) else note

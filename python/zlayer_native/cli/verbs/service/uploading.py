@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, TypedDict
 
 from zlayer_native.cli import output
 from zlayer_native.cli.following import backend_of
@@ -14,24 +14,44 @@ if TYPE_CHECKING:
     from zlayer_native.model.packing.packing import Packed
 
 
+class _File(TypedDict):
+    path: str
+    size: int
+
+
+class DryRunDocument(TypedDict):
+    """An artifact that a dry run would have uploaded."""
+
+    sha256: str
+    size: int
+    name: str
+    files: list[_File]
+    warnings: list[str]
+
+
 def warn(label: str, packed: Packed) -> None:
     """Print what the user should know about the files that were chosen."""
     for warning in packed.warnings:
         output.note(f"{label}: warning: {warning}")
 
 
-def dry_run_document(packed: Packed) -> dict[str, Any]:
+def dry_run_document(packed: Packed) -> DryRunDocument:
     """Return the document of a dry run: files, links, and the folders that are empty."""
     import tarfile
 
     parents = {entry.name.rpartition("/")[0] for entry in packed.entries}
-    files = [
+    files: list[_File] = [
         {"path": entry.name + ("/" if entry.kind == tarfile.DIRTYPE else ""), "size": entry.size}
         for entry in packed.entries
         if entry.name not in parents
     ]
-    facts = {"sha256": packed.sha256, "size": packed.size, "name": packed.name}
-    return facts | {"files": files, "warnings": [*packed.warnings]}
+    return {
+        "sha256": packed.sha256,
+        "size": packed.size,
+        "name": packed.name,
+        "files": files,
+        "warnings": [*packed.warnings],
+    }
 
 
 def show_files(label: str, packed: Packed) -> None:

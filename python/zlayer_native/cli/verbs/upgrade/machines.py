@@ -10,13 +10,16 @@ import subprocess
 from dataclasses import dataclass
 from importlib import resources
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from zlayer_native.cli.verbs.upgrade.daemons import Daemon
 from zlayer_native.cli.verbs.upgrade.wheel import Wheel
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.text import text
 from zlayer_native.system.files.deletion import temporary_folder
+
+if TYPE_CHECKING:
+    from zlayer_native.cli.verbs.upgrade.scripts import steps
 
 #: sshd passes the command to the account's login shell, which need not be a POSIX shell.
 SSH = (
@@ -95,28 +98,35 @@ class Machines:
     def check(self, daemon: Daemon, cluster_id: str) -> Findings:
         """Verify that the machine has this daemon and that the wheel fits. Nothing is changed."""
         arguments = {"probe": self._probe, "cluster_id": cluster_id, "node_id": daemon.id}
-        return Findings(**self._run(daemon, "check", wheel=self._wheel.payload, **arguments))
+        found: steps.CheckResult = self._run(
+            daemon, "check", wheel=self._wheel.payload, **arguments
+        )
+        return Findings(**found)
 
     def install(self, daemon: Daemon) -> bool:
         """Install the wheel, and return whether the daemon already runs it."""
-        return bool(self._run(daemon, "install", wheel=self._wheel.payload)["runs_wheel"])
+        result: steps.InstallResult = self._run(daemon, "install", wheel=self._wheel.payload)
+        return bool(result["runs_wheel"])
 
     def restart(self, daemon: Daemon, *, keeps_replicas: bool) -> UnitState:
         """Restart the daemon's unit."""
-        return UnitState(**self._run(daemon, "restart", keeps_replicas=keeps_replicas))
+        state: steps.UnitResult = self._run(daemon, "restart", keeps_replicas=keeps_replicas)
+        return UnitState(**state)
 
     def unit_state(self, daemon: Daemon) -> UnitState:
         """Ask systemd about the daemon."""
-        return UnitState(**self._run(daemon, "unit_state"))
+        state: steps.UnitResult = self._run(daemon, "unit_state")
+        return UnitState(**state)
 
     def log(self, daemon: Daemon) -> str:
         """Return the end of the daemon's journal, or the reason why it can't be read."""
         try:
-            return str(self._run(daemon, "log")["output"])
+            result: steps.LogResult = self._run(daemon, "log")
         except MachineFailed as error:
             return str(error)
+        return str(result["output"])
 
-    def _run(self, daemon: Daemon, step: str, **arguments: object) -> dict[str, Any]:
+    def _run(self, daemon: Daemon, step: str, **arguments: object) -> Any:
         call = f"main({_MARKER!r}, {daemon.role!r}, {step!r}, {arguments!a})"
         with temporary_folder() as folder:
             script = folder / "zlayerd-upgrade.py"
@@ -129,10 +139,11 @@ class Machines:
         # The result is a JSON object in hex, so it begins with `{` and ends with `}`.
         if (match := re.search(rf"{_MARKER}(7b(?:[0-9a-f]{{2}})*7d)\b", output)) is None:
             raise MachineUnavailable(daemon, f"{self._words[0]} {ending}", output)
-        result: dict[str, Any] = json.loads(bytes.fromhex(match[1]))
+        result = json.loads(bytes.fromhex(match[1]))
         if "error" in result:
-            kind = MachineFailed if result["is_applicable"] else MachineUnavailable
-            raise kind(daemon, result["error"], result["output"])
+            failure: steps.Failure = result
+            kind = MachineFailed if failure["is_applicable"] else MachineUnavailable
+            raise kind(daemon, failure["error"], failure["output"])
         return result
 
     def _execute(self, daemon: Daemon, script: Path) -> tuple[str, str]:

@@ -9,8 +9,12 @@ import zipfile
 import zlib
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
+
+if TYPE_CHECKING:
+    from zlayer_native.cli.verbs.upgrade.scripts.steps import WheelFile
 
 #: Maximum size of a wheel, both as a file and unpacked.
 _WHEEL_BYTES_MAX = 512 << 20
@@ -47,7 +51,7 @@ class Wheel:
     """A wheel of zlayer-native for Linux. `payload` has its name and contents, for a script."""
 
     build: Build
-    payload: dict[str, str] = field(repr=False)
+    payload: WheelFile = field(repr=False)
 
     @classmethod
     def read(cls, file: Path) -> Wheel:
@@ -73,7 +77,7 @@ class Wheel:
             raise ConfigError(f"{file}: can't be read: {error.strerror}") from None
         except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError) as error:
             raise ConfigError(f"{file} is damaged ({error}): copy or build it again") from None
-        payload = {"name": file.name, "base64": base64.b64encode(content).decode()}
+        payload: WheelFile = {"name": file.name, "base64": base64.b64encode(content).decode()}
         return cls(Build(name[1], commit), payload)
 
 

@@ -21,7 +21,7 @@ import time
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 _LOCK = Path("/run/zlayerd-upgrade.lock")
 _UNITS = {"server": "zlayerd", "worker": "zlayerd-worker"}
@@ -29,6 +29,60 @@ _LOG_LINES, _OUTPUT_CHARACTERS_MAX = 30, 8000
 #: The exit code of a daemon that the cluster does not admit.
 _NOT_ADMITTED = "5"
 _PRINT_PACKAGES_FOLDER = "import sysconfig; print(sysconfig.get_path('platlib'))"
+
+
+class WheelFile(TypedDict):
+    """A wheel's file name and contents."""
+
+    name: str
+    base64: str
+
+
+class Description(TypedDict):
+    """What `probe.py` prints."""
+
+    cluster_id: str
+    node_id: int
+    levels: list[int]
+    keeps_replicas: bool
+
+
+class CheckResult(TypedDict):
+    """The result of `check`; see `machines.Findings`."""
+
+    levels: list[int]
+    keeps_replicas: bool
+    has_wheel: bool
+    runs_wheel: bool
+    is_stopped: bool
+    restarts: int
+
+
+class InstallResult(TypedDict):
+    """The result of `install`."""
+
+    runs_wheel: bool
+
+
+class UnitResult(TypedDict):
+    """The result of `restart` and of `unit_state`."""
+
+    is_active: bool
+    restarts: int
+
+
+class LogResult(TypedDict):
+    """The result of `log`."""
+
+    output: str
+
+
+class Failure(TypedDict):
+    """The result of any step that has failed."""
+
+    error: str
+    output: str
+    is_applicable: bool
 
 
 class StepFailed(Exception):
@@ -55,9 +109,7 @@ class Installation:
         printed = _run("Python does not start", self._python, "-Ic", _PRINT_PACKAGES_FOLDER)
         self._packages = Path(printed.strip())
 
-    def check(
-        self, wheel: dict[str, str], probe: str, cluster_id: str, node_id: int
-    ) -> dict[str, Any]:
+    def check(self, wheel: WheelFile, probe: str, cluster_id: str, node_id: int) -> CheckResult:
         """Install the wheel into a temporary folder, and run `probe` against that installation."""
         if not wheel["name"].endswith(f"_{platform.machine()}.whl"):
             raise NotApplicable(f"the machine needs a wheel for {platform.machine()}")
@@ -67,15 +119,18 @@ class Installation:
             script = Path(trial, "probe.py")  # Python imports from a script's own folder first.
             script.write_text(probe, encoding="utf-8")
             command = self._python, "-BEs", str(script), self._role
-            found = json.loads(_run(f"the wheel can't run this {self._role}", *command))
+            found: Description = json.loads(
+                _run(f"the wheel can't run this {self._role}", *command)
+            )
             has_wheel = self._has(file)
-        identity = found.pop("cluster_id"), found.pop("node_id")
+        identity = found["cluster_id"], found["node_id"]
         if identity != (cluster_id, node_id):
             raise NotApplicable(
                 f"the command reached {self._role} {identity[1]} of cluster {identity[0]} instead"
             )
         return {
-            **found,
+            "levels": found["levels"],
+            "keeps_replicas": found["keeps_replicas"],
             "has_wheel": has_wheel,
             "runs_wheel": has_wheel and self._runs_installed_package(),
             "is_stopped": self._property("ActiveState") == "inactive"
@@ -83,7 +138,7 @@ class Installation:
             "restarts": self.unit_state()["restarts"],
         }
 
-    def install(self, wheel: dict[str, str]) -> dict[str, Any]:
+    def install(self, wheel: WheelFile) -> InstallResult:
         """Install the wheel, unless it is installed already. The daemon keeps running."""
         with self._received(wheel) as file:
             if not self._has(file):
@@ -91,7 +146,7 @@ class Installation:
                 _run("the package can't be synced to disk", "sync", "-f", str(self._packages))
         return {"runs_wheel": self._runs_installed_package()}
 
-    def restart(self, keeps_replicas: bool) -> dict[str, Any]:
+    def restart(self, keeps_replicas: bool) -> UnitResult:
         """Restart the daemon. Unlike a restart, a stop also ends the replicas and their guard."""
         try:
             if not keeps_replicas:
@@ -106,14 +161,14 @@ class Installation:
             raise StepFailed(str(error), self.log()["output"] or error.output) from None
         return self.unit_state()
 
-    def unit_state(self) -> dict[str, Any]:
+    def unit_state(self) -> UnitResult:
         """Return how often systemd has restarted the daemon, and whether it is running."""
         return {
             "is_active": self._property("ActiveState") in ("active", "reloading"),
             "restarts": int(self._property("NRestarts") or 0),
         }
 
-    def log(self) -> dict[str, Any]:
+    def log(self) -> LogResult:
         """Return the end of the daemon's journal, from its last orderly stop at the earliest."""
         options = f"--unit={self._unit}", f"--lines={_LOG_LINES}", "--output=cat", "--quiet"
         journal = _run("the journal can't be read", "journalctl", *options)
@@ -128,7 +183,7 @@ class Installation:
             raise NotApplicable(str(error), error.output) from None
 
     @contextlib.contextmanager
-    def _received(self, wheel: dict[str, str]) -> Iterator[Path]:
+    def _received(self, wheel: WheelFile) -> Iterator[Path]:
         # On the installation's own disk, so that `check` fails if that is full or read-only.
         try:
             with tempfile.TemporaryDirectory(prefix=".upgrade-", dir=self._packages) as folder:  # noqa: TID251 - only root can enter it
@@ -216,10 +271,10 @@ def main(marker: str, role: str, step: str, arguments: dict[str, Any]) -> None:
         with _locked(wait=step not in ("install", "restart")):
             result = getattr(Installation(role), step)(**arguments)
     except (StepFailed, OSError, ValueError) as error:
-        result = {
-            "error": str(error),
-            "output": getattr(error, "output", "")[-_OUTPUT_CHARACTERS_MAX:],
-            "is_applicable": not isinstance(error, NotApplicable),
-        }
+        result = Failure(
+            error=str(error),
+            output=getattr(error, "output", "")[-_OUTPUT_CHARACTERS_MAX:],
+            is_applicable=not isinstance(error, NotApplicable),
+        )
     print(marker + json.dumps(result).encode().hex())
     sys.exit("error" in result)
