@@ -126,7 +126,8 @@ def _only_match(items: Sequence[_Identity], wanted: str, kind: str) -> _Identity
             f"there is no {kind} {wanted}", status=HTTPStatus.NOT_FOUND, code="node_not_found"
         )
     if len(matches) > 1:
-        listed = [f"{item['id']} ({item.get('state', 'client')})" for item in matches[:_LISTED_MAX]]
+        first: Sequence[Node | ClientView] = matches[:_LISTED_MAX]
+        listed = [f"{item['id']} ({item.get('state', 'client')})" for item in first]
         if len(matches) > _LISTED_MAX:
             listed.append(f"and {len(matches) - _LISTED_MAX} more")
         raise ApiError(
