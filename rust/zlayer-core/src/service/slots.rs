@@ -10,7 +10,7 @@ use crate::workload::stop_cause::StopCause;
 
 use super::error::ServiceError;
 use super::record::{FORMER_KEPT, FormerReplica, REPLICAS_PER_SLOT, ReplicaRecord, ServiceRecord};
-use super::replacement::{Replacement, ReplacementChanges, ReplacementReason};
+use super::replacement::{Replacement, ReplacementChanges, ReplacementStep};
 use super::spec::{Kind, Spec};
 use super::step::{NetworkStep, NewReplica, ServiceStep};
 
@@ -110,7 +110,8 @@ impl ServiceRecord {
             replicas.all(|replica| replica.grant.node != node)
         };
         let is_counted = |(slot, replacement): &(&u32, &Replacement)| {
-            replacement.reason == ReplacementReason::Move
+            replacement.is_reversible()
+                && replacement.step != ReplacementStep::Idle
                 && replacement.back.node == node
                 && has_left(slot)
         };

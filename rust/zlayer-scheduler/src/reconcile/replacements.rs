@@ -113,9 +113,18 @@ impl Plan<'_> {
         let remembers_failures = !replacement.failed_on.is_empty()
             && self.view.draining.contains(&back.node)
             && remaining.iter().any(|replica| seat_of(replica) == back);
+        // A rollback goes on without a trial, but the slot may still need its seat.
+        let is_unproven_elsewhere = |replica: &ReplicaView| {
+            replica.version == back.version
+                && replica.node != back.node
+                && replica.standing != Standing::Proven
+        };
+        let may_return = replacement.reason == Restart
+            && replacement.is_reversible()
+            && remaining.iter().any(is_unproven_elsewhere);
         match step {
             _ if self.is_surplus(slot) => None,
-            Idle if !remembers_failures => (replacement.seats())
+            Idle if !remembers_failures && !may_return => (replacement.seats())
                 .find(|seat| self.serves_rollback(slot, *seat, &change.rollout, fleet))
                 .map(|seat| Replacement::new(Idle, Restart, seat)),
             _ => Some(Replacement { step, ..replacement }),
@@ -145,7 +154,9 @@ impl Plan<'_> {
         cause: Option<StopCause>,
     ) -> Option<Replacement> {
         let seat = seat_of(replica);
-        let is_proven = replica.standing == Standing::Proven;
+        // A new leader times each replica's health anew, but knows which slots are not on trial.
+        let is_idle = current.as_ref().is_none_or(|current| current.step == Idle);
+        let is_proven = replica.standing == Standing::Proven || replica.serves() && is_idle;
         let fallback = self.service.rollout.fallback().filter(|other| *other != seat.version);
         let reason = match self.reason_for(cause?, seat.node)? {
             Eviction if replica.keeps_exiting() => Eviction,

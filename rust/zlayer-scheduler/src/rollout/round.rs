@@ -354,8 +354,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Carry out [`SlotAction::HandOver`]. A slot that keeps its version stops only the old replicas
-    /// that have to leave their nodes, or have failed.
+    /// Carry out [`SlotAction::HandOver`]. A slot that keeps its version stops an old replica of
+    /// another version only if that replica has to leave its node, or has failed.
     fn hand_over(&mut self, roles: &Roles<'_>, successor: &ReplicaView) {
         if successor.version == self.rollout.target() {
             self.rollout.memory.proven.extend(successor.serves().then_some(successor.fence));
@@ -364,7 +364,8 @@ impl<'a> Round<'a> {
         let is_rolled_out = self.rolls_out(successor);
         self.stop_old(roles, |old| {
             let has_failed = old.stage == Stage::Failed || old.keeps_exiting();
-            (is_rolled_out || old.leaves || has_failed).then_some(StopReason::Superseded)
+            let is_redundant = is_rolled_out || old.version == successor.version;
+            (is_redundant || old.leaves || has_failed).then_some(StopReason::Superseded)
         });
     }
 

@@ -3,7 +3,7 @@
 
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::Order;
+use zlayer_core::rollout::{OnFailure, Order};
 use zlayer_core::service::{REPLACEMENTS_LEVEL, Run, ServiceVerb, Spec, Volume, VolumeChange};
 
 use super::rig::{Rig, quick_service};
@@ -216,4 +216,67 @@ fn a_drain_that_keeps_serving_waits_until_a_slot_is_proven_beside_its_moved_volu
     assert_eq!((nodes(&rig), rig.state.replicas_left_on(a)), (vec![b], 1));
     rig.pass(1_500);
     assert_eq!(rig.state.replicas_left_on(a), 0);
+}
+
+#[test]
+fn a_rollback_that_fails_after_a_first_healthy_report_returns_to_the_cordoned_node() {
+    let (mut rig, [a, b]) = pools(["any", "any"]);
+    rig.roll_out("web", 1, in_pool("any", 1));
+    rig.pass(2_000);
+    rig.commit(Command::SetCordoned { node_id: a, cordoned: true });
+    let env = [("TAG".into(), "broken".into())].into();
+    rig.roll_out("web", 1, Spec { env, ..in_pool("any", 1) });
+    rig.pass(200);
+    assert_eq!(places(&rig), [(b, 1)]);
+    fail_elsewhere(&mut rig, a);
+    rig.pass(10_000);
+    assert_eq!(places(&rig), [(a, 1)]);
+}
+
+#[test]
+fn a_new_leader_keeps_the_version_of_an_updated_slot_that_stops_for_a_copy() {
+    let (mut rig, [a]) = pools(["any"]);
+    rig.roll_out("web", 2, with_volume("one"));
+    rig.pass(2_000);
+    update_first_slot(&mut rig, 2, with_volume("two"), true);
+    rig.fail_over(true);
+    rig.pass(200);
+    copy_volume(&mut rig, a);
+    rig.pass(2_000);
+    assert_eq!(places(&rig), [(a, 2), (a, 1)]);
+}
+
+#[test]
+fn a_drain_that_keeps_serving_waits_for_the_trial_of_an_update_that_has_left_the_node() {
+    let (mut rig, [a, b]) = pools(["old", "new"]);
+    rig.roll_out("web", 1, in_pool("old", 1));
+    rig.pass(2_000);
+    rig.roll_out("web", 1, in_pool("new", 1));
+    drain_keep_serving(&mut rig, a);
+    assert_eq!((nodes(&rig), rig.state.replicas_left_on(a)), (vec![b], 1));
+    rig.pass(1_500);
+    assert_eq!(rig.state.replicas_left_on(a), 0);
+}
+
+#[test]
+fn a_move_whose_drain_has_ended_leaves_one_replica_in_a_held_slot() {
+    let (mut rig, [a, b]) = pools(["any", "none"]);
+    let mut spec = in_pool("any", 1);
+    spec.update.order = Order::StartFirst;
+    spec.update.on_failure = OnFailure::Hold;
+    spec.update.healthy_within_ms = 2_000;
+    rig.roll_out("web", 1, spec.clone());
+    rig.pass(2_000);
+    spec.place.cpu_millicores = 4_000;
+    spec.place.selector = "pool=absent".parse().unwrap();
+    rig.roll_out("web", 1, spec);
+    rig.pass(5_000);
+    assert!(rig.state.service("web").unwrap().rollout.holds_update());
+    set_pool(&mut rig, b, "any");
+    rig.drain(a, true, false);
+    rig.pass(400);
+    assert_eq!(places(&rig), [(a, 1), (b, 1)]);
+    rig.drain(a, false, false);
+    rig.pass(5_000);
+    assert_eq!(places(&rig), [(b, 1)]);
 }
