@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import socket
 import subprocess
@@ -71,7 +72,7 @@ def test_redis_binds_and_probes_its_services_name(site: Site) -> None:
 def test_a_new_volume_gets_its_slots_host_name_until_the_key_is_set(site: Site) -> None:
     keys = {"volumes": {"data": {"at": "/data"}}, "select": "at=b"}
     site.service("queue", **keys)
-    assert site.sh("queue", "hostname") == "queue-0"
+    assert re.fullmatch("queue-0-[0-9a-f]{6}", site.sh("queue", "hostname"))
     site.service("queue", hostname="rabbit", **keys)
     assert site.sh("queue", "hostname") == "rabbit"
     wait_output(site, "client", "wget -qO- http://rabbit", "queue")

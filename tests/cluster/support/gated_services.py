@@ -37,7 +37,8 @@ class GatedServices:
                 "start_within": "10m",
             },
             **keys,
-            "update": {"healthy_for": "1s", "stop_within": "10m", **keys.get("update", {})},
+            "stop": {"timeout": "10m"},
+            "update": {"healthy_for": "1s", **keys.get("update", {})},
         }
         response = self._cluster.client.put(f"/api/v1/services/{name}", json=service)
         assert response.is_success, response.text
