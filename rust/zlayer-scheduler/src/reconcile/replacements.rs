@@ -113,18 +113,9 @@ impl Plan<'_> {
         let remembers_failures = !replacement.failed_on.is_empty()
             && self.view.draining.contains(&back.node)
             && remaining.iter().any(|replica| seat_of(replica) == back);
-        // A rollback goes on without a trial, but the slot may still need its seat.
-        let is_unproven_elsewhere = |replica: &ReplicaView| {
-            replica.version == back.version
-                && replica.node != back.node
-                && replica.standing != Standing::Proven
-        };
-        let may_return = replacement.reason == Restart
-            && replacement.is_reversible()
-            && remaining.iter().any(is_unproven_elsewhere);
         match step {
             _ if self.is_surplus(slot) => None,
-            Idle if !remembers_failures && !may_return => (replacement.seats())
+            Idle if !remembers_failures => (replacement.seats())
                 .find(|seat| self.serves_rollback(slot, *seat, &change.rollout, fleet))
                 .map(|seat| Replacement::new(Idle, Restart, seat)),
             _ => Some(Replacement { step, ..replacement }),
@@ -140,10 +131,15 @@ impl Plan<'_> {
     /// Whether a rollback would need a slot's seat, because its node takes no new slots.
     fn serves_rollback(&self, slot: u32, seat: Seat, rollout: &Rollout, fleet: &Fleet) -> bool {
         let Seat { node, version } = seat;
-        let is_open = |spec: &_| fleet.is_available(node) && fleet.suits(node, spec);
         rollout.fallback() == Some(version)
-            && !self.service.spec(version).is_ok_and(|spec| is_open(&spec.place))
+            && self.is_closed(seat, fleet)
             && self.running(slot).any(|other| other.version != version && other.grant.node != node)
+    }
+
+    /// Whether ordinary placement would not put a slot into this seat, whatever room it has.
+    pub(super) fn is_closed(&self, Seat { node, version }: Seat, fleet: &Fleet) -> bool {
+        let is_open = |spec: &_| fleet.is_available(node) && fleet.suits(node, spec);
+        !self.service.spec(version).is_ok_and(|spec| is_open(&spec.place))
     }
 
     /// Return a slot's seat and reason after the stop of its oldest replica.

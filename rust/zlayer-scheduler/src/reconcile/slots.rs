@@ -50,7 +50,11 @@ impl Plan<'_> {
             SlotView { slot, step: step.unwrap_or_default(), replicas }
         };
         let mut slots: Vec<SlotView> = numbers.into_iter().map(view).collect();
-        waive_trials(&service.rollout, &mut slots);
+        let gives_up_seat = |slot: u32, node: NodeId| {
+            let back = self.reversible(slot).map(|replacement| replacement.back);
+            back.is_some_and(|back| back.node != node && self.is_closed(back, fleet))
+        };
+        waive_trials(&service.rollout, &mut slots, gives_up_seat);
         slots
     }
 

@@ -61,7 +61,7 @@ impl Advance for Rollout {
             replica.standing =
                 Standing::judge(replica.stage, !replica.node_ready, false, trial_ms, now);
         }
-        waive_trials(self, slots);
+        waive_trials(self, slots, |_, _| false);
         let stop_policy = StopPolicy {
             replicas: slots.len() as u32,
             forbids_gap: slots.len() as u32 > policy.parallel,

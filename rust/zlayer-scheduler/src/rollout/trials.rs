@@ -1,5 +1,6 @@
 //! Decides which replicas count as proven without having served for `update.healthy_for`.
 
+use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Phase, Rollout, Standing};
 use zlayer_core::service::ReplacementStep::{Handover, Idle, Trial, Vacating};
 
@@ -11,13 +12,20 @@ use super::slot::{ReplicaView, SlotView};
 /// * a successor that the log records as proven;
 /// * in an update, a replica of the former version whose slot is not being changed;
 /// * in a rollback, a replica of the former version, if no other version may still serve.
-pub(crate) fn waive_trials(rollout: &Rollout, slots: &mut [SlotView]) {
+///
+/// `gives_up_seat` says whether a slot that is proven on this node could never return to its seat.
+/// Such a replica always gets its trial.
+pub(crate) fn waive_trials(
+    rollout: &Rollout,
+    slots: &mut [SlotView],
+    gives_up_seat: impl Fn(u32, NodeId) -> bool,
+) {
     let is_serving_other = |replica: &ReplicaView| {
         replica.version != rollout.target() && replica.standing != Standing::Down
     };
     let is_urgent =
         rollout.goes_back && !slots.iter().flat_map(|view| &view.replicas).any(is_serving_other);
-    for SlotView { step, replicas, .. } in slots {
+    for SlotView { slot, step, replicas } in slots {
         let alive = || replicas.iter().filter(|replica| replica.standing != Standing::Down);
         let is_alone = alive().count() == 1;
         let newest = alive().map(|replica| replica.fence).max();
@@ -31,6 +39,7 @@ pub(crate) fn waive_trials(rollout: &Rollout, slots: &mut [SlotView]) {
                         && is_alone
                         && (*step == Idle || rollout.phase == Phase::RollingBack)
                         && (is_urgent || !rollout.goes_back)
+                        && !gives_up_seat(*slot, replica.node)
                 }
             };
             if is_trusted && replica.standing == Standing::Trial && replica.exits.is_none() {
