@@ -232,11 +232,9 @@ def _watch_start(api: Api, before: VolumeSummary, done: VolumeCopied) -> bool:
     service, slot, project = before["service"], before["slot"], done["project"]
     backend = backend_of(api.in_project(project))
     if failure := complete(failed_start(backend, service, slot, done["node_id"])):
-        back = f"zlayerd volume move {before['name']} --to {before['node_id']} --project {project}"
-        output.note(
-            f"warning: {service}.{slot} fails on node {done['node']}: {failure};"
-            f" `{back}` moves it back"
-        )
+        name, node_id = before["name"], before["node_id"]
+        back = f"`zlayerd volume move {name} --to {node_id} --project {project}` moves it back"
+        output.note(f"warning: {service}.{slot} fails on node {done['node']}: {failure}; {back}")
     return not failure
 
 
