@@ -33,6 +33,10 @@ def kill_leader(running: Cluster) -> None:
     running.start_server()
 
 
+def waits_of(running: Cluster, service: str) -> str:
+    return running.cli_result("service", "ps", service).stderr
+
+
 def test_a_failed_move_returns_to_its_node(running: Cluster) -> None:
     services = GatedServices(running)
     services.declare("billing", singleton=True)
@@ -60,7 +64,7 @@ def test_a_failed_move_returns_to_its_node(running: Cluster) -> None:
 
     services.wait_for("billing", (1, "a", "healthy"))
     eventually(
-        lambda: "which failed on node b" in running.cli("service", "ps", "billing"),
+        lambda: "which failed on node b" in waits_of(running, "billing"),
         within=PATIENCE,
         what="the reason why the drain waits",
     )
@@ -78,7 +82,7 @@ def test_an_old_replica_runs_until_its_dependant_has_followed(running: Cluster) 
     services.wait_for("app", (1, "a", "healthy"), (2, "a", "starting"))
     kill_leader(running)
     eventually(
-        lambda: "app to restart with the new address" in running.cli("service", "ps", "db"),
+        lambda: "app to restart with the new address" in waits_of(running, "db"),
         within=PATIENCE,
         what="the wait for the dependant",
     )
