@@ -239,7 +239,7 @@ def test_an_update_a_drain_and_a_rollback_of_0_5_0_are_finished(tmp_path: Path):
         cluster.start_server(TODAY.zlayerd)
         for name, replicas in midway.items():
             eventually(
-                lambda name=name: "health of" in cluster.cli("service", "ps", name),
+                lambda name=name: "health of" in cluster.cli_result("service", "ps", name).stderr,
                 within=PATIENCE,
                 what="the new leader's decision",
             )
