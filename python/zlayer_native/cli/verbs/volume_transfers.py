@@ -247,7 +247,7 @@ def move_all(api: Api, node_ids: list[int]) -> bool:
     from zlayer_native.cli.following import each
     from zlayer_native.client.following.volumes import move_off
 
-    have_moved = True
+    succeeded = True
     with _transfers(api) as (volumes, progress_callback):
         for node_id in node_ids:
             for volume, done in each(move_off(volumes, node_id, progress_callback)):
@@ -256,5 +256,5 @@ def move_all(api: Api, node_ids: list[int]) -> bool:
                 )
                 project = "" if volume["project"] == "default" else f"project {volume['project']}: "
                 output.note(project + message)
-                have_moved &= not isinstance(done, ZLayerError) and _watch_start(api, volume, done)
-    return have_moved
+                succeeded &= not isinstance(done, ZLayerError) and _watch_start(api, volume, done)
+    return succeeded

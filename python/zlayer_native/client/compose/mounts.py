@@ -18,7 +18,7 @@ from zlayer_native.client.compose.reading import Project
 #: Paths that every node has.
 _OF_EVERY_NODE = re.compile(r"/(etc/localtime|(proc|sys|dev|run|var/run|var/log|tmp|etc)?)/?")
 _ENGINE = re.compile(r".*((docker|podman|containerd)\.sock|docker_engine)")
-#: The folders that relative targets of secrets and configs are in.
+#: Folder in the container that a relative `target` of a secret or a config starts from.
 _PLACES: dict[schema.FileKind, str] = {"secrets": "/run/secrets", "configs": "/"}
 
 

@@ -150,7 +150,8 @@ impl Plan<'_> {
         cause: Option<StopCause>,
     ) -> Option<Replacement> {
         let seat = seat_of(replica);
-        // A new leader times each replica's health anew, but knows which slots are not on trial.
+        // An election restarts the health timers, so a proven replica can look unproven. An idle
+        // slot has no trial in progress, so its serving replica counts as proven.
         let is_idle = current.as_ref().is_none_or(|current| current.step == Idle);
         let is_proven = replica.standing == Standing::Proven || replica.serves() && is_idle;
         let fallback = self.service.rollout.fallback().filter(|other| *other != seat.version);

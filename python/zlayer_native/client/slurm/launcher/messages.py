@@ -13,7 +13,7 @@ Kind = Literal[
     "step", "requeue", "signal", "cancel", "accepted", "elsewhere", "refused",
     # Between `srun` and the first node.
     "waiting", "placed", "ping", "pong", "aborted", "lost",
-    # Orders to a node, as is `signal`.
+    # Orders that the first node sends to a node. It also passes `signal` on.
     "start", "input", "written", "abandon", "warn", "stop", "kill",
     # A node's reports.
     "join", "stopping", "output", "taken", "exit", "done",

@@ -72,7 +72,7 @@ class UnitResult(TypedDict):
 
 
 class LogResult(TypedDict):
-    """The result of `log`."""
+    """The result of the upgrade step `log`."""
 
     output: str
 
