@@ -195,7 +195,7 @@ impl Protocol {
         self.backoff.reset();
         self.status.last_error = None;
         self.announce_session(out);
-        if hello_sent.identity != self.identity {
+        if self.wants_candidate() {
             self.dial_soon(now);
         }
         true

@@ -116,6 +116,9 @@ impl Protocol {
         self.status.state = SessionState::Leaving;
         if self.primary.is_none() {
             self.dial_soon(now);
+        } else if !self.wants_candidate() && !self.has_sent_hello() {
+            // The candidate's hello would open a new session after the primary has left.
+            self.drop_candidate(now, out);
         }
     }
 

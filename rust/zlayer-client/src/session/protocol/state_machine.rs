@@ -147,7 +147,9 @@ impl Protocol {
     }
 
     fn beat_if_due(&mut self, now: MonoMs, out: &mut Vec<Effect>) {
-        let leaving = self.status.state == SessionState::Leaving;
+        // A hello in flight may reach the leader after the leave, and would make the node Ready
+        // again. So the leave waits until that hello is answered or has failed.
+        let leaving = self.status.state == SessionState::Leaving && !self.has_sent_hello();
         let ack_timeout_ms = self.config.timing.ack_timeout_ms;
         let Some(primary) = &mut self.primary else { return };
         let is_last = leaving && !primary.leaving;
@@ -239,15 +241,16 @@ impl Protocol {
             if !self.wants_candidate() && !self.has_sent_hello() {
                 self.drop_candidate(now, out);
             }
-        } else if !ack.move_to.is_empty() {
+        } else if !ack.move_to.is_empty() && self.status.state != SessionState::Leaving {
             self.move_to(now, &ack.move_to);
         }
     }
 
-    /// Whether another connection than the primary is needed.
+    /// Whether another connection than the primary is needed. A worker that is leaving needs none
+    /// for a new identity.
     pub(super) fn wants_candidate(&self) -> bool {
         self.primary.as_ref().is_none_or(|primary| {
-            primary.identity != self.identity
+            (primary.identity != self.identity && self.status.state != SessionState::Leaving)
                 || matches!(primary.beat, Beat::Sent { overdue: true, .. })
         })
     }
@@ -333,6 +336,9 @@ impl Protocol {
 
     fn new_identity(&mut self, now: MonoMs, out: &mut Vec<Effect>) {
         self.identity += 1;
+        if !self.wants_candidate() {
+            return;
+        }
         if self.is_refused() {
             self.status.state = SessionState::Connecting;
         }

@@ -70,6 +70,38 @@ fn a_leave_during_a_hello_is_reported_after_its_ack() {
 }
 
 #[test]
+fn a_leave_ends_the_dial_for_a_new_identity() {
+    let (mut harness, old, _) = Harness::connected(1, 1, 9_000);
+    harness.feed(Input::NewIdentity);
+    let (new, _) = harness.take_dial();
+    harness.feed(Input::Leave);
+    assert_eq!(harness.pending.remove(0), Effect::Close(new));
+    assert_eq!(leave(&mut harness).0, old);
+    harness.feed(Input::NewIdentity);
+    assert_eq!(harness.take(), []);
+}
+
+#[test]
+fn a_leave_waits_for_the_hello_of_a_new_identity() {
+    for is_answered in [true, false] {
+        let (mut harness, old, _) = Harness::connected(1, 1, 9_000);
+        harness.feed(Input::NewIdentity);
+        let (new, _) = harness.take_dial();
+        harness.feed(Input::Opened(new));
+        harness.take_report();
+        harness.feed(Input::Leave);
+        assert_eq!(harness.take(), []);
+        if is_answered {
+            harness.ack(new, 1, 9_000);
+        } else {
+            harness.feed(Input::Ended(new, failure(FailureKind::Lost)));
+        }
+        harness.pending.retain(|effect| matches!(effect, Effect::Send(..) | Effect::Dial(..)));
+        assert_eq!(leave(&mut harness).0, if is_answered { new } else { old });
+    }
+}
+
+#[test]
 fn an_unanswered_leave_is_repeated_over_another_server() {
     let (mut harness, old, server) = Harness::connected(2, 1, 9_000);
     harness.feed(Input::Leave);

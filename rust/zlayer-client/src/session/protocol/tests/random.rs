@@ -62,6 +62,9 @@ impl World {
         assert_eq!(report.seq, *last_seq + 1, "without a gap");
         assert_eq!(report.hello.is_some(), report.seq == 1);
         *last_seq = report.seq;
+        if report.hello.is_none() && report.leaving {
+            assert_eq!(self.links.len(), 1, "another link's hello would undo the leave");
+        }
         if report.hello.is_none() && !report.leaving {
             let pause = self.last_beat.map(|at| self.harness.now.since(at));
             assert!(pause.is_none_or(|pause| pause >= BEAT_MIN_MS), "{pause:?}");
