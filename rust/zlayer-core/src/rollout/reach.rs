@@ -199,6 +199,18 @@ impl Reach {
         self.neighbours(version).any(|from| from.finds_silent(node))
     }
 
+    /// Whether the tunnels to `node` are in use, or have been tested for a version's service and
+    /// work. `destinations` is [`crate::service::ServiceRecord::destinations`].
+    pub fn is_tested(
+        &self,
+        version: u64,
+        node: NodeId,
+        destinations: &SortedMap<NodeId, u64>,
+    ) -> bool {
+        self.neighbour(version, node).is_some()
+            || destinations.contains_key(&node) && !self.is_silent(version, node)
+    }
+
     /// Return the nodes that new replicas of a version should avoid: those with more dead tunnels
     /// than the best-connected neighbour. A single isolated node gives every other node one dead
     /// tunnel, which must not count against them.

@@ -49,6 +49,8 @@ pub struct Avoid {
 impl Avoid {
     /// A node that gets no more tasks of a run.
     pub const FOR_THE_RUN: Self = Self { failures: 0, retry_in_ms: u64::MAX };
+    /// A node that is chosen only if no other node has room.
+    pub const RANKED_LAST: Self = Self { failures: 0, retry_in_ms: 0 };
 }
 
 impl Failures {

@@ -16,7 +16,7 @@ use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_
 use zlayer_core::rollout::{Phase, Rollout};
 use zlayer_core::service::{FormerReplica, Intent, Kind, Seat, ServiceRecord, Spec, StopCause};
 
-use crate::placement::{Availability, Fleet};
+use crate::placement::{Availability, Avoid, Fleet};
 
 use super::change::Change;
 use super::observed::View;
@@ -133,7 +133,8 @@ pub(crate) fn reserve(
     for (version, count) in homeless {
         let Ok(spec) = service.spec(version) else { continue };
         let demand = spec.demand();
-        let grants = fleet.place(service.id, &demand, count, &SortedMap::new());
+        let avoid = unsuitable_destinations(service, version, fleet, view);
+        let grants = fleet.place(service.id, &demand, count, &avoid);
         for grant in &grants {
             fleet.release(service.id, &demand, grant);
         }
@@ -143,6 +144,25 @@ pub(crate) fn reserve(
             }
         }
     }
+}
+
+/// Return the nodes that the search for a seat would refuse despite their room: stalled nodes,
+/// those on which a move has failed, and those without tested tunnels. They are reserved last.
+fn unsuitable_destinations(
+    service: &ServiceRecord,
+    version: u64,
+    fleet: &Fleet,
+    view: &View,
+) -> SortedMap<NodeId, Avoid> {
+    let mut nodes = SortedMap::new();
+    fleet.exclude_stalled(&mut nodes);
+    let failed = service.replacements.values().flat_map(|replacement| &replacement.failed_on);
+    let reach = view.neighbours.reach(service);
+    let in_networks = reach.0.contains_key(&version).then_some(&view.neighbours.reporting);
+    let untested = (in_networks.into_iter().flatten())
+        .filter(|node| !reach.is_tested(version, **node, &service.destinations));
+    let nodes = nodes.keys().chain(failed).chain(untested).copied();
+    nodes.chain(reach.poorly_connected(version)).map(|node| (node, Avoid::RANKED_LAST)).collect()
 }
 
 /// Reserve the seats that slots have left for other nodes. A return needs no quota.

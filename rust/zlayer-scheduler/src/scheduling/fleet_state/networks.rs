@@ -36,7 +36,7 @@ impl FleetState {
 
     fn rank_last(&mut self, nodes: Vec<NodeId>) {
         for node in nodes {
-            self.view.avoid.entry(node).or_insert(Avoid { failures: 0, retry_in_ms: 0 });
+            self.view.avoid.entry(node).or_insert(Avoid::RANKED_LAST);
         }
     }
 
@@ -45,7 +45,7 @@ impl FleetState {
     /// with tested tunnels has room.
     fn untested_nodes(&self, service: &ServiceRecord) -> Option<Vec<NodeId>> {
         let version = service.rollout.target();
-        let neighbours = self.view.reach.0.get(&version)?;
+        self.view.reach.0.get(&version)?;
         let spec = service.spec(version).ok().filter(|spec| spec.order().0 == Order::StopFirst)?;
         if service.wanted > 1 && service.destinations.is_empty() {
             return None;
@@ -58,10 +58,7 @@ impl FleetState {
             return None;
         }
         let is_tested = |node: &NodeId| {
-            homes.contains(node)
-                || neighbours.contains_key(node)
-                || service.destinations.contains_key(node)
-                    && !self.view.reach.is_silent(version, *node)
+            homes.contains(node) || self.view.reach.is_tested(version, *node, &service.destinations)
         };
         let nodes = self.fleet.explain(service.id, &spec.demand(), None, &self.view.avoid);
         let with_room =

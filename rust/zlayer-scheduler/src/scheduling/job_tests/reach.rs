@@ -302,6 +302,25 @@ fn a_node_outside_the_network_gets_a_tunnel_before_a_replica_stops_to_move_there
 }
 
 #[test]
+fn a_replica_that_stops_first_reserves_the_node_whose_tunnels_work() {
+    let mut site = Site::new();
+    let mut spec = Spec { singleton: true, ..member("shop", None) };
+    spec.place.cpu_millicores = 1_000;
+    let mut filler = quick_service(2);
+    filler.place.node = Some(A);
+    site.run("filler", 1, filler);
+    site.cordon(C, true);
+    site.run("web", 1, spec);
+    assert_eq!(site.replicas(), [(1, B)]);
+    site.cordon(C, false);
+    site.block(Some(C));
+    site.rig.workers.get_mut(&B).unwrap().stop_ms = 5_000;
+    site.drain(B);
+    let has_reservation = |node| site.rig.planner.fleet().fleet.reserved_on(node).count() > 0;
+    assert_eq!([A, C].map(has_reservation), [true, false]);
+}
+
+#[test]
 fn a_move_to_a_node_outside_the_network_waits_for_a_client_that_has_no_tunnel_to_it() {
     let mut site = site_with_singleton();
     site.frozen = Some(A);
