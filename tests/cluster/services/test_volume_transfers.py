@@ -197,21 +197,21 @@ def test_a_project_reaches_only_its_own_volumes_and_a_drain_moves_all(
     operator.zlayerd("node", "undrain", node)
 
 
-@pytest.mark.parametrize("drains", [False, True])
+@pytest.mark.parametrize("name", ["picky", "drained", "sharing"])
 def test_a_move_reports_a_replica_that_fails_on_the_new_node(
-    operator: Operator, api: Any, drains: bool
+    operator: Operator, api: Any, name: str
 ) -> None:
     # The program works only in the folder in which it first ran.
     program = (
         'cd $VOLUME_DATA; [ -e home ] || pwd >home; [ "$(cat home)" = $PWD ] && exec sleep 600'
     )
-    name = "fussy" if drains else "picky"
-    volume = f"{name}.0.data"
-    operator.deploy(name, exec=["sh", "-c", program], volumes={"data": {}})
+    is_shared = name == "sharing"
+    volume = "data" if is_shared else f"{name}.0.data"
+    operator.deploy(name, exec=["sh", "-c", program], volumes={"data": {"shared": is_shared}})
     home = operator.shown("volume", "inspect", volume)
     eventually(Path(home["path"], "home").exists, within=PATIENCE, what="the first start")
 
-    if drains:
+    if name == "drained":
         error = operator.refused("node", "drain", home["node"], "--move-volumes")
         operator.zlayerd("node", "undrain", home["node"])
     else:

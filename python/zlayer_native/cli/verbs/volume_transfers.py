@@ -192,7 +192,7 @@ def move(
 
     The replica is stopped during the copy, and starts on the new node once the copy is complete.
     The old copy is then deleted. If the move is interrupted, the replica restarts where it was.
-    Exit code 3 means that the volume has moved, but the replica fails on the new node.
+    Exit code 3 means that the volume has moved, but a replica fails on the new node.
 
     A shared volume stops all services and jobs that name it, and their other volumes move with it.
 
@@ -223,19 +223,37 @@ def move(
 
 
 def _watch_start(api: Api, before: VolumeSummary, done: VolumeCopied) -> bool:
-    """Watch the replica of a moved volume start; warn and return False if it fails."""
+    """Watch the users of the moved volumes start; warn and return False if a replica fails."""
     from zlayer_native.cli.following import backend_of, complete
     from zlayer_native.client.following.waits import failed_start
 
-    if before["state"] == "unused" or before.get("shared") or before["node_id"] == done["node_id"]:
+    if before["node_id"] == done["node_id"]:
         return True
-    service, slot, project = before["service"], before["slot"], done["project"]
-    backend = backend_of(api.in_project(project))
-    if failure := complete(failed_start(backend, service, slot, done["node_id"])):
-        name, node_id = before["name"], before["node_id"]
-        back = f"`zlayerd volume move {name} --to {node_id} --project {project}` moves it back"
-        output.note(f"warning: {service}.{slot} fails on node {done['node']}: {failure}; {back}")
-    return not failure
+    project = done["project"]
+    in_project = api.in_project(project)
+    for service, slot in _users_of(in_project, done["names"]):
+        if replica := complete(
+            failed_start(backend_of(in_project), service, slot, done["node_id"])
+        ):
+            name, node_id = before["name"], before["node_id"]
+            back = f"`zlayerd volume move {name} --to {node_id} --project {project}` moves it back"
+            failure = replica["detail"] or "it has exited"
+            output.note(
+                f"warning: {replica['name']} fails on node {done['node']}: {failure}; {back}"
+            )
+            return False
+    return True
+
+
+def _users_of(api: Api, volume_names: list[str]) -> list[tuple[str, int | None]]:
+    """Return the services and slots that use these volumes; None stands for all slots."""
+    users: list[tuple[str, int | None]] = []
+    for volume in map(api.volumes_show, volume_names):
+        if volume.get("shared"):
+            users += [(user, None) for user in volume["users"]]
+        elif volume["state"] != "unused":
+            users.append((volume["service"], volume["slot"]))
+    return list(dict.fromkeys(users))
 
 
 def _move_message(done: VolumeCopied) -> str:

@@ -10,14 +10,14 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zlayer_native.client.following.backend import RETRY_SECS, Backend, TransientErrors
-from zlayer_native.errors import ZLayerError
+from zlayer_native.errors import ServiceNotFound, ZLayerError
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.services import rollout
 from zlayer_native.system.supervision import start
 from zlayer_native.system.time_limits import TimeLimit, time_limit
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, Node, ServiceShown
+    from zlayer_native.client.generated.documents import JobShown, Node, ReplicaView, ServiceShown
 
 #: Long-poll timeout for a job. It is short because a run's reason can change without a new
 #: revision.
@@ -154,24 +154,37 @@ def busy_nodes(
     return polled(backend, timeout, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
 
 
-async def failed_start(backend: Backend, name: str, slot: int, node_id: int) -> str | None:
-    """Watch a slot start on a node; return why it fails, or None if no failure was seen."""
+async def failed_start(
+    backend: Backend, name: str, slot: int | None, node_id: int
+) -> ReplicaView | None:
+    """Watch a slot of a service start on a node, or all of its slots if `slot` is None.
+
+    Return the first replica that fails, or None if no failure was seen.
+    """
 
     async def read_state(_: object) -> ServiceShown:
         return await backend.show("services", name)
 
+    def has_started(replica: ReplicaView) -> bool:
+        return replica["state"] == "healthy" and (replica["since_ms_ago"] or 0) >= _STARTED_MS
+
     states = polled(backend, _START_SECS, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
-    with contextlib.suppress(Late):
+    # A user of a shared volume may be a job, which is not found among the services.
+    with contextlib.suppress(Late, ServiceNotFound):
         async with contextlib.aclosing(states):
             async for service in states:
-                for replica in service["replicas"]:
-                    if (replica["slot"], replica["node_id"]) != (slot, node_id):
-                        continue
+                replicas = [
+                    replica
+                    for replica in service["replicas"]
+                    if replica["node_id"] == node_id and slot in (None, replica["slot"])
+                ]
+                for replica in replicas:
                     if replica["restarts"] or replica["state"] in ("unhealthy", "failed"):
-                        return replica["detail"] or "it has exited"
-                    age_ms = replica["since_ms_ago"] or 0
-                    if replica["state"] == "healthy" and age_ms >= _STARTED_MS:
-                        return None
+                        return replica
+                expected = service["wanted"] if slot is None else 1
+                is_running = service["intent"] == "run" and service["kind"] != "job"
+                if not is_running or sum(map(has_started, replicas)) >= expected:
+                    break
     return None
 
 

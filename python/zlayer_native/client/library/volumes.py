@@ -191,7 +191,8 @@ class ClusterVolumes(ProcessBound):
     ) -> VolumeCopy:
         """Move a slot's volumes to a node, or to any that suits. Its replica stops meanwhile.
 
-        A shared volume stops all its users, and their other volumes move with it.
+        A shared volume stops all its users, and their other volumes move with it. The call returns
+        once the data has moved; `services.wait` shows whether the replica serves there.
 
         Raises:
             Refused: the replica could not run there, or the node has no room; nothing was changed.

@@ -110,6 +110,27 @@ def overruled(service: RolloutState, version: int, verb: str) -> str | None:
     return None
 
 
+def failed_moves(before: RolloutState, after: RolloutState, planned: int) -> str | None:
+    """Describe the moves of a finished rebalance that ended on their old nodes; None if none did.
+
+    Args:
+        before: the service before the rebalance.
+        after: the service once the rebalance has ended.
+        planned: number of replicas that were to move.
+    """
+    old = {replica["slot"]: replica for replica in before["replicas"]}
+    kept_fences = {replica["fence"] for replica in before["replicas"]}
+    replaced = [r for r in after["replicas"] if r["slot"] in old and r["fence"] not in kept_fences]
+    stayed = [r["name"] for r in replaced if r["node_id"] == old[r["slot"]]["node_id"]]
+    moved = len(replaced) - len(stayed)
+    if not stayed or moved >= planned:
+        return None
+    return (
+        f"{after['name']}: {moved} of {planned} replicas moved; back on the old node:"
+        f" {', '.join(stayed)}. The new node had no room, or the replica failed there"
+    )
+
+
 def _has_only_address_restarts(service: RolloutState, version: int) -> bool:
     """Whether newer versions exist, and all of them are only restarts of `version`.
 

@@ -16,6 +16,7 @@ from tests.unit.cli.terminal import terminal
 from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native.cli.verbs.service import file as service_file
 from zlayer_native.client.http import backend
+from zlayer_native.client.http.client import Api
 from zlayer_native.errors import NoLeader
 from zlayer_native.model.services import parse_service, rollout, to_spec
 from zlayer_native.model.workload.remedies import remedy_for
@@ -457,6 +458,25 @@ def test_other_changes_wait_as_well(zlayerd: Zlayerd, services: FakeServices) ->
         in zlayerd("service", "scale", "web=+1", *wait, code=1).err
     )
     assert "--wait" in zlayerd("service", "rebalance", "web", "--dry-run", "--wait", code=2).err
+
+
+@pytest.mark.parametrize(("node_id", "code"), [(1000, 3), (1077, 0)])
+def test_a_rebalance_fails_if_its_replica_is_back_on_the_old_node(
+    zlayerd: Zlayerd,
+    services: FakeServices,
+    monkeypatch: pytest.MonkeyPatch,
+    node_id: int,
+    code: int,
+) -> None:
+    def rebalance(api: Api, *args: Any, **query: Any) -> Any:
+        services.replicas = {0: {"fence": 99, "node_id": node_id}}
+        return request(api, *args, **query) | {"move": 1}
+
+    request = Api.services_rebalance
+    monkeypatch.setattr(Api, "services_rebalance", rebalance)
+    services.replicas = {0: {"node_id": 1000}}
+    told = zlayerd("service", "rebalance", "web", "--wait", code=code).err
+    assert ("0 of 1 replicas moved; back on the old node: web.0" in told) == bool(code)
 
 
 def test_logs_point_to_the_output_of_a_rolled_back_update(

@@ -22,6 +22,8 @@ from zlayer_native.cli.verbs.service.lookup import (
 )
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
+from zlayer_native.model.services import rollout
+from zlayer_native.system.processes import exits
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import Moves, NewScale, ServiceChanged, Target
@@ -197,25 +199,25 @@ def rebalance(
 ) -> None:
     """Move replicas to nodes that have fewer, a few at a time, as an update does.
 
+    With --wait, exit code 3 means that a replica ended up on its old node.
+
     Example:
         zlayerd service rebalance web --max-moves 3 --dry-run
     """
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
     body: Moves = {"max_moves": max_moves}
-    if not dry_run:
-        _change(
-            "rebalance",
-            lambda api: api.services_rebalance(name, body),
-            output_format,
-            wait,
-            timeout,
-            remote,
-        )
-        return
+    limit = options.seconds(timeout, "--timeout")
     with remote.connect() as api:
-        response = api.services_rebalance(name, body, dry_run=True)
-    service_output.change(output_format, response, dry_run=True)
+        before = api.services_show(name) if wait else None
+        response = api.services_rebalance(name, body, dry_run=dry_run or None)
+        service_output.change(output_format, response, dry_run=dry_run)
+        if before is None:
+            return
+        after = wait_until_done(api, response, limit, "rebalance")
+    if failure := rollout.failed_moves(before, after, response["move"]):
+        output.note(failure)
+        raise typer.Exit(exits.DEGRADED)
 
 
 def remove(
