@@ -16,7 +16,7 @@ from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.transfer import transfer_bar
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.errors import Refused, ZLayerError
+from zlayer_native.errors import ApiError, Refused, ZLayerError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
 
@@ -250,10 +250,21 @@ def _users_of(api: Api, volume_names: list[str]) -> list[tuple[str, int | None]]
     users: list[tuple[str, int | None]] = []
     for volume in map(api.volumes_show, volume_names):
         if volume.get("shared"):
-            users += [(user, None) for user in volume["users"]]
+            users += [(user, None) for user in volume["users"] if _is_service(api, user)]
         elif volume["state"] != "unused":
             users.append((volume["service"], volume["slot"]))
     return list(dict.fromkeys(users))
+
+
+def _is_service(api: Api, name: str) -> bool:
+    """Whether a user of a shared volume is a service, and not a job."""
+    try:
+        api.services_show(name)
+    except ApiError as error:
+        if error.code != "service_not_found":
+            raise
+        return False
+    return True
 
 
 def _move_message(done: VolumeCopied) -> str:

@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zlayer_native.client.following.backend import RETRY_SECS, Backend, TransientErrors
-from zlayer_native.errors import ServiceNotFound, ZLayerError
+from zlayer_native.errors import ZLayerError
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.services import rollout
 from zlayer_native.system.supervision import start
@@ -169,8 +169,7 @@ async def failed_start(
         return replica["state"] == "healthy" and (replica["since_ms_ago"] or 0) >= _STARTED_MS
 
     states = polled(backend, _START_SECS, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
-    # A user of a shared volume may be a job, which is not found among the services.
-    with contextlib.suppress(Late, ServiceNotFound):
+    with contextlib.suppress(Late):
         async with contextlib.aclosing(states):
             async for service in states:
                 replicas = [
@@ -182,8 +181,7 @@ async def failed_start(
                     if replica["restarts"] or replica["state"] in ("unhealthy", "failed"):
                         return replica
                 expected = service["wanted"] if slot is None else 1
-                is_running = service["intent"] == "run" and service["kind"] != "job"
-                if not is_running or sum(map(has_started, replicas)) >= expected:
+                if service["intent"] != "run" or sum(map(has_started, replicas)) >= expected:
                     break
     return None
 
