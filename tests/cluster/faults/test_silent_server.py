@@ -10,14 +10,15 @@ from pathlib import Path
 
 import pytest
 
-import zlayer_native as zl
+from tests.cluster.support.in_threads import CLIENTS
 from tests.cluster.support.servers import servers
 from tests.harness import eventually
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 
-async def test_a_client_fails_over_from_an_unresponsive_server(tmp_path: Path) -> None:
+@pytest.mark.parametrize("kind", CLIENTS)
+async def test_a_client_fails_over_from_an_unresponsive_server(tmp_path: Path, kind: str) -> None:
     with servers(tmp_path) as running:
         server = running.follower()
         token = running.token("--role", "client", "--allow", "kv:rw:", "--allow", "lock:")
@@ -26,7 +27,7 @@ async def test_a_client_fails_over_from_an_unresponsive_server(tmp_path: Path) -
         def knows_all() -> bool:
             return told.exists() and len(json.loads(told.read_text())["servers"]) == 3
 
-        async with zl.Client(
+        async with CLIENTS[kind](
             servers=[server.workers], token_file=token, identity_dir=told.parent
         ) as client:
             revision = await client.values.put("a", "1")

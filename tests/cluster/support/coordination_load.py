@@ -9,10 +9,12 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Sequence
+from itertools import cycle
 from pathlib import Path
 
 import zlayer_native as zl
 from tests.cluster.support.fenced_counter import FencedCounter, Readers, with_planted_bugs
+from tests.cluster.support.in_threads import CLIENTS
 from tests.cluster.support.linearizability import Call
 from tests.harness import eventually
 from tests.patience import PATIENCE
@@ -62,7 +64,7 @@ class Resource:
 
 
 class Load:
-    """Clients on one event loop, each with another order of the servers.
+    """Clients, each with another order of the servers. Every second one is a blocking client.
 
     Args:
         servers: `host:port` each.
@@ -110,7 +112,8 @@ class Load:
     async def _run(self) -> None:
         async with contextlib.AsyncExitStack() as stack:
             clients = [
-                await stack.enter_async_context(zl.Client(**options)) for options in self._options
+                await stack.enter_async_context(connect(**options))
+                for connect, options in zip(cycle(CLIENTS.values()), self._options, strict=False)
             ]
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._use_counter(clients))
