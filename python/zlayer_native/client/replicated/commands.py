@@ -7,27 +7,18 @@ import inspect
 import json
 import sys
 import typing
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, TypeAlias
 
 from pydantic import PydanticUserError
-from pydantic_core import to_json
 
 from zlayer_native.client.replicated.codec import Codec, reason
-from zlayer_native.client.replicated.layout import COMMAND_BYTES_MAX, CommandHeader, Raised
+from zlayer_native.client.replicated.layout import CALLS_BYTES_MAX, CallHeader, Raised
 from zlayer_native.client.replicated.model import Replicated
 from zlayer_native.errors import InvalidRequest, ResultLost
 
 #: The JSON of a command's result, or the exception for its caller.
 Outcome: TypeAlias = str | Exception
-
-
-class Arguments(NamedTuple):
-    """The arguments of a call, ready to be stored."""
-
-    #: The JSON of each argument, by name.
-    lines: dict[str, bytes]
-    unused_fields: set[str]
 
 
 class Command:
@@ -54,25 +45,35 @@ class Command:
                 f"the annotations of command {self._title} can't be used: {reason(error)}"
             ) from None
 
-    def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Arguments:
-        """Validate the arguments of a call, and convert them to JSON.
+    def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> bytes:
+        """Validate the arguments of a call, and return the call's lines in a batch.
 
         Raises:
             TypeError: they don't match the parameters.
-            InvalidRequest: an argument has the wrong type, or can't be stored.
+            InvalidRequest: an argument has the wrong type or can't be stored, or the call is too
+                large.
         """
-        arguments = Arguments({}, set())
+        lines = {}
+        unused_fields: set[str] = set()
         for name, value in self._by_name(args, kwargs):
             codec = self._codecs[name]
             try:
-                arguments.lines[name], unused_fields = codec.encode(codec.validate(value))
+                lines[name], unused = codec.encode(codec.validate(value))
             except ValueError as error:
                 raise InvalidRequest(
                     f"the argument `{name}` of {self._title} can't be stored: {reason(error)}",
                     code="invalid",
                 ) from None
-            arguments.unused_fields.update(unused_fields)
-        return arguments
+            unused_fields |= unused
+        header = _dump_header(self.name, tuple(lines), tuple(unused_fields))
+        text = b"\n".join([b"", header, *lines.values()])
+        if len(text) > CALLS_BYTES_MAX:
+            raise InvalidRequest(
+                f"this call of {self._title} takes {len(text)} bytes as JSON, and the limit is"
+                f" {CALLS_BYTES_MAX}: split its arguments over several calls",
+                code="invalid",
+            )
+        return text
 
     def _by_name(
         self, args: Sequence[object], kwargs: Mapping[str, object]
@@ -84,39 +85,17 @@ class Command:
         except TypeError as error:
             raise TypeError(f"{self._title}(): {error}") from None
 
-    def stored_form(self, arguments: Arguments, after: int, floor: int) -> bytes:
-        """Return the value of a call's key; `CommandHeader` explains the numbers.
-
-        Raises:
-            InvalidRequest: the call is too large.
-        """
-        header = CommandHeader(
-            name=self.name,
-            arguments=tuple(arguments.lines),
-            unused_fields=tuple(arguments.unused_fields),
-            after=after,
-            floor=floor,
-        )
-        value = b"\n".join([to_json(header), *arguments.lines.values()])
-        if len(value) > COMMAND_BYTES_MAX:
-            raise InvalidRequest(
-                f"this call of {self._title} takes {len(value)} bytes as JSON, and the limit is"
-                f" {COMMAND_BYTES_MAX}: split its arguments over several calls",
-                code="invalid",
-            )
-        return value
-
-    def decode(self, header: CommandHeader, lines: Sequence[bytes]) -> dict[str, Any]:
-        """Return the stored arguments of a call.
+    def decode(self, header: CallHeader, lines: Iterator[bytes]) -> dict[str, Any]:
+        """Take the stored arguments of a call from the following lines of its batch.
 
         Raises:
             ValueError: they don't match the parameters.
         """
         arguments = {}
-        for name, line in zip(header.arguments, lines, strict=True):
+        for name in header.arguments:
             if (codec := self._codecs.get(name)) is None:
                 raise ValueError(f"the argument `{name}` is unknown")
-            arguments[name] = codec.decode(line, header.unused_fields)
+            arguments[name] = codec.decode(next(lines, b""), header.unused_fields)
         if missing := self._required.difference(arguments):
             raise ValueError(f"the argument `{min(missing)}` is missing")
         return arguments
@@ -146,6 +125,19 @@ class Command:
             f"{self._title} was applied, but its result does not fit its annotation or is not"
             f" JSON: {reason(error)}"
         )
+
+
+# Most calls of a command have the same header, so both directions are cached.
+@functools.lru_cache(maxsize=1024)
+def _dump_header(name: str, arguments: tuple[str, ...], unused_fields: tuple[str, ...]) -> bytes:
+    header = CallHeader(name=name, arguments=arguments, unused_fields=unused_fields)
+    return header.model_dump_json().encode()
+
+
+@functools.lru_cache(maxsize=1024)
+def parse_header(line: bytes) -> CallHeader:
+    """Parse the first line of a stored call, or raise `ValueError`."""
+    return CallHeader.model_validate_json(line)
 
 
 @functools.lru_cache(maxsize=256)

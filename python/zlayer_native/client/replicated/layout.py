@@ -1,6 +1,7 @@
 """The stored format of an object. It is users' data: every later release must read it.
 
-    NAME/.object/log/CALLER.NUMBER   a command: `CommandHeader`, then a line for each argument
+    NAME/.object/log/CALLER.NUMBER   a batch: `BatchHeader`, then for each of its calls a
+                                     `CallHeader` and a line for each argument
     NAME/.object/log/head            `Head`: the format's version, and the current snapshot
     NAME/.object/draft               id of the caller that is writing a snapshot
     NAME/.object/part/REVISION.INDEX a snapshot, cut into parts: `SnapshotHeader`, then the state
@@ -20,9 +21,10 @@ from zlayer_native.errors import InvalidRequest
 FORMAT = 1
 #: Maximum length of an object's name, which leaves room for the rest of each key.
 NAME_BYTES_MAX = 200
-#: Maximum size of a stored command, and the size of a snapshot's parts: the limit of one value.
-COMMAND_BYTES_MAX = 64 * 1024
-PART_BYTES = COMMAND_BYTES_MAX
+#: The size of a snapshot's parts: the limit of one value.
+PART_BYTES = 64 * 1024
+#: Maximum size of a call, and of all calls of a batch. It leaves room for the `BatchHeader`.
+CALLS_BYTES_MAX = PART_BYTES - 64
 
 
 class Keys:
@@ -46,16 +48,16 @@ class Keys:
         self.draft = f"{self.prefix}draft"
         self.parts = f"{self.prefix}part/"
 
-    def command(self, caller: str, number: int) -> str:
-        """Return the key of a command."""
+    def batch(self, caller: str, number: int) -> str:
+        """Return the key of a batch."""
         return f"{self.log}{caller}.{number}"
 
-    def is_command(self, key: str) -> bool:
-        """Whether a key is that of a command."""
+    def is_batch(self, key: str) -> bool:
+        """Whether a key is that of a batch."""
         return key.startswith(self.log) and key != self.head
 
     def caller_and_number(self, key: str) -> tuple[str, int]:
-        """Split the key of a command."""
+        """Split the key of a batch."""
         caller, _, number = key[len(self.log) :].partition(".")
         return caller, int(number)
 
@@ -64,18 +66,23 @@ class Keys:
         return f"{self.parts}{revision}.{index}"
 
 
-class CommandHeader(BaseModel):
-    """The first line of a command."""
+class BatchHeader(BaseModel):
+    """The first line of a batch: the calls that one copy has made at the same moment."""
+
+    #: Revision of the caller's copy when the batch got its number.
+    after: int
+    #: Lowest number for which the caller was still waiting.
+    floor: int
+
+
+class CallHeader(BaseModel):
+    """The first line of a call."""
 
     name: str
     #: Names of the arguments on the following lines.
     arguments: tuple[str, ...]
     #: See `Codec.encode`.
     unused_fields: tuple[str, ...]
-    #: Revision of the caller's copy when the call began.
-    after: int
-    #: Lowest number for which the caller was still waiting.
-    floor: int
 
 
 class Head(BaseModel):
@@ -102,12 +109,12 @@ class Raised:
 class Caller:
     """What an object remembers of one open copy that has called commands."""
 
-    #: Revision of its last applied command.
+    #: Revision of its last applied batch.
     revision: int
     #: It no longer waits for lower numbers, so those are ignored.
     floor: int
-    #: Each applied command from `floor` on, with the JSON of its result or with its exception.
-    outcomes: dict[int, str | Raised] = field(default_factory=dict)
+    #: Each applied batch from `floor` on, with each call's exception or the JSON of its result.
+    outcomes: dict[int, list[str | Raised]] = field(default_factory=dict)
 
 
 class SnapshotHeader(BaseModel):

@@ -15,11 +15,12 @@ from zlayer_native.client.replicated.commands import (
     Outcome,
     commands_of,
     load_exception,
+    parse_header,
     store_exception,
 )
 from zlayer_native.client.replicated.layout import (
     FORMAT,
-    CommandHeader,
+    BatchHeader,
     Head,
     Keys,
     SnapshotHeader,
@@ -27,13 +28,13 @@ from zlayer_native.client.replicated.layout import (
 from zlayer_native.client.replicated.model import Replicated
 from zlayer_native.errors import ClassMismatch, CopyDiverged
 
-#: Bytes that a command counts for in the backlog, on top of its size: keys are limited too.
-_COMMAND_OVERHEAD_BYTES = 1024
-#: Smallest backlog that makes a snapshot due: about 120 small commands.
+#: Bytes that a batch counts for in the backlog, on top of its size: keys are limited too.
+_BATCH_OVERHEAD_BYTES = 1024
+#: Smallest backlog that makes a snapshot due: about 120 small batches.
 _BACKLOG_BYTES_MIN = 128 * 1024
 #: Concurrent calls share their commits, and a snapshot takes five. So each call in flight raises
 #: that backlog by this much, for up to `_CONCURRENT_CALLS_MAX` calls.
-_BACKLOG_BYTES_PER_CALL = 16 * _COMMAND_OVERHEAD_BYTES
+_BACKLOG_BYTES_PER_CALL = 16 * _BATCH_OVERHEAD_BYTES
 _CONCURRENT_CALLS_MAX = 64
 
 
@@ -52,10 +53,10 @@ class Replay:
         state: the instance that commands run on.
         stored: the object's keys, as of `seen`.
         seen: revision that the watch has reached.
-        position: revision of the last command or head.
+        position: revision of the last batch or head.
         loads: how often the state was loaded from a snapshot, which may skip commands.
-        changes: number of loads and applied commands.
-        awaited: this copy's calls in flight by ascending number, with their outcomes once known.
+        changes: number of loads and applied batches.
+        awaited: this copy's batches in flight by ascending number, with their outcomes once known.
         own_draft: set when the log reaches a draft of this copy.
     """
 
@@ -71,7 +72,7 @@ class Replay:
         self.seen = self.position = self.loads = self.changes = 0
         self.head: Head | None = None
         self.callers = Callers()
-        self.awaited: OrderedDict[int, Outcome | None] = OrderedDict()
+        self.awaited: OrderedDict[int, list[Outcome] | None] = OrderedDict()
         self.own_draft: Draft | None = None
         #: The state at the newest draft, to compare with the snapshot; None if it has no JSON form.
         self._state_at_draft: bytes | None = None
@@ -79,26 +80,23 @@ class Replay:
         self._backlog = 0
         self._backlog_max = _BACKLOG_BYTES_MIN
 
-    @property
-    def is_snapshot_due(self) -> bool:
+    def is_snapshot_due(self, calls_in_flight: int = 0) -> bool:
         """Whether the object has no snapshot, or enough commands to justify the cost of one."""
-        if self._backlog < self._backlog_max:
-            return self.head is None
-        calls = min(len(self.awaited), _CONCURRENT_CALLS_MAX)
-        return self.head is None or self._backlog >= calls * _BACKLOG_BYTES_PER_CALL
+        shared = min(calls_in_flight, _CONCURRENT_CALLS_MAX) * _BACKLOG_BYTES_PER_CALL
+        return self.head is None or self._backlog >= max(self._backlog_max, shared)
 
     def revision_of(self, key: str) -> int:
         """Return the revision of a stored key, or 0."""
         return self.stored[key].revision if key in self.stored else 0
 
     def is_obsolete(self, stored: ValueChange) -> bool:
-        """Whether a key is a command that the snapshot covers, or a part of an unused snapshot."""
+        """Whether a key is a batch that the snapshot covers, or a part of an unused snapshot."""
         keys = self.keys
         current = self.head.revision if self.head else 0
         if stored.key.startswith(keys.parts):
             in_use = (keys.part(current), keys.part(self.revision_of(keys.draft)))
             return not stored.key.startswith(in_use)
-        return stored.revision < current and keys.is_command(stored.key)
+        return stored.revision < current and keys.is_batch(stored.key)
 
     def follow(self, batch: ChangeBatch) -> None:
         """Take the next changes of the object's keys.
@@ -140,10 +138,9 @@ class Replay:
         else:
             self.state = self._kind()
         if (own := self.callers.by_id.get(self.caller_id)) is not None:
-            for number, outcome in own.outcomes.items():
-                self._resolve(
-                    number, outcome if isinstance(outcome, str) else load_exception(outcome)
-                )
+            for number, kept in own.outcomes.items():
+                outcomes = [one if isinstance(one, str) else load_exception(one) for one in kept]
+                self._resolve(number, outcomes)
         later = (entry for entry in self.stored.values() if entry.revision > self.position)
         for entry in sorted(later, key=lambda entry: entry.revision):
             self._apply(entry)
@@ -151,8 +148,8 @@ class Replay:
         self.changes += 1
 
     def _apply(self, entry: ValueChange) -> None:
-        if self.keys.is_command(entry.key):
-            self._apply_command(entry)
+        if self.keys.is_batch(entry.key):
+            self._apply_batch(entry)
             self.position = entry.revision
         elif entry.key == self.keys.head:
             self.head = self._read_head()
@@ -166,32 +163,35 @@ class Replay:
             self._backlog = 0
             self._capture(entry)
 
-    def _apply_command(self, entry: ValueChange) -> None:
+    def _apply_batch(self, entry: ValueChange) -> None:
+        """Run all calls of a batch, or none if the class can't read them all."""
         value = entry.value or b""
-        self._backlog += len(value) + _COMMAND_OVERHEAD_BYTES
-        first_line, *lines = value.split(b"\n")
-        header = None
+        self._backlog += len(value) + _BATCH_OVERHEAD_BYTES
+        lines = iter(value.split(b"\n"))
+        calls = []
+        call = None
         try:
             caller_id, number = self.keys.caller_and_number(entry.key)
-            header = CommandHeader.model_validate_json(first_line)
+            header = BatchHeader.model_validate_json(next(lines))
             if not self.callers.is_new(caller_id, number, header):
                 return
-            if (command := self.commands.get(header.name)) is None:
-                raise ValueError("the class has no such command")
-            arguments = command.decode(header, lines)
+            for call in map(parse_header, lines):
+                if (command := self.commands.get(call.name)) is None:
+                    raise ValueError("the class has no such command")
+                calls.append((command, command.decode(call, lines)))
         except ValueError as error:
-            what = f"the command `{header.name}`" if header else f"the key {entry.key}"
+            what = f"the command `{call.name}`" if call else f"the key {entry.key}"
             raise self._mismatch(f"{what} at revision {entry.revision}", error) from None
-        outcome = command.run(self.state, arguments)
-        kept = outcome if isinstance(outcome, str) else store_exception(outcome)
+        outcomes = [command.run(self.state, arguments) for command, arguments in calls]
+        kept = [one if isinstance(one, str) else store_exception(one) for one in outcomes]
         self.callers.record(caller_id, number, header.floor, entry.revision, kept)
         self.changes += 1
         if caller_id == self.caller_id:
-            self._resolve(number, outcome)
+            self._resolve(number, outcomes)
 
-    def _resolve(self, number: int, outcome: Outcome) -> None:
+    def _resolve(self, number: int, outcomes: list[Outcome]) -> None:
         if number in self.awaited and self.awaited[number] is None:
-            self.awaited[number] = outcome
+            self.awaited[number] = outcomes
 
     def _capture(self, draft: ValueChange) -> None:
         """Serialize the state at a draft: to write the snapshot, or to compare with it later."""

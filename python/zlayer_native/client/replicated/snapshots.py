@@ -15,7 +15,9 @@ from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.replicated.follower import Follower
 from zlayer_native.client.replicated.layout import FORMAT, PART_BYTES, Head
 from zlayer_native.client.replicated.replay import Draft, Replay
-from zlayer_native.errors import LimitReached, RevisionMismatch
+from zlayer_native.errors import LimitReached, OutcomeUnknown, RevisionMismatch
+from zlayer_native.system.log import get_logger
+from zlayer_native.system.supervision import start
 from zlayer_native.system.time_limits import time_limit
 
 #: Seconds without progress after which another copy's draft is replaced.
@@ -23,6 +25,8 @@ _STALLED_SECS = 5.0
 #: Parts and deletions in one transaction; both are within its limits.
 _PARTS_AT_ONCE = 12
 _DELETIONS_AT_ONCE = 128
+
+_log = get_logger("zlayer_native.replicated")
 
 
 class SnapshotWriter:
@@ -33,6 +37,15 @@ class SnapshotWriter:
         self._replay = replay
         self._keys = replay.keys
         self._follower = follower
+        #: The newest compaction of this copy.
+        self.task: asyncio.Task[None] | None = None
+
+    def start_compaction(self) -> asyncio.Task[None]:
+        """Start a compaction in the background, unless this copy is compacting already."""
+        if self.task is None or self.task.done():
+            self.task = start(self._compact(), f"compact {self._keys.name}")
+            self.task.add_done_callback(self._log_failure)
+        return self.task
 
     async def compact(self) -> None:
         """Delete obsolete keys, and write a snapshot if one is due or was left unfinished.
@@ -40,13 +53,24 @@ class SnapshotWriter:
         Raises:
             LimitReached: the store has no room for the snapshot; its parts were deleted again.
         """
+        task = self.start_compaction()
+        await asyncio.wait([task])  # A cancelled caller leaves the task running.
+        if not task.cancelled():
+            with contextlib.suppress(OutcomeUnknown):  # That is not about the caller's command.
+                task.result()
+
+    def _log_failure(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled() and (error := task.exception()) is not None:
+            _log.warning("a snapshot was not written", name=self._keys.name, why=str(error))
+
+    async def _compact(self) -> None:
         replay, keys = self._replay, self._keys
         with contextlib.suppress(RevisionMismatch):  # Another copy has taken over.
             await self._delete_obsolete()
             if keys.draft in replay.stored:
                 if not await self._is_draft_abandoned():
                     return
-            elif not replay.is_snapshot_due:
+            elif not replay.is_snapshot_due():
                 return
             revision = await self._write({keys.draft: replay.caller_id}, self._unchanged())
             draft, replay.own_draft = replay.own_draft, None
@@ -80,8 +104,8 @@ class SnapshotWriter:
         keys = self._keys
         still_ours = {keys.draft: draft.revision}
         parts = [
-            (keys.part(draft.revision, index), draft.content[start : start + PART_BYTES])
-            for index, start in enumerate(range(0, len(draft.content), PART_BYTES))
+            (keys.part(draft.revision, index), draft.content[offset : offset + PART_BYTES])
+            for index, offset in enumerate(range(0, len(draft.content), PART_BYTES))
         ]
         head = Head(
             format=FORMAT,
@@ -90,8 +114,8 @@ class SnapshotWriter:
             expire_until=draft.expire_until,
         )
         try:
-            for start in range(0, len(parts), _PARTS_AT_ONCE):
-                some = dict(parts[start : start + _PARTS_AT_ONCE])
+            for offset in range(0, len(parts), _PARTS_AT_ONCE):
+                some = dict(parts[offset : offset + _PARTS_AT_ONCE])
                 await self._values.transact(some, if_revisions=still_ours)
             await self._write({keys.head: head.model_dump_json(), keys.draft: None}, still_ours)
         except LimitReached:
@@ -108,9 +132,10 @@ class SnapshotWriter:
         unchanged = self._unchanged()
         deletions = (
             self._values.transact(
-                dict.fromkeys(obsolete[start : start + _DELETIONS_AT_ONCE]), if_revisions=unchanged
+                dict.fromkeys(obsolete[offset : offset + _DELETIONS_AT_ONCE]),
+                if_revisions=unchanged,
             )
-            for start in range(0, len(obsolete), _DELETIONS_AT_ONCE)
+            for offset in range(0, len(obsolete), _DELETIONS_AT_ONCE)
         )
         for outcome in await asyncio.gather(*deletions, return_exceptions=True):
             if isinstance(outcome, BaseException):

@@ -12,7 +12,7 @@ import pytest
 import zlayer_native as zl
 from tests.unit.client.replicated.classes import Journal, SoldOut, append_many
 from tests.unit.client.replicated.store import Client, Store
-from zlayer_native.client.replicated import callers, copy, snapshots
+from zlayer_native.client.replicated import callers, sender, snapshots
 
 #: Two of these make a snapshot due.
 LARGE = "x" * 65_000
@@ -21,7 +21,7 @@ LARGE = "x" * 65_000
 @pytest.fixture(autouse=True)
 def short_waits(monkeypatch):
     monkeypatch.setattr(snapshots, "_STALLED_SECS", 0.02)
-    monkeypatch.setattr(copy, "_RETRY_SECS", 0)
+    monkeypatch.setattr(sender, "_RETRY_SECS", 0)
 
 
 class Held(Client):
@@ -225,6 +225,31 @@ async def test_a_dead_writers_parts_do_not_keep_the_store_full():
         assert await journal.append("fits") == 3
 
 
+async def test_concurrent_calls_share_a_key_and_each_gets_its_own_outcome():
+    store = Store()
+    async with store.open(Journal) as journal:
+        calls = [journal.append("a"), journal.append_and_fail("b"), journal.append("c")]
+        first, failure, last = await asyncio.gather(*calls, return_exceptions=True)
+        assert (first, type(failure), last) == (1, SoldOut, 3)
+        assert len(store.keys("/log/")) == 2  # The head, and the batch.
+        assert await asyncio.gather(*(journal.append(LARGE) for _ in range(3))) == [4, 5, 6]
+
+
+@pytest.mark.parametrize("cancelled", ["a", "ab"])
+async def test_a_cancelled_call_is_not_retried_and_cancels_no_other(cancelled):
+    store = Store()
+    slow = Held(store, is_command, error=zl.NoLeader("not sent"))
+    async with slow.open(Journal) as journal:
+        calls = {entry: asyncio.create_task(journal.append(entry)) for entry in "ab"}
+        await slow.is_held.wait()
+        for entry in cancelled:
+            calls[entry].cancel()
+        slow.resume.set()
+        await asyncio.wait(calls.values())
+        await journal.append("c")
+        assert journal.entries == [entry for entry in "abc" if entry not in cancelled]
+
+
 async def test_a_later_format_and_a_missing_part_are_named():
     store = Store()
     async with store.open(Journal) as journal:
@@ -239,19 +264,20 @@ async def test_a_later_format_and_a_missing_part_are_named():
 
 async def test_format_1_stays_readable():
     store = Store()
-    caller = '{"revision":1,"floor":0,"outcomes":{"0":"1"}}'
+    caller = '{"revision":1,"floor":0,"outcomes":{"0":["1"]}}'
     header = f'{{"callers":{{"c1":{caller}}},"expired_until":0,"unused_fields":[]}}'
-    call = '{"name":"append","arguments":["entry"],"unused_fields":[],"after":0,"floor":0}\n'
+    batch = '{"after":0,"floor":0}'
+    call = '\n{"name":"append","arguments":["entry"],"unused_fields":[]}\n'
     for key, value in {
         "part/1.0": f'{header}\n{{"entr',
         "part/1.1": 'ies":["a"]}',
-        "log/c2.0": f'{call}"b"',
+        "log/c2.0": f'{batch}{call}"b"{call}"c"',
         "log/head": '{"format":1,"revision":1,"parts":2,"expire_until":0}',
-        "log/c1.1": f'{call}"c"',
-        "log/c1.0": f'{call}"a"',
+        "log/c1.1": f'{batch}{call}"d"',
+        "log/c1.0": f'{batch}{call}"a"',
     }.items():
         store.commit({f"app/object/.object/{key}": value})
-    assert await entries_of(store) == ["a", "b", "c"]
+    assert await entries_of(store) == ["a", "b", "c", "d"]
 
 
 class Unreliable(Client):
