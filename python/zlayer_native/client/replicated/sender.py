@@ -83,7 +83,7 @@ class Sender:
         if batch is None or batch.size + len(text) > CALLS_BYTES_MAX:
             batch = self._open_batch = _Batch()
             batch.task = start(self._run(batch), "store calls")
-        outcome = self._loop.create_future()
+        outcome: asyncio.Future[Outcome] = self._loop.create_future()
         batch.calls.append(_Call(command_name, text, outcome))
         batch.size += len(text)
         self._calls_in_flight += 1
