@@ -42,7 +42,8 @@ def laptop(tmp_path: Path) -> dict[str, str]:
 
 
 def test_all_of_the_client_can_be_imported(laptop: dict[str, str]):
-    subprocess.run([sys.executable, "-c", IMPORTS], env=laptop, check=True)
+    as_on_windows = "import sys; sys.modules['fcntl'] = None"
+    subprocess.run([sys.executable, "-c", as_on_windows + IMPORTS], env=laptop, check=True)
 
 
 @pytest.mark.cluster

@@ -2,13 +2,12 @@
 
 Each `dev` writes its address to a file in `~/.config/zlayerd/dev/`, and holds a lock on that file.
 The kernel releases the lock however `dev` ends, so the file of a dead cluster is never used.
-Like `dev`, this module needs Linux.
+Like `dev`, its functions need Linux, but the module can be imported on any system.
 """
 
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import json
 import os
 import stat
@@ -55,6 +54,8 @@ def announced(cluster: DevCluster) -> Iterator[None]:
         OSError: the file can't be written, or its folder is not private.
         RuntimeError: the user has no home folder.
     """
+    import fcntl
+
     path = _folder_path()
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.mkdir(mode=0o700, exist_ok=True)
@@ -109,6 +110,8 @@ def _read_if_locked(folder: int, name: str) -> bytes | None:
     Raises:
         OSError: the file can't be read, or is not this user's alone.
     """
+    import fcntl
+
     file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
     try:
         if not _is_private(os.fstat(file)):
