@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Collection
 from typing import Any
 
-from pydantic import ConfigDict, PydanticUserError, TypeAdapter, ValidationError
+from pydantic import BaseModel, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
 
 #: By default, pydantic refuses bytes that are not UTF-8, and writes infinity as `null`.
 JSON_CONFIG = ConfigDict(
@@ -54,10 +54,11 @@ class Codec:
         a field loses nothing.
         """
         text = self.dump(value)
-        if self.parse(text) != value:
+        if (parsed := self.parse(text)) != value:
             raise ValueError(
-                "it would come back from JSON as a different value: annotate its exact type, and"
-                " avoid NaN, subclasses, and private, secret or excluded fields"
+                f"{_changed_part(value, parsed)} would come back from JSON as a different value:"
+                " annotate its exact type, also that of a dictionary's keys, and avoid NaN,"
+                " subclasses, and private, secret or excluded fields"
             )
         if b"{" not in text or (sparse := self.dump(value, exclude_defaults=True)) == text:
             return text, set()
@@ -80,6 +81,15 @@ def reason(error: Exception) -> str:
     first = error.errors()[0]
     place = ".".join(map(str, first["loc"]))
     return f"{place}: {first['msg']}" if place else first["msg"]
+
+
+def _changed_part(value: object, parsed: object) -> str:
+    """Name the first field in which two models differ; for other values, the whole."""
+    if isinstance(value, BaseModel) and isinstance(parsed, BaseModel):
+        for name, field in parsed:
+            if field != getattr(value, name, None):
+                return f"the field `{name}`"
+    return "it"
 
 
 def _key_counts(text: bytes) -> Counter[str]:

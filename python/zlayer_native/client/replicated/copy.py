@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import os
 import secrets
 from collections.abc import AsyncIterator, Callable
@@ -130,3 +131,15 @@ def _check_class(kind: object) -> None:
         raise TypeError(
             f"{kind.__name__}.{name} is private, and would not be stored: make it a field"
         )
+    if kind.__pydantic_custom_init__:
+        raise TypeError(
+            f"{kind.__name__} has an `__init__`, which would run again for each snapshot: declare"
+            " the state as fields with defaults"
+        )
+    for base in kind.__mro__:
+        for name, member in vars(base).items():
+            if isinstance(member, functools.cached_property):
+                raise TypeError(
+                    f"{kind.__name__}.{name} is cached, and would differ between copies: use"
+                    " `property`"
+                )

@@ -197,6 +197,11 @@ class Replicated(BaseModel):
                     f"can't set {type(self).__name__}.{name}: other copies would not see the"
                     " change; make it in a method that is marked with `@command`"
                 )
+            if name.startswith("_") and not name.endswith("__"):
+                raise AttributeError(
+                    f"{type(self).__name__}.{name} is private, and would not be stored: make it a"
+                    " field"
+                )
             super().__setattr__(name, value)
 
         def __getattr__(self, name: str) -> object:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import datetime
+import functools
 import math
 import random
 from typing import Any
@@ -176,6 +177,14 @@ async def test_a_class_that_cannot_be_replicated_is_refused():
     class Private(zl.Replicated):
         _cache: int = 0
 
+    class Initialised(zl.Replicated):
+        def __init__(self):
+            super().__init__()
+
+    class Cached(zl.Replicated):
+        @functools.cached_property
+        def total(self): ...
+
     class Opaque(zl.Replicated):
         @zl.command
         def lock(self, lock: asyncio.Lock) -> None: ...
@@ -183,6 +192,8 @@ async def test_a_class_that_cannot_be_replicated_is_refused():
     for kind, words in (
         (Required, "default"),
         (Private, "private"),
+        (Initialised, "__init__"),
+        (Cached, "total is cached"),
         (Opaque, "lock"),
         (Job, "sub"),
     ):
@@ -308,3 +319,26 @@ async def test_the_first_caller_fixes_the_initial_state():
         await asyncio.gather(first.append("a"), second.append("b"))
         async with store.open(Seeded) as third:
             assert first.seed == second.seed == third.seed
+
+
+async def test_state_that_a_snapshot_would_lose_is_named():
+    class Loose(zl.Replicated):
+        data: dict = {}  # noqa: RUF012
+
+        @zl.command
+        def hide(self) -> None:
+            self._count = 1
+
+        @zl.command
+        def put(self, key, value) -> None:
+            self.data[key] = value
+
+    async def fill(loose):
+        for key in range(200):
+            await loose.put(key, "x")
+
+    async with Store().open(Loose) as loose:
+        with pytest.raises(AttributeError, match="_count is private"):
+            await loose.hide()
+        with pytest.raises(zl.ClassMismatch, match="the field `data`"):
+            await fill(loose)
