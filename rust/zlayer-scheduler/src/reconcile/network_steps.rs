@@ -28,8 +28,9 @@ impl Plan<'_> {
 
     /// Add the destinations that stops wait for, and drop those that are no longer needed.
     ///
-    /// While a stop waits, all destinations stay, so that a dead tunnel is remembered and its repair
-    /// is noticed. After the stop, they stay until the successor is placed.
+    /// While a stop waits, or a replica stays on its draining node, all destinations stay, so that a
+    /// dead tunnel is remembered and its repair is noticed. After the stop, they stay until the
+    /// successor is placed.
     pub(super) fn record_destinations(&self, stops: &Stops, change: &mut Change) {
         let Plan { service, view, .. } = *self;
         let new = stops.untested.iter().filter(|node| !service.destinations.contains_key(*node));
@@ -37,6 +38,7 @@ impl Plan<'_> {
         let waits = || change.waits.iter().map(|wait| &wait.what);
         if service.destinations.is_empty()
             || !change.stop.is_empty()
+            || !self.staying.is_empty()
             || waits().any(|wait| matches!(wait, WaitFor::Network { .. }))
         {
             return;

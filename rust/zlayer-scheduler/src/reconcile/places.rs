@@ -109,14 +109,15 @@ impl<'a> Places<'a> {
 
     /// Restart the placement deadline of each slot that has a replica in an uncertain state. The
     /// new replica may have room only once the old one stops, and that stop has to wait for a
-    /// worker's report, which is no fault of the version. Neither is a stop that waits for a network.
+    /// worker's report, which is no fault of the version. Neither is a stop that waits for a network
+    /// or for a dependant.
     fn pause_deadlines(&mut self) {
         let Plan { service, view, now, .. } = *self.plan;
         for (slot, _) in service.replicas_among(&view.in_doubt) {
             self.change.rollout.renew_place_deadline(slot, now);
         }
         for wait in &self.stops.waits {
-            if let WaitFor::Network { slot, .. } = wait {
+            if let WaitFor::Network { slot, .. } | WaitFor::Dependant { slot, .. } = wait {
                 self.change.rollout.renew_place_deadline(*slot, now);
             }
         }

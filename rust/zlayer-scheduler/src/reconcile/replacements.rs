@@ -163,10 +163,13 @@ impl Plan<'_> {
         };
         let Some(mut current) = current else { return Some(replacement_of(reason, replica)) };
         let is_same_version = seat.version == current.back.version;
+        // A move returns to the place that it has left, not to one where the slot failed earlier.
+        let replaces_failed_seat = reason == Move && is_same_version && !current.is_reversible();
         if seat == current.back || reason == Eviction {
-            // A failure in the seat does not make a move forget where it has failed.
-            current.reason = if reason == Restart && !is_proven { current.reason } else { reason };
-        } else if is_proven && (reason == Move || is_same_version) {
+            // A failure in the seat does not end a move, unless the version is untried.
+            let is_still_moving = reason == Restart && !is_proven && fallback.is_none();
+            current.reason = if is_still_moving { current.reason } else { reason };
+        } else if is_proven && (reason == Move || is_same_version) || replaces_failed_seat {
             let before_update = current.seats().find(|seat| Some(seat.version) == fallback);
             return Some(Replacement { before_update, ..replacement_of(reason, replica) });
         } else if current.is_reversible()

@@ -178,11 +178,11 @@ impl Plan<'_> {
                 && !others.any(|other| self.replica(other, fleet).serves())
             {
                 let version = if self.is_halted() { replica.version } else { rollout.target() };
-                let seat = self.find_seat(slot, replica.node, version, fleet);
-                staying.extend(
-                    matches!(seat, Err(HeldStop::NoPlace | HeldStop::Network(_)))
-                        .then_some(replica.fence),
-                );
+                let has_no_better_place = match self.find_seat(slot, replica.node, version, fleet) {
+                    Ok(seat) => view.draining.contains(&seat.node()),
+                    Err(held) => matches!(held, HeldStop::NoPlace | HeldStop::Network(_)),
+                };
+                staying.extend(has_no_better_place.then_some(replica.fence));
             }
         }
         staying

@@ -74,6 +74,12 @@ impl Plan<'_> {
         if view.volumes_block(slot, spec) || quota == 0 {
             return Err(HeldStop::NoPlace);
         }
+        // A stop also needs a way back, so a seat that is gone must have a substitute.
+        if let Some(fallback) = self.unseated_fallback(slot, version, fleet)
+            && self.find_seat(slot, node, fallback, fleet) == Err(HeldStop::NoPlace)
+        {
+            return Err(HeldStop::NoPlace);
+        }
         let is_target = version == service.rollout.target();
         let mut avoid = if is_target { view.avoid.clone() } else { SortedMap::new() };
         // A stalled worker would not start the successor.
@@ -105,5 +111,19 @@ impl Plan<'_> {
             obstacle.map_or(Ok(()), Err)?;
         }
         Ok(seat)
+    }
+
+    /// Return the version to which a failure of `version` would take a serving slot back, if the
+    /// node with the slot's seat for that version is shutting down or is not ready.
+    fn unseated_fallback(&self, slot: u32, version: u64, fleet: &Fleet) -> Option<u64> {
+        let Plan { service, view, .. } = *self;
+        let fallback = service.rollout.fallback().filter(|fallback| *fallback != version)?;
+        let seat = self.replacements.get(&slot)?.seats().find(|seat| seat.version == fallback)?;
+        let is_gone =
+            view.not_ready.contains(&seat.node) || view.shutting_down.contains(&seat.node);
+        let serves_elsewhere = self.running(slot).any(|replica| {
+            replica.grant.node != seat.node && self.replica(replica, fleet).serves()
+        });
+        (is_gone && serves_elsewhere).then_some(fallback)
     }
 }

@@ -173,7 +173,7 @@ fn reserve_vacated_seats(service: &ServiceRecord, fleet: &mut Fleet) {
             None => service.last_node(*slot) == Some(node),
         };
         for Seat { node, version } in replacement.seats() {
-            if replacement.is_reversible()
+            if (replacement.is_reversible() || is_away(node, fleet))
                 && !is_occupied(node)
                 && let Ok(spec) = service.spec(version)
             {

@@ -594,3 +594,49 @@ fn a_drain_first_moves_the_slot_whose_update_is_unfinished() {
     let interrupted = format!("secret,{}flaky,{}", "wait,".repeat(5), "wait,".repeat(8));
     assert_holds("held-quota/3on3", &format!("{interrupted}cut-all,drain:a"));
 }
+
+#[test]
+fn one_exit_lets_no_update_stop_a_replica_whose_successor_has_no_place() {
+    let trace = assert_holds("fragile-singleton/1on1", "oversized,exit:a");
+    assert!(!trace.contains("stop #1"), "{trace}");
+}
+
+#[test]
+fn a_wait_for_a_dependant_does_not_fail_a_rollback() {
+    assert_holds("needed/1on1", "good,wait,wait,secret,wait,wait,rollback");
+}
+
+#[test]
+fn a_replica_that_stays_on_its_draining_node_keeps_its_tested_destinations() {
+    assert_holds("network-stop-first/1on2", "secret,block:a,wait,wait,keep-serving:b");
+}
+
+#[test]
+fn a_repaired_slot_returns_to_the_node_that_its_move_has_left() {
+    assert_holds("fragile-stop-first/1on2", "end:a,wait,keep-serving:b,wait,cut:a");
+    assert_holds("start-first/2on2", "crash-loop:a,wait,wait,wait,drain:b,cut:a");
+}
+
+#[test]
+fn a_starting_replica_does_not_move_between_draining_nodes() {
+    let trace =
+        assert_holds("fragile-singleton/1on2", "keep-serving:a,wait,break:a,keep-serving:b");
+    assert!(!trace.contains("stop #2"), "{trace}");
+}
+
+#[test]
+fn a_moved_slot_gives_up_an_untried_version_that_fails() {
+    assert_holds("held-stop-first/1on2", "flaky,scale:3,wait,keep-serving:b");
+}
+
+#[test]
+fn no_rival_takes_the_returning_node_that_a_rollback_needs() {
+    let history = format!("small-crashing,second-service,wait,off:a,{}heal", "wait,".repeat(5));
+    assert_holds("crowded-stop-first/1on2", &history);
+}
+
+#[test]
+fn an_update_stops_no_replica_whose_slot_has_lost_its_way_back() {
+    assert_holds("crowded/2on2", "shut-down:a,small,wait,small-crashing");
+    assert_holds("crowded-stop-first/2on2", "small,shut-down:a,wait,wait,small-crashing");
+}

@@ -78,7 +78,7 @@ pub(crate) struct Observations {
     /// For each slot that has stopped first and has no successor yet: the machines that the client
     /// could not reach at the stop. A further step clears this, as it may leave no other place.
     pub(crate) cut_off_at_stop: SortedMap<u32, Vec<NodeId>>,
-    /// The slots whose replicas the current drains have stopped.
+    /// The slots that have left the machines of the current drains.
     pub(crate) moved: SortedSet<u32>,
     /// The machines on which a replica has failed that was to take over from a drained machine.
     pub(crate) failed_destinations: SortedSet<NodeId>,
@@ -111,9 +111,11 @@ impl Observations {
         process: &Process,
         accepts_gap: bool,
     ) {
+        if self.moved.contains(&process.slot) && !machine.admission.is_drain() {
+            self.failed_destinations.insert(machine.node);
+        }
         let Some(observed) = self.slots.get_mut(&process.slot) else { return };
-        let has_moved = self.moved.contains(&process.slot) && !machine.admission.is_drain();
-        if observed.origin != machine.node || has_moved {
+        if observed.origin != machine.node {
             self.failed_destinations.insert(machine.node);
         }
         let is_evicted = is_evicted(machine, process);
@@ -137,6 +139,8 @@ impl Observations {
             if let (Some(home), Some(origin)) =
                 (scene.machine(observed.home), scene.machine(observed.origin))
             {
+                let has_left = origin.admission.is_drain() && home.node != origin.node;
+                self.moved.extend(has_left.then_some(*slot));
                 observed.has_lost_machine |= home.is_out_of_order() || origin.is_out_of_order();
                 let cannot_return = observed.has_lost_machine || origin.admission.is_drain();
                 observed.is_reserved &= observed.keeps_resources(scene, home);

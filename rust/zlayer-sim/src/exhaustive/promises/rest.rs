@@ -32,8 +32,9 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
     let is_broken_by_migration = |(_, process): (&Machine, &Process)| {
         process.release.build < scene.data_format && process.keeps_exiting()
     };
+    let has_broken_slot = scene.replicas_on_machines().any(is_broken_by_migration);
     let has_fault = scene.machines.iter().any(Machine::has_fault)
-        || scene.holds_bad_version() && scene.replicas_on_machines().any(is_broken_by_migration);
+        || scene.holds_bad_version() && has_broken_slot;
     if has_fault || needs_outage(scene) {
         return Ok(());
     }
@@ -49,7 +50,9 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
         // A slot that a scale-down has removed stands in until the held update has ended.
         let stands_in = |process: &Process| is_held && !scene.wants_slot(process.slot);
         let has_ended = machine.processes.iter().all(stands_in);
-        require(may_stay || has_ended, "a drain never ends, though it could")?;
+        // A drain must not stop the last serving replica.
+        let is_last = is_held && has_broken_slot && scene.serving().count() == 1;
+        require(may_stay || has_ended || is_last, "a drain never ends, though it could")?;
     }
     if scene.is_restricted() || is_held {
         return Ok(());
