@@ -23,8 +23,9 @@ FORMAT = 1
 NAME_BYTES_MAX = 200
 #: The size of a snapshot's parts: the limit of one value.
 PART_BYTES = 64 * 1024
-#: Maximum size of a call, and of all calls of a batch. It leaves room for the `BatchHeader`.
-CALLS_BYTES_MAX = PART_BYTES - 64
+#: Maximum size of a call, and of all calls of a batch. A value then has 64 bytes left for the
+#: `BatchHeader`.
+CALLS_BYTES_MAX = 65_472
 
 
 class Keys:
