@@ -65,8 +65,13 @@ impl Twins {
                     let is_newcomer = other.slot != *slot && other.fence > twin.fence;
                     machine.node == twin.node && is_newcomer && !scene.has_room(machine)
                 });
+            // A request that stops the successor counts too, if the old machine has broken since.
+            let has_lost_both = scene.machine(twin.node).is_some_and(|machine| machine.is_broken)
+                && (scene.replicas_on_machines())
+                    .any(|(machine, other)| other.slot == *slot && is_requested(machine));
             scene.wants_slot(*slot)
                 && !is_displaced
+                && !has_lost_both
                 && !scene.slot_serves(*slot)
                 && !scene.machine(twin.node).is_some_and(is_requested)
         });
@@ -86,7 +91,8 @@ impl Twins {
                         || machine.is_out_of_order()
                         || process.release.build < scene.data_format)
             });
-            would_serve && !is_hit
+            let can_start_anywhere = scene.machines.iter().any(|machine| !machine.is_broken);
+            would_serve && !is_hit && can_start_anywhere
         };
         require(!self.0.iter().any(is_harmed), "a slot is down that would serve if left alone")
     }
