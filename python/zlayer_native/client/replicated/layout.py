@@ -110,7 +110,7 @@ class Raised:
 class Caller:
     """What an object remembers of one open copy that has called commands."""
 
-    #: Revision of its last applied batch.
+    #: Revision of the last batch of this caller that was applied.
     revision: int
     #: It no longer waits for lower numbers, so those are ignored.
     floor: int

@@ -139,7 +139,9 @@ class Replay:
             self.state = self._kind()
         if (own := self.callers.by_id.get(self.caller_id)) is not None:
             for number, kept in own.outcomes.items():
-                outcomes = [one if isinstance(one, str) else load_exception(one) for one in kept]
+                outcomes = [
+                    stored if isinstance(stored, str) else load_exception(stored) for stored in kept
+                ]
                 self._resolve(number, outcomes)
         later = (entry for entry in self.stored.values() if entry.revision > self.position)
         for entry in sorted(later, key=lambda entry: entry.revision):
@@ -183,7 +185,10 @@ class Replay:
             what = f"the command `{call.name}`" if call else f"the key {entry.key}"
             raise self._mismatch(f"{what} at revision {entry.revision}", error) from None
         outcomes = [command.run(self.state, arguments) for command, arguments in calls]
-        kept = [one if isinstance(one, str) else store_exception(one) for one in outcomes]
+        kept = [
+            outcome if isinstance(outcome, str) else store_exception(outcome)
+            for outcome in outcomes
+        ]
         self.callers.record(caller_id, number, header.floor, entry.revision, kept)
         self.changes += 1
         if caller_id == self.caller_id:

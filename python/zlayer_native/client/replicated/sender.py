@@ -199,9 +199,9 @@ class Sender:
             return type(error)(str(unknown))
         return unknown
 
-    def _unknown(self, calls: list[_Call], why: str) -> OutcomeUnknown:
+    def _unknown(self, calls: list[_Call], reason: str) -> OutcomeUnknown:
         names = ", ".join(dict.fromkeys(f"`{call.command_name}`" for call in calls))
         return OutcomeUnknown(
             f"the command {names} of {self._replay.keys.name} was applied once or not at all:"
-            f" {why}. Read the object before you call it again"
+            f" {reason}. Read the object before you call it again"
         )

@@ -166,7 +166,8 @@ impl Plan<'_> {
         // A move returns to the place that it has left, not to one where the slot failed earlier.
         let replaces_failed_seat = reason == Move && is_same_version && !current.is_reversible();
         if seat == current.back || reason == Eviction {
-            // A failure in the seat does not end a move, unless the version is untried.
+            // If the replica fails in its old place, the slot is still moving and keeps its version.
+            // During an update it restarts instead, so that it can get the former version.
             let is_still_moving = reason == Restart && !is_proven && fallback.is_none();
             current.reason = if is_still_moving { current.reason } else { reason };
         } else if is_proven && (reason == Move || is_same_version) || replaces_failed_seat {
