@@ -6,6 +6,7 @@ mod exhaustive;
 mod fleet;
 mod jobs;
 mod planted;
+mod replays;
 mod seeds;
 mod services;
 mod shared;

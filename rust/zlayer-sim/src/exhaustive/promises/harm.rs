@@ -65,13 +65,8 @@ impl Twins {
                     let is_newcomer = other.slot != *slot && other.fence > twin.fence;
                     machine.node == twin.node && is_newcomer && !scene.has_room(machine)
                 });
-            // A request that stops the successor counts too, if the old machine has broken since.
-            let has_lost_both = scene.machine(twin.node).is_some_and(|machine| machine.is_broken)
-                && (scene.replicas_on_machines())
-                    .any(|(machine, other)| other.slot == *slot && is_requested(machine));
             scene.wants_slot(*slot)
                 && !is_displaced
-                && !has_lost_both
                 && !scene.slot_serves(*slot)
                 && !scene.machine(twin.node).is_some_and(is_requested)
         });
@@ -91,8 +86,14 @@ impl Twins {
                         || machine.is_out_of_order()
                         || process.release.build < scene.data_format)
             });
-            let can_start_anywhere = scene.machines.iter().any(|machine| !machine.is_broken);
-            would_serve && !is_hit && can_start_anywhere
+            // The twin runs already, so it does not notice that its machine can no longer start the
+            // program. The slot then depends on a machine that takes new slots.
+            let has_place =
+                scene.machines.iter().filter(|machine| !machine.is_broken).any(|machine| {
+                    machine.node == twin.node
+                        || machine.takes_new_slots() && !machine.is_shutting_down()
+                });
+            would_serve && !is_hit && has_place
         };
         require(!self.0.iter().any(is_harmed), "a slot is down that would serve if left alone")
     }
