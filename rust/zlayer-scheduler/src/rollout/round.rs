@@ -282,15 +282,9 @@ impl<'a> Round<'a> {
         if !self.rollout.is_active() && self.rollout.from.is_none() {
             return;
         }
-        // A replica that is down may recover, so an update needs a seat for its successor too.
-        let may_recover = best.standing == Standing::Down
-            && best.stage != Stage::Failed
-            && !(best.keeps_exiting() || best.leaves || is_abandoned);
-        if may_recover
-            && self.rollout.phase == Phase::Rolling
-            && self.seats.find(slot, best.node, version) == Err(HeldStop::NoPlace)
-        {
-            return self.wait_for_place(roles);
+        if is_abandoned {
+            self.stops.request(slot, best, StopReason::Superseded);
+            return self.take_turn(roles);
         }
         let find_seat = || match self.seats.find(slot, best.node, version)? {
             seat if seat.node() != best.node && !is_exclusive => Err(HeldStop::SuccessorFirst),

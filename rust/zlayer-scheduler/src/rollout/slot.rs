@@ -93,6 +93,11 @@ impl ReplicaView {
             && self.exits.is_some_and(|exits| exits.is_loop())
     }
 
+    /// Whether a replica that is down could serve again if it were left alone.
+    pub(super) fn may_recover(&self) -> bool {
+        !(self.stage == Stage::Failed || self.keeps_exiting() || self.leaves)
+    }
+
     /// Return the time within which the replica has to become healthy, milliseconds.
     pub(crate) fn healthy_within_ms(&self, policy: &UpdatePolicy) -> u64 {
         policy.healthy_within_ms.max(self.start_allowance_ms)

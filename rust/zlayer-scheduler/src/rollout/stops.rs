@@ -3,8 +3,8 @@
 //! Updates, rollbacks, drains, scaling and all other callers only request a stop, with a
 //! [`StopReason`]. [`Stops::decide`] applies these rules:
 //!
-//! * A replica that is known not to serve may stop. So may any replica if the user has asked for
-//!   the gap.
+//! * A replica that is known not to serve may stop; if it may still recover, it makes way only for
+//!   a successor that has a seat. Any replica may stop if the user has asked for the gap.
 //! * Any other replica stops only if another one serves. A replica whose state is unknown is
 //!   protected as if it served, and never counts as that other one. A replica whose worker is
 //!   shutting down counts only for other such replicas.
@@ -339,8 +339,13 @@ impl Stops {
         replica: &ReplicaView,
         find_seat: impl FnOnce() -> Result<HeldSeat, HeldStop>,
     ) -> Result<StopReason, HeldStop> {
-        if replica.standing == Standing::Down || self.slot_serves_without(slot, replica) {
+        if self.slot_serves_without(slot, replica) {
             return self.grant_or_hold(slot, replica, Ok(StopReason::Superseded));
+        }
+        if replica.standing == Standing::Down {
+            let is_kept = replica.may_recover() && find_seat() == Err(HeldStop::NoPlace);
+            let reason = require(!is_kept, HeldStop::NoPlace).map(|()| StopReason::Superseded);
+            return self.grant_or_hold(slot, replica, reason);
         }
         let reason = self.check_gap(slot, replica).and_then(|()| match find_seat() {
             Ok(seat) => Ok(StopReason::BeforeSuccessor(seat)),
