@@ -192,7 +192,8 @@ def move(
 
     The replica is stopped during the copy, and starts on the new node once the copy is complete.
     The old copy is then deleted. If the move is interrupted, the replica restarts where it was.
-    Exit code 3 means that the volume has moved, but a replica fails on the new node.
+    Exit code 3 means that the volume has moved, but a replica fails on the new node, or has not
+    started there after five minutes.
 
     A shared volume stops all services and jobs that name it, and their other volumes move with it.
 
@@ -223,24 +224,21 @@ def move(
 
 
 def _watch_start(api: Api, before: VolumeSummary, done: VolumeCopied) -> bool:
-    """Watch the users of the moved volumes start; warn and return False if a replica fails."""
+    """Watch the users of the moved volumes start; warn and return False if one does not."""
     from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.client.following.waits import failed_start
+    from zlayer_native.client.following.waits import start_trouble
 
     if before["node_id"] == done["node_id"]:
         return True
     project = done["project"]
     in_project = api.in_project(project)
     for service, slot in _users_of(in_project, done["names"]):
-        if replica := complete(
-            failed_start(backend_of(in_project), service, slot, done["node_id"])
+        if trouble := complete(
+            start_trouble(backend_of(in_project), service, slot, done["node_id"])
         ):
             name, node_id = before["name"], before["node_id"]
             back = f"`zlayerd volume move {name} --to {node_id} --project {project}` moves it back"
-            failure = replica["detail"] or "it has exited"
-            output.note(
-                f"warning: {replica['name']} fails on node {done['node']}: {failure}; {back}"
-            )
+            output.note(f"warning: {trouble}; {back}")
             return False
     return True
 

@@ -7,7 +7,7 @@ import contextlib
 import math
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from zlayer_native.client.following.backend import RETRY_SECS, Backend, TransientErrors
 from zlayer_native.errors import ZLayerError
@@ -25,7 +25,7 @@ _JOB_MS = 2000
 #: Seconds between two checks of a drain. A replica takes longer than that to move.
 DRAIN_SECS = 0.2
 #: Seconds for which the start of a moved replica is watched.
-_START_SECS = 60.0
+START_SECS = 300.0
 #: Milliseconds after which a healthy replica counts as started. Without a probe, a replica is
 #: healthy until it exits.
 _STARTED_MS = 2000
@@ -154,12 +154,11 @@ def busy_nodes(
     return polled(backend, timeout, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
 
 
-async def failed_start(
-    backend: Backend, name: str, slot: int | None, node_id: int
-) -> ReplicaView | None:
+async def start_trouble(backend: Backend, name: str, slot: int | None, node_id: int) -> str | None:
     """Watch a slot of a service start on a node, or all of its slots if `slot` is None.
 
-    Return the first replica that fails, or None if no failure was seen.
+    Return None once the replicas have started. Otherwise say which replica fails, or why the
+    start is unconfirmed after `START_SECS`.
     """
 
     async def read_state(_: object) -> ServiceShown:
@@ -168,8 +167,8 @@ async def failed_start(
     def has_started(replica: ReplicaView) -> bool:
         return replica["state"] == "healthy" and (replica["since_ms_ago"] or 0) >= _STARTED_MS
 
-    states = polled(backend, _START_SECS, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
-    with contextlib.suppress(Late):
+    states = polled(backend, START_SECS, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
+    try:
         async with contextlib.aclosing(states):
             async for service in states:
                 replicas = [
@@ -179,10 +178,15 @@ async def failed_start(
                 ]
                 for replica in replicas:
                     if replica["restarts"] or replica["state"] in ("unhealthy", "failed"):
-                        return replica
-                expected = service["wanted"] if slot is None else 1
-                if service["intent"] != "run" or sum(map(has_started, replicas)) >= expected:
+                        failure = replica["detail"] or "it has exited"
+                        return f"{replica['name']} fails on node {replica['node_name']}: {failure}"
+                is_wanted = service["intent"] == "run" and service["wanted"] > (slot or 0)
+                if not is_wanted or (replicas and all(map(has_started, replicas))):
                     break
+    except Late as late:
+        found = cast("ServiceShown | None", late.found)
+        reason = found["message"] if found else late.trouble
+        return f"{name} has not started within {START_SECS:.0f} s: {reason}"
     return None
 
 
