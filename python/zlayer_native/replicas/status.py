@@ -42,6 +42,8 @@ def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
     }
     if stuck:
         status.update({"detail": f"{NODE_FAULT}{stuck}", "cause": "node"})
+    elif _is_failing_probe(state):
+        status["cause"] = "probe"
     elif status["detail"]:
         end = _described_exit(state)
         status["cause"] = "version" if end is None else cause_of(end)
@@ -51,6 +53,12 @@ def status_of(state: Mapping[str, Any]) -> ReplicaStatus:
 def _is_stuck(state: Mapping[str, Any]) -> bool:
     is_waiting = state["phase"] == "killing" and any(letter == "D" for _, letter in state["left"])
     return bool(is_waiting and state["again_at"] - state["since"] >= _HELD_MS)
+
+
+def _is_failing_probe(state: Mapping[str, Any]) -> bool:
+    """Whether a replica is still healthy, although its last probe has failed."""
+    is_healthy = state["phase"] == "running" and state["health"] == "healthy"
+    return is_healthy and bool(state.get("health_detail")) and not state.get("is_unprobed")
 
 
 def _survivors_detail(state: Mapping[str, Any]) -> str:

@@ -125,6 +125,20 @@ async def test_a_missing_user_and_a_taken_port_have_their_causes(runs):
     assert causes(session) == ["unsupported", {"port_taken": port}]
 
 
+async def test_a_healthy_replica_whose_last_probe_has_failed_says_so(runs, tmp_path):
+    flag = tmp_path / "up"
+    flag.touch()
+    health = {"exec": ["test", "-e", str(flag)], "every": "100ms", "failures": 100}
+    session = Session()
+    session.assign(replica(1, "exec sleep 1000", health=health))
+    runs(session)
+    await session.until(lambda states: states == {1: "healthy"})
+    flag.unlink()
+    await session.until(lambda states: states == {1: "healthy"} and causes(session) == ["probe"])
+    flag.touch()
+    await session.until(lambda states: states == {1: "healthy"} and causes(session) == [None])
+
+
 @pytest.mark.parametrize("health", [{"tcp": True}, {"http": "/"}, {"https": "/"}])
 async def test_a_probe_before_the_port_is_open_names_its_address_and_port(runs, health):
     session = Session()

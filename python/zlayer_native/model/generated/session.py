@@ -324,6 +324,7 @@ PlainReplicaCause: TypeAlias = Literal[
     "checkpoint_gone",
     "no_program",
     "network",
+    "probe",
 ]
 
 

@@ -98,7 +98,7 @@ class Networks:
 def _with_fault(status: ReplicaStatus, faults: Mapping[int, str]) -> ReplicaStatus:
     if (fault := faults.get(status["fence"])) is None:
         return status
-    if status["state"] == "healthy" and status.get("cause") in (None, "version"):
+    if status["state"] == "healthy" and status.get("cause") in (None, "version", "probe"):
         return {**status, "detail": fault[:250], "cause": "network"}
     # The fault may be why the program fails.
     return (

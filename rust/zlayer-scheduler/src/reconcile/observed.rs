@@ -81,6 +81,9 @@ pub struct View {
     /// Fences of replicas that are still being fetched or installed, without errors. Their deadline
     /// for becoming healthy has not started.
     pub preparing: SortedSet<u64>,
+    /// Fences of healthy replicas whose last probe has failed. They serve, but are on trial until a
+    /// probe succeeds.
+    pub failing_probes: SortedSet<u64>,
     /// The versions that workers are preparing as replacements, with their progress. The key is the
     /// fence of the replica to replace.
     pub successors: SortedMap<u64, (u64, Preparation)>,
@@ -158,6 +161,9 @@ impl View {
             Some(stage @ Stage::Stopping { .. }) if replica.stopping || !has_ended => stage,
             _ if has_ended => Stage::Failed,
             _ if replica.stopping => Stage::Stopping { since: now },
+            Some(Stage::Healthy { .. }) if self.failing_probes.contains(&replica.fence) => {
+                Stage::Healthy { since: now }
+            }
             stage => stage.unwrap_or(Stage::Starting),
         }
     }

@@ -9,7 +9,10 @@ use super::report::{ReplicaCause, ReplicaState, ReplicaStatus};
 /// Decide whether the version or the node is to blame. `demand` is that of the replica's version.
 pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     match reported_cause(status) {
-        ReplicaCause::Version | ReplicaCause::NoProgram | ReplicaCause::Network => Cause::Version,
+        ReplicaCause::Version
+        | ReplicaCause::NoProgram
+        | ReplicaCause::Network
+        | ReplicaCause::Probe => Cause::Version,
         ReplicaCause::PortTaken(port) if !has_fixed_port(demand, port) => Cause::Passing,
         ReplicaCause::Node
         | ReplicaCause::Unsupported
@@ -30,6 +33,7 @@ pub(super) fn may_be_version_fault(status: &ReplicaStatus, former: Option<&Deman
         ReplicaCause::Version
         | ReplicaCause::NoProgram
         | ReplicaCause::Network
+        | ReplicaCause::Probe
         | ReplicaCause::Node
         | ReplicaCause::OutputsWait
         | ReplicaCause::NeedsGone

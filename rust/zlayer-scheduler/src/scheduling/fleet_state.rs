@@ -175,6 +175,7 @@ impl FleetState {
         self.view.causes.retain(|fence, _| fences.contains(fence));
         self.view.exits.retain(|fence, _| fences.contains(fence));
         self.view.preparing.retain(|fence| fences.contains(fence));
+        self.view.failing_probes.retain(|fence| fences.contains(fence));
         self.view.successors.retain(|fence, _| fences.contains(fence));
         self.view.outcomes.retain(|fence, _| fences.contains(fence));
         self.statuses.retain(|fence, _| fences.contains(fence));
@@ -530,6 +531,7 @@ impl FleetState {
             self.view.causes.remove(fence);
             self.view.exits.remove(fence);
             self.view.preparing.remove(fence);
+            self.view.failing_probes.remove(fence);
             self.view.successors.remove(fence);
             self.view.outcomes.remove(fence);
             self.statuses.remove(fence);

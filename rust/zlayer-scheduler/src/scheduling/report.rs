@@ -185,6 +185,9 @@ pub enum ReplicaCause {
     /// The replica runs, but a tunnel or a published port that it needs does not work. Servers read
     /// it from feature level 7 on.
     Network,
+    /// The replica still counts as healthy, but its last probe has failed. Servers read it from
+    /// feature level 9 on.
+    Probe,
 }
 
 /// Lifecycle state of a replica.

@@ -12,11 +12,11 @@ use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
 use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
 use zlayer_core::record::network_report::NETWORK_REPORTS_LEVEL;
 use zlayer_core::record::{Inventory, NodeId};
-use zlayer_core::service::VOLUME_IDENTITY_LEVEL;
+use zlayer_core::service::{REPLACEMENTS_LEVEL, VOLUME_IDENTITY_LEVEL};
 use zlayer_core::state::State;
 use zlayer_net::task::boxed;
 use zlayer_requests::{AdminResponse, WorkerReportsRequest};
-use zlayer_scheduler::scheduling::PACKED_LEVEL;
+use zlayer_scheduler::scheduling::{PACKED_LEVEL, ReplicaCause};
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_admin::services::state::Services;
 
@@ -80,6 +80,11 @@ impl ReportRelay {
         }
         let level = self.level_of_leader();
         let mut is_stripped = false;
+        if level < REPLACEMENTS_LEVEL {
+            for replica in reports.iter_mut().flat_map(|(_, report)| &mut report.replicas) {
+                replica.cause.take_if(|cause| *cause == ReplicaCause::Probe);
+            }
+        }
         if level < DAEMON_REPORTS_LEVEL {
             for (_, report) in &mut reports {
                 is_stripped |= std::mem::take(&mut report.daemon_silent);

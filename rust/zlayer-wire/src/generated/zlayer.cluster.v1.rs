@@ -819,6 +819,8 @@ pub enum ReplicaCause {
     NoProgram = 8,
     /// Of a healthy replica: a tunnel or a published port that it needs does not work.
     Network = 9,
+    /// Of a healthy replica: its last probe has failed, but not yet `health.failures` in a row.
+    Probe = 10,
 }
 impl ReplicaCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -837,6 +839,7 @@ impl ReplicaCause {
             Self::CheckpointGone => "REPLICA_CAUSE_CHECKPOINT_GONE",
             Self::NoProgram => "REPLICA_CAUSE_NO_PROGRAM",
             Self::Network => "REPLICA_CAUSE_NETWORK",
+            Self::Probe => "REPLICA_CAUSE_PROBE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -852,6 +855,7 @@ impl ReplicaCause {
             "REPLICA_CAUSE_CHECKPOINT_GONE" => Some(Self::CheckpointGone),
             "REPLICA_CAUSE_NO_PROGRAM" => Some(Self::NoProgram),
             "REPLICA_CAUSE_NETWORK" => Some(Self::Network),
+            "REPLICA_CAUSE_PROBE" => Some(Self::Probe),
             _ => None,
         }
     }

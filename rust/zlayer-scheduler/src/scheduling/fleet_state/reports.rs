@@ -14,7 +14,7 @@ use zlayer_core::time::MonoMs;
 use super::{Failed, FleetState, is_below_history_level, names_of, services_on};
 use crate::reconcile::{Observed, View};
 use crate::scheduling::failure_cause::{cause_of, exit_count, lacks_program};
-use crate::scheduling::report::{NodeReport, ReplicaState, ReplicaStatus};
+use crate::scheduling::report::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 use crate::scheduling::stopped_tasks::distrust_last_success;
 
 impl FleetState {
@@ -154,6 +154,7 @@ impl FleetState {
             && !has_ended
             && cause.is_none()
             && !self.view.preparing.contains(&fence)
+            && !self.view.failing_probes.contains(&fence)
             && !self.view.successors.contains_key(&fence)
     }
 
@@ -281,6 +282,10 @@ impl FleetState {
         if is_preparing && status.cause.is_none() {
             self.view.preparing.insert(status.fence);
         }
+        match status.cause {
+            Some(ReplicaCause::Probe) => self.view.failing_probes.insert(status.fence),
+            _ => self.view.failing_probes.remove(&status.fence),
+        };
         match status.successor {
             Some(next) => self.view.successors.insert(status.fence, (next.version, next.state)),
             None => self.view.successors.remove(&status.fence),

@@ -5,7 +5,7 @@ use zlayer_core::rollout::{Order, Phase};
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 
 use super::rig::{Rig, quick_service};
-use crate::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
+use crate::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 use crate::verdict::{HealthState, ServiceFacts};
 
 fn facts(rig: &mut Rig) -> ServiceFacts {
@@ -71,20 +71,46 @@ fn surplus_replica_serves_but_its_service_is_degraded_and_not_done() {
     );
 }
 
-/// Pass time while the worker reports that the replica with this fence is healthy, and restarts
-/// every two seconds.
-fn crash_loop(rig: &mut Rig, fence: u64, seconds: u32) {
+/// Pass time while `edit` changes the worker's reports on the replica with this fence. Its second
+/// argument is the time.
+fn pass_with_status(rig: &mut Rig, fence: u64, seconds: u32, edit: fn(&mut ReplicaStatus, u64)) {
     let mut worker = rig.workers.remove(&1_000).unwrap();
     for _ in 0..seconds * 10 {
         let mut report = worker.tick((&rig.state, 1_000, rig.now), &rig.program, &mut rig.starts);
         for status in report.replicas.iter_mut().filter(|status| status.fence == fence) {
-            status.restarts = (rig.now / 2_000) as u32;
+            edit(status, rig.now);
         }
         let now = rig.follow();
         rig.planner.take_reports(&rig.state, now, &[(1_000, report)]);
         rig.pass(100);
     }
     rig.workers.insert(1_000, worker);
+}
+
+/// Pass time while the replica with this fence is reported as healthy, and restarts every two
+/// seconds.
+fn crash_loop(rig: &mut Rig, fence: u64, seconds: u32) {
+    pass_with_status(rig, fence, seconds, |status, now| status.restarts = (now / 2_000) as u32);
+}
+
+#[test]
+fn a_new_replica_is_not_proven_while_its_last_probe_has_failed() {
+    let mut rig = Rig::at_level(9, &[2], 0);
+    let mut spec = Box::new(quick_service(1));
+    spec.update.healthy_for_ms = 3_000;
+    rig.roll_out("web", 1, *spec.clone());
+    rig.pass(4_000);
+    spec.env.insert("TAG".into(), "second".into());
+    rig.request("web", ServiceVerb::Apply { replicas: None, spec }).unwrap();
+    rig.pass(1_000);
+    let versions = |rig: &Rig| -> Vec<u64> {
+        rig.state.service("web").unwrap().replicas().map(|(_, replica)| replica.version).collect()
+    };
+    let successor = rig.state.last_fence();
+    pass_with_status(&mut rig, successor, 10, |status, _| status.cause = Some(ReplicaCause::Probe));
+    assert_eq!(versions(&rig), [1, 2]);
+    rig.pass(1_000);
+    assert_eq!(versions(&rig), [2], "a probe that fails once must not begin the trial again");
 }
 
 #[test]

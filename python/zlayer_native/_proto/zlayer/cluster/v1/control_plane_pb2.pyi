@@ -97,6 +97,8 @@ class _ReplicaCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaC
     """The program is missing or not executable. It counts against the version, after another node was tried."""
     REPLICA_CAUSE_NETWORK: _ReplicaCause.ValueType  # 9
     """Of a healthy replica: a tunnel or a published port that it needs does not work."""
+    REPLICA_CAUSE_PROBE: _ReplicaCause.ValueType  # 10
+    """Of a healthy replica: its last probe has failed, but not yet `health.failures` in a row."""
 
 class ReplicaCause(_ReplicaCause, metaclass=_ReplicaCauseEnumTypeWrapper):
     """Why a replica is not running, according to its worker."""
@@ -121,6 +123,8 @@ REPLICA_CAUSE_NO_PROGRAM: ReplicaCause.ValueType  # 8
 """The program is missing or not executable. It counts against the version, after another node was tried."""
 REPLICA_CAUSE_NETWORK: ReplicaCause.ValueType  # 9
 """Of a healthy replica: a tunnel or a published port that it needs does not work."""
+REPLICA_CAUSE_PROBE: ReplicaCause.ValueType  # 10
+"""Of a healthy replica: its last probe has failed, but not yet `health.failures` in a row."""
 Global___ReplicaCause: _TypeAlias = ReplicaCause  # noqa: Y015
 
 class _Preparation:
