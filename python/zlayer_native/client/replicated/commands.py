@@ -31,6 +31,8 @@ class Command:
     def __init__(self, kind: type[Replicated], name: str, function: Callable[..., Any]) -> None:
         self.name = name
         self.function = function
+        #: The function without the wrapper of `@command`, which would only find that it is local.
+        self._method: Callable[..., Any] = vars(function)["__wrapped__"]
         self._title = f"{kind.__name__}.{name}"
         parameters = list(inspect.signature(function).parameters.values())[1:]
         self._signature = inspect.Signature(parameters)
@@ -96,18 +98,18 @@ class Command:
             if (codec := self._codecs.get(name)) is None:
                 raise ValueError(f"the argument `{name}` is unknown")
             arguments[name] = codec.decode(next(lines, b""), header.unused_fields)
-        if missing := self._required.difference(arguments):
+        if len(arguments) < len(self._codecs) and (missing := self._required.difference(arguments)):
             raise ValueError(f"the argument `{min(missing)}` is missing")
         return arguments
 
     def run(self, state: Replicated, arguments: dict[str, Any]) -> Outcome:
         """Apply the command to a state."""
         try:
-            result = self.function(state, **arguments)
+            result = self._method(state, **arguments)
         except Exception as error:
             return error
         try:
-            return self._result.dump(result).decode()
+            return "null" if result is None else self._result.dump(result).decode()
         except ValueError as error:
             return self._result_lost(error)
 
