@@ -27,6 +27,7 @@ use zlayer_wire::raft::peer_service_client::PeerServiceClient;
 
 use super::address_book::AddressBook;
 use super::credentials::{Credential, Credentials};
+use super::heartbeat_stream::HeartbeatStream;
 
 /// Timeout from the first packet until HTTP/2 is running: enough for a handshake on a busy machine.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,6 +80,7 @@ pub(super) struct PeerChannel {
     state: Mutex<State>,
     /// Commands that wait to be forwarded together.
     pub(super) commands: Batcher<Bytes, Result<Bytes, TransportError>>,
+    pub(super) heartbeats: HeartbeatStream,
 }
 
 #[derive(Default)]
@@ -100,8 +102,18 @@ impl PeerChannel {
         addresses: Arc<AddressBook>,
         is_pinged: bool,
     ) -> Self {
-        let (state, commands) = Default::default();
-        Self { target, dialling, serving, credentials, addresses, is_pinged, state, commands }
+        let (state, commands, heartbeats) = Default::default();
+        Self {
+            target,
+            dialling,
+            serving,
+            credentials,
+            addresses,
+            is_pinged,
+            state,
+            commands,
+            heartbeats,
+        }
     }
 
     /// Return a client on the connection, once there is one. A caller that waits may be dropped:

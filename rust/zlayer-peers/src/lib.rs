@@ -20,6 +20,7 @@ mod address_book;
 mod api_handover;
 mod channel;
 mod credentials;
+mod heartbeat_stream;
 mod listen;
 mod peer_handshakes;
 mod public_health;

@@ -286,20 +286,24 @@ impl Transport for PeerTransport {
         request: Bytes,
         deadline: Duration,
     ) -> TransportFuture {
-        let is_hello = kind == RequestKind::Hello;
-        let kind = ChannelKind::Raft(kind.lane());
-        let channel = self.channel(target, kind);
-        if is_hello {
+        let channel_kind = ChannelKind::Raft(kind.lane());
+        let channel = self.channel(target, channel_kind);
+        if kind == RequestKind::Hello {
             // A Hello asks whether the server responds now, which an earlier failed dial can't
             // tell.
             channel.end_backoff();
         }
         let call = async move {
             let mut client = channel.client().await?;
-            let answer = client.call(CallRequest { body: request }).await;
-            answer.map(|answer| answer.into_inner().body).map_err(|status| broken(&status))
+            let answer = if kind == RequestKind::Append {
+                channel.heartbeats.exchange(client, channel.number(), request).await
+            } else {
+                let answer = client.call(CallRequest { body: request }).await;
+                answer.map(|answer| answer.into_inner().body)
+            };
+            answer.map_err(|status| broken(&status))
         };
-        let task = self.thread(kind).spawn(timeout(deadline, call));
+        let task = self.thread(channel_kind).spawn(timeout(deadline, call));
         let task = AbortOnDropHandle::new(task);
         Box::pin(async move {
             match task.await {
