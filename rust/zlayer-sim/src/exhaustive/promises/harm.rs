@@ -88,11 +88,10 @@ impl Twins {
             });
             // The twin runs already, so it does not notice that its machine can no longer start the
             // program. The slot then depends on a machine that takes new slots.
-            let has_place =
-                scene.machines.iter().filter(|machine| !machine.is_broken).any(|machine| {
-                    machine.node == twin.node
-                        || machine.takes_new_slots() && !machine.is_shutting_down()
-                });
+            let has_place = scene.machines.iter().any(|machine| {
+                let can_start = !machine.is_broken && !machine.is_out_of_order();
+                can_start && (machine.node == twin.node || machine.takes_new_slots())
+            });
             would_serve && !is_hit && has_place
         };
         require(!self.0.iter().any(is_harmed), "a slot is down that would serve if left alone")
