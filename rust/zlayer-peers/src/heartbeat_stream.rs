@@ -66,3 +66,6 @@ impl HeartbeatStream {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -269,7 +269,7 @@ pub mod peer_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// One request of the consensus engine (votes, heartbeats, snapshots). Only the engine reads the bodies.
+        /// One request of the consensus engine (votes, snapshots, and heartbeats up to 0.5.0). Only the engine reads the bodies.
         pub async fn call(
             &mut self,
             request: impl tonic::IntoRequest<super::CallRequest>,
@@ -291,8 +291,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("zlayer.raft.v1.PeerService", "Call"));
             self.inner.unary(req, path, codec).await
         }
-        /// A stream of log entries: one response per request, in order. The stream ends after a response that the sender has
-        /// to act upon before it sends more.
+        /// A stream of log entries or heartbeats: one response per request, in order. The stream ends after a response that the
+        /// sender has to act upon before it sends more.
         pub async fn append_entries(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -419,7 +419,7 @@ pub mod peer_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
     #[async_trait]
     pub trait PeerService: std::marker::Send + std::marker::Sync + 'static {
-        /// One request of the consensus engine (votes, heartbeats, snapshots). Only the engine reads the bodies.
+        /// One request of the consensus engine (votes, snapshots, and heartbeats up to 0.5.0). Only the engine reads the bodies.
         async fn call(
             &self,
             request: tonic::Request<super::CallRequest>,
@@ -430,8 +430,8 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// A stream of log entries: one response per request, in order. The stream ends after a response that the sender has
-        /// to act upon before it sends more.
+        /// A stream of log entries or heartbeats: one response per request, in order. The stream ends after a response that the
+        /// sender has to act upon before it sends more.
         async fn append_entries(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendEntriesRequest>>,

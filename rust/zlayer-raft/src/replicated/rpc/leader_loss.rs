@@ -5,8 +5,8 @@
 //! voting for another server, and starts a pre-vote. Every other server runs the same check before
 //! it responds, so a single server with a wrong view changes nothing.
 //!
-//! A follower checks when the leader's stream of entries ends. An idle cluster may have no such stream, so it also checks when a
-//! heartbeat is overdue.
+//! A follower checks when the leader's stream of entries or heartbeats ends. An idle leader of 0.5.0 may have no such
+//! stream, so it also checks when a heartbeat is overdue.
 
 use std::sync::Arc;
 use std::time::Duration;

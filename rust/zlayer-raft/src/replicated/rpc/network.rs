@@ -44,7 +44,7 @@ pub(crate) struct PeerNetwork {
     peer_client: Arc<PeerClient>,
     to: u64,
     peer: Peer,
-    /// Whether each append is a request of its own rather than part of a stream, so that a heartbeat does not wait
+    /// Whether each append is a request of its own rather than part of the stream of entries, so that a heartbeat does not wait
     /// behind entries.
     is_heartbeat: bool,
 }
