@@ -45,6 +45,8 @@ impl Round<'_> {
             failed = self.count_failures(keeps_trying);
             self.count_unprepared();
             self.count_overdue();
+        } else if self.rollout.goes_back {
+            self.move_off_broken_nodes();
         }
         if self.rollout.failures > self.policy.max_failures && !self.rollout.paused {
             self.stops.has_new_target = true;
@@ -160,6 +162,25 @@ impl Round<'_> {
             }
         }
         failed
+    }
+
+    /// Repair a held rollback: stop each replica that keeps exiting only on its node, once another
+    /// node has room. The hold may have begun just because that other node was away.
+    fn move_off_broken_nodes(&mut self) {
+        let (slots, target) = (self.slots, self.rollout.target());
+        let evidence = LazyCell::new(|| Evidence::gather(slots, target));
+        for SlotView { slot, replicas, .. } in slots {
+            for replica in replicas.iter().filter(|replica| replica.version == target) {
+                if matches!(replica.stage, Stage::Unhealthy { .. })
+                    && replica.keeps_exiting()
+                    && self.should_move(*slot, replica, &evidence)
+                    && self.stops.request(*slot, replica, StopReason::Failed)
+                {
+                    self.actions.timed_out.push(replica.node);
+                    self.record_move(*slot, replica.node);
+                }
+            }
+        }
     }
 
     /// Count it as a failure when a worker can't fetch or install the target version for a slot

@@ -588,3 +588,8 @@ fn a_slot_whose_old_machine_has_broken_does_not_ignore_a_cordon() {
         assert_holds("fragile-stop-first/2on2", "crashing,wait,wait,wait,wait,break:a,cordon:b");
     assert_eq!(state_before_repairs(&trace).matches("Healthy").count(), 1, "{trace}");
 }
+
+#[test]
+fn a_held_rollback_moves_a_replica_off_a_machine_that_cannot_start_it() {
+    assert_holds("fragile-stop-first/2on2", "crashing,wait,wait,wait,wait,break:a,wait,restart:b");
+}
