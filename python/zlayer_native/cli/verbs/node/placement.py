@@ -77,14 +77,15 @@ def drain(
     """Move all replicas off nodes, and place no new ones there. The nodes stay in the cluster.
 
     A replica that has no other place keeps serving, and the drain waits for it. But without
-    --keep-serving, a singleton, a pinned replica or a single `stop_first` one is stopped: the
-    command warns of each, first and again at the end.
+    --keep-serving, such a replica is stopped if it is a singleton, is pinned, keeps exiting, or is
+    a service's only replica with `stop_first`. The command warns of each, at its start and end.
 
     The command waits until no replica is left; Ctrl-C stops waiting, but the drain continues. Exit
     code 3 means that replicas were left at the deadline. `node ls` shows the reason.
 
     A replica with a named volume holds up the drain, unless you use --move-volumes or --force. The
-    command itself moves the volumes, also with --detach, and exits with 3 if one could not move.
+    command itself moves the volumes, also with --detach. It exits with 3 if a volume could not
+    move, or if its replica fails on the new node.
 
     Examples:
         zlayerd node drain worker-1 --keep-serving --deadline 10m --reason 'new kernel'
