@@ -31,7 +31,7 @@ def test_the_database_keeps_running_and_a_second_setup_installs_the_new_units(tm
                 machine.sh(f"zlayerd setup {'server' if machine in fleet.servers else 'worker'}")
                 after = machine.sh(f"systemctl show -p After {unit}")
                 assert "nss-user-lookup.target" in after
-                assert ("remote-fs.target" in after) == (machine in fleet.workers)
+                assert "remote-fs.target" in after  # For replicas, or for a server's backups.
         assert (fleet.workload.database_start(), fleet.workload.task_log()) == before
 
         with fleet.changing():
