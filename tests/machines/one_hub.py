@@ -34,6 +34,7 @@ def make(own: int, peer_key: str) -> None:
             "services": [{"address": "10.199.9.9", "targets": [replicas[other]]}],
             "published": [port | {"targets": [{"address": replicas[own], "port": 80}]}],
             "peers": [peer],
+            "lost": [],
             "routed": [],
             "ingresses": [],
             "faults": [],
