@@ -30,6 +30,19 @@ class Absent:
             raise ModuleNotFoundError(f"No module named {{name!r}}", name=name)
 sys.meta_path.insert(0, Absent())
 """
+#: Imports the launcher's modules without the modules and names that only POSIX has.
+LAUNCHER_IMPORTS = """
+import importlib, os, pkgutil, signal, socket, subprocess, sys, tempfile
+from zlayer_native.client.slurm import launcher
+sys.modules.update(dict.fromkeys(["fcntl", "grp", "pty", "pwd", "resource", "termios", "tty"]))
+on_windows = {"SIGABRT", "SIGFPE", "SIGILL", "SIGINT", "SIGSEGV", "SIGTERM"}
+for name in signal.Signals.__members__.keys() - on_windows:
+    delattr(signal, name)
+del socket.AF_UNIX, os.fork, os.geteuid, os.getuid, os.killpg, os.setsid, os.uname
+del os.O_CLOEXEC, os.O_DIRECTORY, os.O_NOFOLLOW, os.O_NONBLOCK, os.O_PATH, os.WNOHANG
+for found in pkgutil.walk_packages(launcher.__path__, launcher.__name__ + "."):
+    importlib.import_module(found.name)
+"""
 
 
 @pytest.fixture
@@ -44,6 +57,11 @@ def laptop(tmp_path: Path) -> dict[str, str]:
 def test_all_of_the_client_can_be_imported(laptop: dict[str, str]):
     as_on_windows = "import sys; sys.modules['fcntl'] = None"
     subprocess.run([sys.executable, "-c", as_on_windows + IMPORTS], env=laptop, check=True)
+
+
+def test_the_launcher_can_be_imported_without_posix(laptop: dict[str, str]):
+    """The type check for Windows leaves out most of the launcher, which runs only on Linux."""
+    subprocess.run([sys.executable, "-c", LAUNCHER_IMPORTS], env=laptop, check=True)
 
 
 @pytest.mark.cluster

@@ -15,9 +15,6 @@ from zlayer_native.client.slurm.launcher.node import CHECK_SECS, NODE_FAILURE, T
 from zlayer_native.client.slurm.launcher.plan import REQUEUE_CODE, Refusal
 from zlayer_native.client.slurm.launcher.steps import Steps
 
-_PASSED_ON = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
-_OF_KEYBOARD = (signal.SIGINT, signal.SIGQUIT)
-
 
 class FirstNode:
     """Runs the script with these resource limits, once all nodes have joined."""
@@ -81,7 +78,8 @@ class FirstNode:
             raise Refusal("the job was interrupted, and --no-requeue forbids a second start")
         env = environment.script_variables(plan, node.variables)
         node.loop.on_signals(self._terminate, signal.SIGTERM)
-        node.loop.on_signals(self._pass_on, *_PASSED_ON, *_OF_KEYBOARD)
+        node.loop.on_signals(self._pass_on, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
+        node.loop.on_signals(self._pass_on_from_keyboard, signal.SIGINT, signal.SIGQUIT)
         if "key" in plan:
             from zlayer_native.client.slurm.launcher.gang import gather
 
@@ -176,10 +174,12 @@ class FirstNode:
         self._stop(self._node.stop_reason())
 
     def _pass_on(self, number: int) -> None:
-        # Do not forward a keyboard signal to an interactive command: the terminal has already sent
-        # it.
-        if self._streams or number not in _OF_KEYBOARD:
-            self._signal(number, "batch")
+        self._signal(number, "batch")
+
+    def _pass_on_from_keyboard(self, number: int) -> None:
+        # An interactive command has no output files, and gets these signals from its terminal.
+        if self._streams:
+            self._pass_on(number)
 
     def _signal(self, number: int, whom: str) -> None:
         if whom != "batch":

@@ -20,9 +20,6 @@ from zlayer_native.client.slurm.launcher.srun_options import NO_TERMINAL, Option
 from zlayer_native.client.slurm.launcher.srun_orders import start_orders
 from zlayer_native.client.slurm.launcher.srun_output import Output
 
-_PASSED_ON = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGINT)
-#: As under Slurm, these kill the step.
-_ENDING = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 _MPI_LIBRARY, _LINKS_BYTES = re.compile(rb"\0libmpi\w*\.so"), 4 << 20
 
 
@@ -133,10 +130,11 @@ class _Step:
             self._input = open_input(path, tasks[0])
         self._output = Output(given, tasks)
         self._number = placed["step"]
-        self._loop.on_signals(self._signal, *_PASSED_ON)
-        # On a signal, ping the launcher. If the whole job is stopping, `aborted` arrives before the
-        # `pong`, and the tasks get time to save their work.
-        self._loop.on_signals(lambda _: self._channel.send({"kind": "ping"}), *_ENDING)
+        self._loop.on_signals(self._signal, signal.SIGUSR1, signal.SIGUSR2, signal.SIGINT)
+        # As under Slurm, these signals kill the step. Ping the launcher first: if the whole job is
+        # stopping, `aborted` arrives before the `pong`, and the tasks get time to save their work.
+        ending = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+        self._loop.on_signals(lambda _: self._channel.send({"kind": "ping"}), *ending)
         for order in orders:
             self._nodes[order["node"]] = order
             self._send(order["node"], order)
