@@ -69,7 +69,7 @@ def tag_of(api: Connection, service: str) -> str:
     [
         ("applied", "service apply -f {later}", "later"),
         ("confirmed", "apply -f {current}", "current"),
-        ("released", "apply -f {later} --app released", "later"),
+        ("released", "apply -f {later} --app released --wait", "later"),
         ("stopped", "service stop stopped", "current"),
         ("scaled", "service scale scaled=3", "current"),
         ("reverted", "service rollback reverted --to 1", "first"),
