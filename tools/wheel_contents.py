@@ -13,7 +13,13 @@ from elftools.elf.elffile import ELFFile
 from elftools.elf.gnuversions import GNUVerNeedSection
 from packaging.utils import parse_wheel_filename
 
-_PROGRAMS = ("zlayer_native/_native.abi3.so", "zlayer_native/_bin/zlayer-guard")
+#: The library that glibc unwinds threads with. The extension must use the same one.
+SYSTEM_UNWINDER = "libgcc_s.so.1"
+#: One function from each of the two object files in which zig would add its own unwinder.
+_UNWINDER_SAMPLES = ("_Unwind_GetIPInfo", "_Unwind_GetLanguageSpecificData")
+
+_EXTENSION = "zlayer_native/_native.abi3.so"
+_PROGRAMS = (_EXTENSION, "zlayer_native/_bin/zlayer-guard")
 _FILES = (
     *(r"\.dist-info/licenses/LICENSE", r"\.dist-info/sboms/.+\.json", "_bin/crate-licenses.txt"),
     *(r"api/ui/static/index\.html", r"api/ui/static/vendor/preact\.LICENSE", "_bin/commit"),
@@ -48,6 +54,9 @@ def problems_of(wheel: Path, processor: str, tag: str) -> Iterator[str]:
                 yield f"{name} can't be executed"
             for problem in _problems_of_program(archive.read(name), processor, tag):
                 yield f"{name}: {problem}"
+        has_glibc_extension = tag.startswith("manylinux") and _EXTENSION in names
+        if has_glibc_extension and not _uses_system_unwinder(archive.read(_EXTENSION)):
+            yield f"{_EXTENSION} has its own unwinder: a daemon thread would crash at exit"
     # What the stable ABI of 3.11 lacks; pyo3 alone can't know of it.
     audit = subprocess.run(
         ["abi3audit", "--strict", "--assume-minimum-abi3", "3.11", wheel],
@@ -68,6 +77,13 @@ def _problems_of_program(content: bytes, processor: str, tag: str) -> Iterator[s
         newest = max(_glibc_versions(program), default=(0, 0))
         if newest > (int(major), int(minor)):
             yield f"needs glibc {newest[0]}.{newest[1]}"
+
+
+def _uses_system_unwinder(content: bytes) -> bool:
+    (dynamic,) = ELFFile(BytesIO(content)).iter_segments("PT_DYNAMIC")
+    libraries = {tag.needed for tag in dynamic.iter_tags("DT_NEEDED")}
+    imported = {one.name for one in dynamic.iter_symbols() if one["st_shndx"] == "SHN_UNDEF"}
+    return SYSTEM_UNWINDER in libraries and imported.issuperset(_UNWINDER_SAMPLES)
 
 
 def _glibc_versions(program: ELFFile) -> Iterator[tuple[int, int]]:

@@ -23,10 +23,17 @@ from pathlib import Path
 
 import client_wheel
 from build_backend import build_sdist
-from wheel_contents import problems_of
+from wheel_contents import SYSTEM_UNWINDER, problems_of
 
 _ROOT = Path(__file__).resolve().parent.parent
 _DIST = _ROOT / "dist"
+#: All functions of the unwinder that Rust's standard library refers to.
+_UNWINDER_FUNCTIONS = (
+    *("_Unwind_Backtrace", "_Unwind_DeleteException", "_Unwind_FindEnclosingFunction"),
+    *("_Unwind_GetCFA", "_Unwind_GetDataRelBase", "_Unwind_GetIP", "_Unwind_GetIPInfo"),
+    *("_Unwind_GetLanguageSpecificData", "_Unwind_GetRegionStart", "_Unwind_GetTextRelBase"),
+    *("_Unwind_RaiseException", "_Unwind_Resume", "_Unwind_SetGR", "_Unwind_SetIP"),
+)
 
 
 @dataclass(frozen=True)
@@ -123,9 +130,27 @@ def _build(source: Path, platform: Platform, profile: str) -> Path:
     run(
         *("maturin", "build", "--zig", "--locked", "--profile", profile, "--out", out),
         *("--target", platform.target, "--compatibility", platform.tag),
+        *(("--", f"-Clink-arg={_libgcc_stub(platform)}") if platform.libc == "gnu" else ()),
     )
     (wheel,) = out.iterdir()
     return Path(shutil.copy2(wheel, _DIST))
+
+
+def _libgcc_stub(platform: Platform) -> Path:
+    """Build a library that only names the unwinder's functions, so that a wheel uses the system's.
+
+    zig would link LLVM's unwinder into the extension. At exit, CPython before 3.14 ends daemon
+    threads with `pthread_exit`, for which glibc unwinds with libgcc. Rust's frames would then pass
+    libgcc's state to LLVM's functions, and the process would crash. musl does not unwind there.
+    """
+    stub = _ROOT / "target" / "wheels" / "stubs" / platform.processor / SYSTEM_UNWINDER
+    stub.parent.mkdir(parents=True, exist_ok=True)
+    source = stub.with_name("unwinder.c")
+    source.write_text("".join(f"void {name}(void) {{}}\n" for name in _UNWINDER_FUNCTIONS))
+    zig_cc = [sys.executable, "-m", "ziglang", "cc", f"--target={platform.processor}-linux-gnu"]
+    options = ["-shared", "-nostdlib", f"-Wl,-soname,{SYSTEM_UNWINDER}"]
+    subprocess.run([*zig_cc, *options, "-o", stub, source], check=True)
+    return stub
 
 
 if __name__ == "__main__":
