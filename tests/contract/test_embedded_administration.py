@@ -28,7 +28,7 @@ def served(config):
 
 
 def listening_ports():
-    connections = psutil.Process().net_connections("tcp")
+    connections = [one for one in psutil.net_connections("tcp") if one.pid == os.getpid()]
     return {one.laddr.port for one in connections if one.status == psutil.CONN_LISTEN}
 
 

@@ -123,6 +123,7 @@ def test_only_a_node_with_the_jobs_key_joins(job: Job):
         job.start_node(1)
         job.wait_for("joined")
     for node in job.nodes[::2]:
-        assert [one.status for one in psutil.Process(node.pid).net_connections()] == ["ESTABLISHED"]
+        states = [one.status for one in psutil.net_connections() if one.pid == node.pid]
+        assert states == ["ESTABLISHED"]
     (job.folder / "finish").touch()
     assert (job.codes(), job.text("out")) == ([0, 1, 0], "ran\nran\n")
