@@ -21,7 +21,6 @@ import os
 import platform
 import resource
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -34,6 +33,7 @@ from typing import Any
 from zlayer_native import Cluster
 from zlayer_native.node.config import Config
 from zlayer_native.node.identity.authority import Authority
+from zlayer_native.node.temporary.reserved_ports import ReservedPorts
 
 #: Numbers of nodes. One alone is what a node costs without the others.
 COUNTS = (1, 10, 30, 100)
@@ -48,11 +48,10 @@ MEETING_SECS = 400.0
 
 def configure(root: Path, count: int) -> list[Config]:
     """Write the same authority for each node; return their configurations."""
-    with contextlib.ExitStack() as sockets:
-        bound = [sockets.enter_context(socket.socket()) for _ in range(count)]
-        for one in bound:
-            one.bind(("127.0.0.1", 0))
-        ports = [one.getsockname()[1] for one in bound]
+    # Not ephemeral ports: the probes of the first nodes would take those of later ones.
+    reserved = ReservedPorts()
+    ports = [reserved.port() for _ in range(count)]
+    reserved.release()
     peers = [{"id": id_, "api_addr": f"127.0.0.1:{port}"} for id_, port in enumerate(ports, 1)]
     made = root / "authority"
     Authority.open_or_create(made)
