@@ -101,12 +101,10 @@ def further(_: Charts) -> str:
 
 def _table(bars: Iterable[Bar]) -> list[str]:
     head = ["| what | result | range | runs |", "|---|---|---|---|"]
-    return head + [_summary_line(bar, look(bar)) for bar in bars]
+    return head + [_summary_line(bar, found) for bar in bars if (found := look(bar))]
 
 
-def _summary_line(bar: Bar, found: Seen | None) -> str:
-    if found is None:
-        return f"| {bar.what} | not measured | | |"
+def _summary_line(bar: Bar, found: Seen) -> str:
     spread = f"{number(found.least)} to {number(found.most)}" if found.runs > 1 else ""
     return f"| {bar.what} | {number(found.figure)} {bar.unit} | {spread} | {found.runs} |"
 
@@ -346,7 +344,7 @@ def _with_source(name: str, title: str, result: Mapping[str, Any]) -> str:
 
 
 def _missing(how: str) -> str:
-    return f"Not measured yet: `{how}`."
+    return f"This version has not been measured. To measure it, run `{how}`."
 
 
 #: What stands between the markers of each page.

@@ -9,13 +9,6 @@ from pathlib import Path
 from typing import Any
 
 FOLDER = Path(__file__).with_name("results")
-#: Measured commits that are not in the history, so a reader can't look them up.
-_NOT_IN_HISTORY = {"24eeded"}
-#: Files that recorded commands name, and where they are today.
-_MOVED = {
-    "tests/cluster/test_failover.py": "tests/cluster/faults/test_failover.py",
-    "tests/cluster/test_swarm_failover.py": "tests/cluster/faults/test_swarm_failover.py",
-}
 
 
 def newest(name: str, folder: Path = FOLDER) -> dict[str, Any] | None:
@@ -27,7 +20,7 @@ def newest(name: str, folder: Path = FOLDER) -> dict[str, Any] | None:
 def commit(result: Mapping[str, Any]) -> str:
     """Return the commit that was measured."""
     found = result.get("commit") or result.get("versions", {}).get("commit")
-    return str(found) if found and found not in _NOT_IN_HISTORY else "not kept"
+    return str(found or "not kept")
 
 
 def processor(result: Mapping[str, Any]) -> str:
@@ -37,9 +30,8 @@ def processor(result: Mapping[str, Any]) -> str:
 
 
 def command(result: Mapping[str, Any]) -> str:
-    """Return the command that repeats a measurement, with today's paths."""
-    recorded: str = result.get("command") or "; ".join(result.get("commands", {}).values())
-    return " ".join(_MOVED.get(word, word) for word in recorded.split())
+    """Return the command that repeats a measurement."""
+    return str(result.get("command") or "; ".join(result.get("commands", {}).values()))
 
 
 def reports(result: Mapping[str, Any]) -> list[dict[str, Any]]:
