@@ -106,10 +106,8 @@ class ClusterApiTokens(Group):
 
     async def list(self) -> Sequence[ApiToken]:
         """Return the tokens of all projects, and the servers' own admin secrets."""
-        return [
-            from_document(ApiToken, item)
-            for item in (await self._request(Api.api_tokens_index))["items"]
-        ]
+        page = await self._request(Api.api_tokens_index, consistency="linearizable")
+        return [from_document(ApiToken, item) for item in page["items"]]
 
     async def rotate(
         self, name: str, *, keep: Duration = 0, ttl: Duration | None = None
