@@ -16,7 +16,6 @@ _BELOW_ENDS = {"zlayer-requests", "zlayer-wire", *_BELOW_REQUESTS}
 #: Which of our crates each one may use, besides zlayer-collections and zlayer-serde.
 ARROWS: dict[str, set[str]] = {
     "base2histogram": set(),
-    "chrono-tz": set(),
     "zlayer-collections": set(),
     "zlayer-serde": set(),
     "zlayer-lease": set(),
@@ -24,7 +23,7 @@ ARROWS: dict[str, set[str]] = {
     "zlayer-scheduler": {"zlayer-core"},
     "zlayer-wal": set(),
     "zlayer-raft": {"zlayer-core", "zlayer-wal"},
-    "zlayer-wire": {"zlayer-core"},
+    "zlayer-wire": set(),
     "zlayer-net": {"zlayer-wire", "zlayer-scheduler", "zlayer-core"},
     "zlayer-requests": _BELOW_REQUESTS,
     "zlayer-client": _BELOW_ENDS,

@@ -4,7 +4,7 @@ description: Install a Rust toolchain, and select it for the rest of the job.
 inputs:
   version:
     description: The version of Rust. The default is pinned, because each new clippy has new warnings.
-    default: "1.95.0"
+    default: "1.100.1"
 
 runs:
   using: composite

@@ -83,7 +83,7 @@ pub fn status_from_error(error: &AdminError) -> Status {
 /// Why the call may be repeated.
 pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>, String> {
     let info = status.get_details_error_info();
-    let reason = info.as_ref().map(|info| info.reason.to_lowercase()).unwrap_or_default();
+    let reason = info.as_ref().map_or_default(|info| info.reason.to_lowercase());
     let text = status.message().to_owned();
     let failed = |error: ProposeError| Ok(Err(AdminError::Log(error)));
     match reason.as_str() {
@@ -105,7 +105,7 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
             failed(ProposeError::Unknown { why })
         }
         _ => {
-            let metadata = info.map(|info| info.metadata).unwrap_or_default();
+            let metadata = info.map_or_default(|info| info.metadata);
             let mut fields: Map<String, Value> = metadata
                 .into_iter()
                 .map(|(field, text)| {

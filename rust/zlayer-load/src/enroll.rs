@@ -166,7 +166,7 @@ impl Enrolment<'_> {
         calls_left: &AtomicUsize,
     ) -> Result<(), LoadError> {
         let take = |n: usize| n.checked_sub(1);
-        while calls_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+        while calls_left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             let Some(key) = self.lock().waiting.pop() else { break };
             match self.register(client.clone(), &key).await {
                 Ok(worker) => {

@@ -52,7 +52,7 @@ impl Histogram {
 }
 
 fn bucket(micros: u64) -> usize {
-    let doubling = (u64::BITS - micros.leading_zeros()).saturating_sub(STEP_BITS + 1);
+    let doubling = micros.bit_width().saturating_sub(STEP_BITS + 1);
     let at = u64::from(doubling) * STEPS + (micros >> doubling);
     (at as usize).min(BUCKETS - 1)
 }

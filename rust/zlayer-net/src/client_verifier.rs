@@ -177,13 +177,13 @@ mod tests {
 
     #[test]
     fn only_p256_leaves_signed_directly_by_the_ca_are_accepted() {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let pem = authority("CA").self_signed(&key).unwrap().pem();
         let ca = Issuer::new(authority("CA"), key);
-        let below = KeyPair::generate().unwrap();
+        let below = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let intermediate = authority("below").signed_by(&below, &ca).unwrap().der().clone();
         let below = Issuer::new(authority("below"), below);
-        let good = KeyPair::generate().unwrap();
+        let good = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let p384 = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
         let verifiers = [
             (1_000, for_workers("zl-test", &pem).unwrap()),

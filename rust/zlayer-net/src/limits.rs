@@ -126,7 +126,7 @@ impl SharedRate {
         let latest_us = now_us.saturating_add(step_us.saturating_mul(u64::from(burst)));
         // No other memory depends on it, so any ordering will do.
         self.due_us
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |due_us| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |due_us| {
                 Some(due_us.max(now_us).saturating_add(step_us))
                     .filter(|due_us| *due_us <= latest_us)
             })
@@ -137,7 +137,7 @@ impl SharedRate {
     pub fn refund(&self, count: usize, per_second: u32) {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return };
         let earlier = |due_us: u64| Some(due_us.saturating_sub(step_us * count as u64));
-        let _ = self.due_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
+        let _ = self.due_us.try_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
     }
 
     /// Return the milliseconds until no more than `used` of the burst are in use.

@@ -82,11 +82,19 @@ mod tests {
 
     #[test]
     fn a_certificate_below_an_intermediate_is_refused() {
-        let root = CertifiedIssuer::self_signed(ca("root"), KeyPair::generate().unwrap()).unwrap();
-        let between =
-            CertifiedIssuer::signed_by(ca("between"), KeyPair::generate().unwrap(), &root).unwrap();
+        let root = CertifiedIssuer::self_signed(
+            ca("root"),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
+        .unwrap();
+        let between = CertifiedIssuer::signed_by(
+            ca("between"),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+            &root,
+        )
+        .unwrap();
         let leaf = || CertificateParams::new([NAME.to_owned()]).unwrap();
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let direct = leaf().signed_by(&key, &root).unwrap();
         let below = leaf().signed_by(&key, &between).unwrap();
         let verifier = ServerVerifier::new(&root.pem()).unwrap();

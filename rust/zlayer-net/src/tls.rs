@@ -43,6 +43,7 @@ pub fn join_name(cluster_id: &str) -> String {
 ///
 /// AES-128-GCM comes first: its key schedule is the smallest and a heartbeat is one short record
 /// each way.
+#[expect(deprecated, reason = "ring has no post-quantum algorithms, but is far quicker to build")]
 pub fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     provider.cipher_suites = vec![

@@ -95,11 +95,7 @@ pub fn inventory_from_wire(wire: &v1::Inventory) -> Inventory {
             .cloned()
             .unwrap_or_default(),
         feature_level: Some(wire.feature_level).filter(|level| *level != 0),
-        address: wire
-            .address
-            .parse::<IpAddr>()
-            .map(|ip| ip.to_canonical().to_string())
-            .unwrap_or_default(),
+        address: wire.address.parse::<IpAddr>().map_or_default(|ip| ip.to_canonical().to_string()),
         address_in_doubt: false,
     }
 }

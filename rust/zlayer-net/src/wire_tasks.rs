@@ -134,11 +134,9 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
         slowest_task,
     });
     let (output_sha256, output_bytes) =
-        output.as_ref().map(|archive| (archive.sha256.clone(), archive.size)).unwrap_or_default();
-    let (checkpoint_sha256, checkpoint_bytes) = checkpoint
-        .as_ref()
-        .map(|archive| (archive.sha256.clone(), archive.size))
-        .unwrap_or_default();
+        output.as_ref().map_or_default(|archive| (archive.sha256.clone(), archive.size));
+    let (checkpoint_sha256, checkpoint_bytes) =
+        checkpoint.as_ref().map_or_default(|archive| (archive.sha256.clone(), archive.size));
     v1::TaskOutcome {
         fence,
         seq,
@@ -207,9 +205,8 @@ mod tests {
 
     fn outcome(fence: u64, seq: u64, end: TaskEnd) -> TaskOutcome {
         let usage = Some(Usage { cpu_ms: 20, peak_bytes: 9, slowest_ms: 25, slowest_task: 7 });
-        let output = Some(Output { sha256: "a".repeat(64), size: 1 }).filter(|_| !end.is_failure());
-        let checkpoint =
-            Some(Output { sha256: "b".repeat(64), size: 2 }).filter(|_| end.is_failure());
+        let output = (!end.is_failure()).then_some(Output { sha256: "a".repeat(64), size: 1 });
+        let checkpoint = end.is_failure().then_some(Output { sha256: "b".repeat(64), size: 2 });
         TaskOutcome {
             busy_ms: 30,
             usage,

@@ -160,7 +160,7 @@ pub(super) fn start(
     let wake = Arc::new(WakeFd::new()?);
     let completions = Completions::new(options.limits.commands_max, Arc::clone(&wake));
     let net = others.as_ref().map(|others| Arc::clone(&others.net)).or(static_net);
-    let raft_port = net.as_ref().map(|net| net.metrics()).unwrap_or_default();
+    let raft_port = net.as_ref().map_or_default(|net| net.metrics());
     let metrics = Metrics { raft_port, ..Metrics::default() };
     let common = Common::new(&options, cluster_clock, log, wake);
     let shared = Arc::new(Shared::new(&options, common, tls, engine, metrics));

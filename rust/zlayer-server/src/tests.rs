@@ -49,7 +49,7 @@ impl Fixture {
     /// Create the server, and the receiver of its engine's effects.
     pub(super) fn new() -> (Self, UnboundedReceiver<EngineEffect>) {
         let dir = TempDir::new().unwrap();
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = CertificateParams::new(vec![tls::server_name(CLUSTER)]).unwrap();
         let pem = certificate.self_signed(&key).unwrap().pem();
         let options = serde_json::json!({

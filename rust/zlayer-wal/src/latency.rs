@@ -49,7 +49,7 @@ impl Default for Latency {
 
 /// Returns the bucket of a value. Each small value has its own bucket; above those, each power of two has [`STEPS`].
 fn bucket(us: u64) -> usize {
-    let shift = (u64::BITS - us.leading_zeros()).saturating_sub(STEP_BITS + 1);
+    let shift = us.bit_width().saturating_sub(STEP_BITS + 1);
     (us >> shift) as usize + shift as usize * STEPS
 }
 

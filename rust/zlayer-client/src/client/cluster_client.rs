@@ -342,10 +342,7 @@ impl ClusterClient {
     /// Why the last server could not be reached; empty if all could. Only for a client with its own
     /// connection.
     pub fn last_error(&self) -> String {
-        self.standalone
-            .as_ref()
-            .map(|standalone| standalone.error.borrow().clone())
-            .unwrap_or_default()
+        self.standalone.as_ref().map_or_default(|standalone| standalone.error.borrow().clone())
     }
 
     /// Use a new certificate from now on. Calls in progress end on the old connection.

@@ -255,7 +255,7 @@ impl ApplicationRecord {
             // The caller wants to undo the failed release, which means returning to the current
             // one. Going further back would discard a release that works.
             (None, ReleaseState::Failed(failure)) => (
-                Some(current).filter(|_| !failure.stayed.is_empty()),
+                (!failure.stayed.is_empty()).then_some(current),
                 format!(
                     "release {} failed, and {name} has returned to release {} already",
                     newest.number, current.number

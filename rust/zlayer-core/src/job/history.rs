@@ -120,8 +120,7 @@ impl History {
 
     /// Record that tasks have failed on a node. Returns whether the node may be to blame.
     pub(super) fn add_failure(&mut self, tasks: Tasks, node: NodeId, end: &TaskEnd) -> bool {
-        let previous =
-            self.troubles.remove(&node).map(|previous| previous.tasks).unwrap_or_default();
+        let previous = self.troubles.remove(&node).map_or_default(|previous| previous.tasks);
         let mut trouble = Trouble { tasks: previous, end: end.clone(), is_excused: false };
         if self.succeeded_on.contains(&node) && !trouble.is_unstarted() {
             return false;

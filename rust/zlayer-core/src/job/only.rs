@@ -75,7 +75,7 @@ impl RunRecord {
         let history = earlier.history.as_ref();
         failures::tidy(&mut self.failures, history.map_or(&no_attempts, |history| &history.pasts));
         self.succeeded = self.count - chosen.count() - self.failed();
-        let mut outputs = history.map(|history| history.outputs.clone()).unwrap_or_default();
+        let mut outputs = history.map_or_default(|history| history.outputs.clone());
         outputs.retain(|index, _| !chosen.contains(*index));
         self.history = Some(History { outputs, ..History::default() });
     }

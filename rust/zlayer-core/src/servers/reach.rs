@@ -63,7 +63,7 @@ impl Calls {
     }
 
     fn unreached(&self) -> &[NodeId] {
-        self.report.as_ref().map(|report| report.unreached.as_slice()).unwrap_or_default()
+        self.report.as_ref().map_or_default(|report| report.unreached.as_slice())
     }
 }
 

@@ -168,9 +168,6 @@ impl ServiceRecord {
 
     /// Return the owner of the version that is rolled out.
     pub fn target_owner(&self) -> String {
-        self.versions
-            .get(&self.rollout.target())
-            .map(|version| version.by.clone())
-            .unwrap_or_default()
+        self.versions.get(&self.rollout.target()).map_or_default(|version| version.by.clone())
     }
 }

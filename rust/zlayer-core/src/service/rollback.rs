@@ -118,7 +118,7 @@ impl ServiceRecord {
 
     /// Return the kept versions that were rolled out in full and not undone, oldest first.
     pub fn proven_versions(&self) -> Vec<u64> {
-        self.proven().map(|version| self.history_until(version)).unwrap_or_default()
+        self.proven().map_or_default(|version| self.history_until(version))
     }
 
     /// Return the history as it will be once `version` has been rolled out. Returning to a version

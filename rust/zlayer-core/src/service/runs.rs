@@ -123,7 +123,7 @@ impl ServiceRecord {
         if run.ended_ms.is_some() && run.failed_dependency().is_some() {
             // `reopen` would make the run wait for the newest runs of its dependencies, as in a
             // retry. A revived run keeps waiting for the same runs, so save those bindings.
-            let mut bound = run.needs.as_ref().map(|needs| needs.bound.clone()).unwrap_or_default();
+            let mut bound = run.needs.as_ref().map_or_default(|needs| needs.bound.clone());
             for (name, need) in &mut bound {
                 need.is_met &= run.needed_outputs.contains_key(name);
             }

@@ -174,7 +174,7 @@ impl Volumes {
 
     /// Return a copy of the volumes of one service.
     pub fn of_service(&self, service: &str) -> ServiceVolumes {
-        self.0.get(service).map(|volumes| ServiceVolumes::clone(volumes)).unwrap_or_default()
+        self.0.get(service).map_or_default(|volumes| ServiceVolumes::clone(volumes))
     }
 
     /// Return the slots of one service that have volumes.

@@ -22,8 +22,8 @@ pub(super) fn parse(hash: &str) -> Option<KeyHash> {
     if hash.len() != 64 {
         return None;
     }
-    for (byte, pair) in key.iter_mut().zip(hash.as_bytes().chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+    for (byte, &[high, low]) in key.iter_mut().zip(hash.as_bytes().as_chunks().0) {
+        *byte = digit(high)? << 4 | digit(low)?;
     }
     Some(key)
 }

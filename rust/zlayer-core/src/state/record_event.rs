@@ -37,7 +37,7 @@ impl State {
     ) {
         let event = self.new_event(kind, node_id.unwrap_or(0), detail);
         let node = node_id.and_then(|id| self.identity(id));
-        let node_name = node.map(|node| node.name.clone()).unwrap_or_default();
+        let node_name = node.map_or_default(|node| node.name.clone());
         self.push_event(EventRecord { node_name, reason, ..event });
     }
 
@@ -74,7 +74,7 @@ impl State {
     pub(super) fn record_liveness_event(&mut self, kind: EventKind, item: &Transition) {
         let event = self.new_event(kind, item.node_id, &item.detail);
         let node = self.nodes.get(&item.node_id);
-        let node_name = node.map(|node| node.name.clone()).unwrap_or_default();
+        let node_name = node.map_or_default(|node| node.name.clone());
         let reason = Some(item.reason);
         self.push_event(EventRecord { node_name, reason, folded: item.folded, ..event });
     }

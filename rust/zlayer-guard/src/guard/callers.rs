@@ -194,9 +194,8 @@ impl Guard {
             let replica = command.replica.clone();
             let argv = [command.program.clone()];
             let spec = self.replicas.get(&replica).map(|entry| &entry.replica.spec);
-            let detail = spec
-                .map(|spec| describe_stuck_start(spec, &argv, &command.report))
-                .unwrap_or_default();
+            let detail =
+                spec.map_or_default(|spec| describe_stuck_start(spec, &argv, &command.report));
             refused.push((pid, detail.clone()));
             let kind = StartKind::Command;
             let processes = command.tree.processes();

@@ -20,7 +20,7 @@ const FOLDER: &str = "lanes";
 const LINES_MAX: usize = 2_048;
 
 /// Age at which the journal of a lane that never came back is deleted.
-const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
+const MAX_AGE: Duration = Duration::from_hours(7 * 24);
 
 /// The journal of one lane.
 pub(super) struct Journal {

@@ -52,8 +52,7 @@ impl Guard {
         let detail = entry
             .start
             .as_ref()
-            .map(|(report, _)| describe_stuck_start(spec, &spec.argv, report))
-            .unwrap_or_default();
+            .map_or_default(|(report, _)| describe_stuck_start(spec, &spec.argv, report));
         self.watch_start(name);
         self.log_message(now, name, &detail);
         Some(ReplicaEvent::Slow { detail })

@@ -242,8 +242,7 @@ impl Guard {
             controllers: self
                 .subtree
                 .as_ref()
-                .map(|subtree| subtree.controllers.clone())
-                .unwrap_or_default(),
+                .map_or_default(|subtree| subtree.controllers.clone()),
             isolation: self.isolation.clone(),
             open_files: self.files.soft(),
             lock: self.lock.as_raw_fd(),

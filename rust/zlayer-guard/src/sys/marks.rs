@@ -56,8 +56,7 @@ pub(crate) fn for_process(process: Process) -> Vec<String> {
         match readings.entry(key) {
             Entry::Occupied(known) => known.into_mut().marks(&Timespec::default()),
             Entry::Vacant(slot) => Reading::begin(&environ)
-                .map(|reading| slot.insert(reading).marks(&READ_TIMEOUT))
-                .unwrap_or_default(),
+                .map_or_default(|reading| slot.insert(reading).marks(&READ_TIMEOUT)),
         }
     })
 }

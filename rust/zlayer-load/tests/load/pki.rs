@@ -36,7 +36,7 @@ impl Ca {
         let mut params = params("load CA");
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let (pem, key_pem) = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
         Self { pem, key_pem, issuer: Issuer::new(params, key) }
     }
@@ -45,7 +45,7 @@ impl Ca {
         let mut params = params(name);
         params.subject_alt_names = vec![SanType::DnsName(name.try_into().unwrap())];
         params.extended_key_usages = vec![usage];
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
         Leaf { cert_pem: cert.pem(), key_pem: key.serialize_pem() }
     }
@@ -62,6 +62,7 @@ impl Ca {
     }
 
     /// A server's TLS for one name.
+    #[expect(deprecated, reason = "the product uses ring too")]
     pub(crate) fn server_config(&self, name: &str, client_certificates: bool) -> Arc<ServerConfig> {
         let leaf = self.leaf(name, Usage::ServerAuth);
         let chain = vec![CertificateDer::from_pem_slice(leaf.cert_pem.as_bytes()).unwrap()];

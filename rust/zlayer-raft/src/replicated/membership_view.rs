@@ -38,7 +38,7 @@ pub(crate) struct KnownMembership {
     /// Position of the membership's entry; `None` before there is a membership.
     pub(crate) at: Option<LogId>,
     pub(crate) members: Members,
-    /// Sets of voters: one, or the old and the new one during a change.
+    /// Sets of voters: one, or the old and the new one during a joint change.
     pub(crate) configs: Vec<BTreeSet<u64>>,
     pub(crate) is_committed: bool,
 }
@@ -63,12 +63,15 @@ impl MembershipView {
     /// Stores openraft's newest membership, and whether it is committed.
     fn store(&self, newest: &StoredMembership, committed: &StoredMembership) {
         let configs = newest.get_joint_config().clone();
+        // A change of one voter is a single entry, without a joint membership.
+        let is_uncommitted_change =
+            committed.log_id().is_some() && configs != *committed.get_joint_config();
         let known = KnownMembership {
             at: *newest.log_id(),
             members: Members {
                 voters: newest.voter_ids().collect(),
                 peers: newest.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
-                is_changing: configs.len() > 1,
+                is_changing: configs.len() > 1 || is_uncommitted_change,
             },
             configs,
             is_committed: newest.log_id() == committed.log_id(),

@@ -161,7 +161,7 @@ impl Replicated {
                 engine.raft.trigger().elect(false).await?;
             }
             tokio::spawn(Supervisor::new(engine, snapshots_saved, stopping).run());
-            Ok(())
+            Ok::<_, Fatal<Types>>(())
         })?;
         tracing::info!(node_id, "the control log is open");
         Ok(replicated)
@@ -169,9 +169,9 @@ impl Replicated {
 }
 
 /// Runs a step of opening on the runtime and waits for it. Must not be called on a thread of the runtime.
-fn wait_for<T: Send + 'static>(
+fn wait_for<T: Send + 'static, E: ToString + Send + 'static>(
     handle: &Handle,
-    step: impl Future<Output = Result<T, Fatal<Types>>> + Send + 'static,
+    step: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, OpenError> {
     let (done, result) = std_mpsc::channel();
     handle.spawn(async move {

@@ -142,7 +142,7 @@ impl Timers {
             // A restarted leader has lost its lease clock, so it must not resume its leadership.
             enable_leader_restore: Some(false),
             allow_log_reversion: Some(false),
-            api_batch_linger_ms: 0,
+            api_batch_linger_ms: Some(0),
             broadcast_submitted_on_append: Some(true),
             ..Config::default()
         };

@@ -67,6 +67,14 @@ impl openraft::Instant for RunningInstant {
         let (clock, origin, real) = clock();
         Self { running: origin + clock.now(real), real: origin + real }
     }
+
+    fn checked_add(&self, time: Duration) -> Option<Self> {
+        Some(Self { running: self.running.checked_add(time)?, real: self.real.checked_add(time)? })
+    }
+
+    fn checked_sub(&self, time: Duration) -> Option<Self> {
+        Some(Self { running: self.running.checked_sub(time)?, real: self.real.checked_sub(time)? })
+    }
 }
 
 impl Add<Duration> for RunningInstant {

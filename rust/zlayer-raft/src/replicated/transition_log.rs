@@ -36,7 +36,7 @@ impl TransitionLog {
     fn log_members(&mut self, metrics: &RaftMetrics<Types>) {
         let membership = metrics.membership_config.membership();
         let now: (BTreeSet<u64>, BTreeSet<u64>) =
-            (membership.voter_ids().collect(), membership.learner_ids().collect());
+            (membership.voter_ids().collect(), membership.non_write_voter_ids().collect());
         if self.members.as_ref() == Some(&now) {
             return;
         }

@@ -24,7 +24,9 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = AdvLeaderId<u64, u64>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<EncodedEntry, u64, Peer>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Peer>;
+    type Payload = Payload;
     type Entry = openraft::Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = RaftTasks;
     type Responder<T>
@@ -41,11 +43,11 @@ impl RaftTypeConfig for Types {
 pub(crate) type RaftLeaderId = AdvLeaderId<u64, u64>;
 pub(crate) type LogId = openraft::LogId<RaftLeaderId>;
 pub(crate) type Vote = openraft::Vote<RaftLeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<EncodedEntry, u64, Peer>;
+pub(crate) type Payload = openraft::EntryPayload<EncodedEntry, Membership>;
 pub(crate) type LogEntry = openraft::Entry<RaftLeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, Peer>;
-pub(crate) type StoredMembership = openraft::StoredMembership<RaftLeaderId, u64, Peer>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<RaftLeaderId, u64, Peer>;
+pub(crate) type StoredMembership = openraft::StoredMembership<RaftLeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<RaftLeaderId, Membership>;
 
 /// Creates a log id.
 pub(crate) fn log_id(term: u64, node: u64, index: u64) -> LogId {

@@ -246,7 +246,7 @@ impl<'a> Neighbourhood<'a> {
     ) -> Result<(&'a NodeNetwork, NodeAddresses), &'static str> {
         let inventory = self.state.node(node).and_then(|record| record.inventory.as_ref());
         let settings = inventory.and_then(|inventory| inventory.network.as_deref());
-        let support = settings.map(|settings| settings.support).unwrap_or_default();
+        let support = settings.map_or_default(|settings| settings.support);
         let settings = settings.filter(|_| support == NetworkSupport::Ready);
         let settings = settings.ok_or_else(|| support.remedy())?;
         let numbers = self.state.host_numbers_of(node).ok_or(RANGE_FULL)?;

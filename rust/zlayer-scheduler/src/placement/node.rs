@@ -77,7 +77,7 @@ impl Node {
             ports: inventory.ports,
             attached: inventory.attached,
             containers: inventory.containers,
-            network: inventory.network.map(|network| network.support).unwrap_or_default(),
+            network: inventory.network.map_or_default(|network| network.support),
             feature_level: inventory.feature_level.unwrap_or(UNANNOUNCED_WORKER),
         }
     }

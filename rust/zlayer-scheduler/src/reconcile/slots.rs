@@ -136,7 +136,7 @@ impl Plan<'_> {
         if self.view.planted.is(PlanBug::FirstExitCounted) {
             return Some(Exits { count: u32::MAX, first: MonoMs(0), ..exits });
         }
-        Some(exits).filter(|_| !self.view.planted.is(PlanBug::ExitsIgnored))
+        (!self.view.planted.is(PlanBug::ExitsIgnored)).then_some(exits)
     }
 
     /// Return how far a replica's worker has fetched and installed the target version. There is

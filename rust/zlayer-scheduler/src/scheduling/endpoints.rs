@@ -135,7 +135,7 @@ impl Reachability {
         let node = replica.grant.node;
         let Some(number) = replica.host_number else { return self.address(node).to_owned() };
         let range = self.nodes.get(&node).and_then(|node| node.range);
-        range.map(|range| private_address(range, number).to_string()).unwrap_or_default()
+        range.map_or_default(|range| private_address(range, number).to_string())
     }
 
     /// Whether any node has a non-loopback address.

@@ -36,7 +36,7 @@ impl SerialGroups {
     /// Update a job's memberships from its record, which is `None` if the job was removed. Return
     /// the names of the jobs whose turn may have come.
     pub(super) fn set(&mut self, name: &str, service: Option<&ServiceRecord>) -> Vec<String> {
-        let after = service.map(memberships).unwrap_or_default();
+        let after = service.map_or_default(memberships);
         if self.by_job.get(name).map_or(&[][..], Vec::as_slice) == after {
             return Vec::new();
         }

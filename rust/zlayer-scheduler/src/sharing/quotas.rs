@@ -114,7 +114,7 @@ impl Quotas {
             ServiceVerb::Apply { .. } | ServiceVerb::Start | ServiceVerb::Job(JobVerb::Trigger) => {
                 service.version_after(verb)
             }
-            _ => Some(service.rollout.target()).filter(|_| service.wanted > before)?,
+            _ => (service.wanted > before).then_some(service.rollout.target())?,
         };
         let spec = service.spec(version).ok()?;
         let count = match &spec.job {

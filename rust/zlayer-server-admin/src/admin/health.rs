@@ -66,8 +66,7 @@ pub async fn fetch_or_assess(
 fn has_leader(admin: &Admin) -> bool {
     let leadership = *admin.services.leadership.borrow();
     let other = leadership.leader.filter(|id| *id != admin.common.node_id);
-    let nodes =
-        admin.sessions.mode.probed(&admin.common).map(|probed| probed.nodes).unwrap_or_default();
+    let nodes = admin.sessions.mode.probed(&admin.common).map_or_default(|probed| probed.nodes);
     let is_idle = |id| nodes.iter().any(|node| node.id == id && node.is_healthy);
     leadership.own.is_some() || other.is_some_and(|id| !is_idle(id))
 }
@@ -147,7 +146,7 @@ fn cluster_facts(admin: &Admin, replicated: Option<&Replicated>) -> ClusterFacts
     let probed = admin.sessions.mode.probed(&admin.common);
     let leaders =
         probed.iter().flat_map(|probed| probed.other_leaders.iter().chain([&probed.leader]));
-    let joining = replicated.map(|log| joining(admin, log)).unwrap_or_default();
+    let joining = replicated.map_or_default(|log| joining(admin, log));
     ClusterFacts {
         is_expiry_held: admin.sessions.leases.engine.counts().expiry_held,
         leaders: leaders.copied().collect(),

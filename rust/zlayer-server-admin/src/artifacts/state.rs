@@ -81,9 +81,7 @@ impl Artifacts {
 
     /// Set the transport to the other servers. Only the first call has an effect.
     pub fn connect(&self, transport: &Arc<PeerTransport>, log: Option<&Arc<Replicated>>) {
-        let _ = self
-            .others
-            .set((Arc::downgrade(transport), log.map(Arc::downgrade).unwrap_or_default()));
+        let _ = self.others.set((Arc::downgrade(transport), log.map_or_default(Arc::downgrade)));
     }
 
     pub(super) fn holders(&self) -> Holders {

@@ -35,8 +35,8 @@ pub(super) fn release(release: &Release) -> ReleaseView {
     ReleaseView {
         number: release.number,
         state,
-        reason: failure.map(Failure::reason).unwrap_or_default(),
-        failed: failure.map(|failure| failure.service.clone()).unwrap_or_default(),
+        reason: failure.map_or_default(Failure::reason),
+        failed: failure.map_or_default(|failure| failure.service.clone()),
         returned_to: failure.and_then(|failure| failure.returned_to),
         message: release.note.message.clone(),
         commit: release.note.commit.clone(),
@@ -62,7 +62,7 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
             .collect(),
         None => members().filter_map(|member| Some(&**after.service(&member.name)?)).collect(),
     };
-    let prune = release.map(|release| release.prune.clone()).unwrap_or_default();
+    let prune = release.map_or_default(|release| release.prune.clone());
     let is_left = |name: &String| {
         release.is_some_and(|release| release.part(name).is_none()) && !prune.contains(name)
     };

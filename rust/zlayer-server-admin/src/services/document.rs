@@ -31,10 +31,9 @@ pub(super) fn change(
     let spec = service.spec(version).ok();
     let placement = placement_request(service, &change.pending, &fleet.view.avoid);
     let lacking = placement.filter(|_| !change.pending.is_empty());
-    let reasons = lacking.map(|placement| reasons::counts(fleet, &placement)).unwrap_or_default();
+    let reasons = lacking.map_or_default(|placement| reasons::counts(fleet, &placement));
     let updates = !matches!(verb, ServiceVerb::Stop | ServiceVerb::Start | ServiceVerb::Remove);
-    let mut notes =
-        spec.filter(|_| updates).map(|spec| notes(fleet, decision, spec)).unwrap_or_default();
+    let mut notes = spec.filter(|_| updates).map_or_default(|spec| notes(fleet, decision, spec));
     let shortage = lacking.and_then(|placement| fleet.shortage(&placement));
     notes.extend(shortage.map(|shortage| format!("waiting for room: {shortage}")));
     notes.extend(service.waiting.as_ref().map(ToString::to_string));
@@ -147,7 +146,7 @@ pub(super) fn summary(
         .or_else(|| Some(waiting.as_ref()?.text.clone()));
     ServiceOverview {
         name: Qualified(service.name.clone()),
-        kind: spec.map(|spec| spec.kind).unwrap_or_default(),
+        kind: spec.map_or_default(|spec| spec.kind),
         intent: service.intent,
         wanted: fleet.replicas_wanted(service),
         ready,
@@ -382,7 +381,7 @@ fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
 /// Number of each port of a replica, by name.
 fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> SortedMap<String, u16> {
     let spec = service.spec(replica.version);
-    spec.map(|spec| spec.ports_by_name(&replica.grant.ports)).unwrap_or_default()
+    spec.map_or_default(|spec| spec.ports_by_name(&replica.grant.ports))
 }
 
 /// Return [`reported_state`], but `healthy` only for a replica that serves now. Watches get the

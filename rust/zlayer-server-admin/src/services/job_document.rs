@@ -159,16 +159,14 @@ impl<'a> JobDocument<'a> {
             summary: self.summary(query.run)?,
             runs: self.job.runs.iter().rev().map(|(number, run)| self.run(*number, run)).collect(),
             failures,
-            avoided: run.map(|run| self.avoided(number, run, &name_of)).unwrap_or_default(),
-            lanes: run.map(|run| self.lanes(number, run, query.task, &name_of)).unwrap_or_default(),
-            strip: run.map(|run| self.strip(number, run)).unwrap_or_default(),
+            avoided: run.map_or_default(|run| self.avoided(number, run, &name_of)),
+            lanes: run.map_or_default(|run| self.lanes(number, run, query.task, &name_of)),
+            strip: run.map_or_default(|run| self.strip(number, run)),
             task: run.zip(query.task).map(|(run, index)| self.task(number, run, index)),
             reasons: reasons.unwrap_or_default(),
             nodes: nodes.unwrap_or_default(),
-            stored: history.map(|history| history.outputs.clone()).unwrap_or_default(),
-            stored_checkpoints: history
-                .map(|history| history.checkpoints.clone())
-                .unwrap_or_default(),
+            stored: history.map_or_default(|history| history.outputs.clone()),
+            stored_checkpoints: history.map_or_default(|history| history.checkpoints.clone()),
         };
         Some(JobView {
             details,
@@ -264,7 +262,7 @@ impl<'a> JobDocument<'a> {
             note: self.service.versions.get(&run.version).and_then(|version| version.note.clone()),
             resources: match &run.granted {
                 Some(granted) => Amounts::clone(granted),
-                None => spec.map(|spec| Amounts::for_replicas(&spec.place, 1)).unwrap_or_default(),
+                None => spec.map_or_default(|spec| Amounts::for_replicas(&spec.place, 1)),
             },
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
@@ -286,7 +284,7 @@ impl<'a> JobDocument<'a> {
             busy_ms: run.measured.1,
             usage: run.history.as_ref().and_then(|history| history.usage),
             outputs: run.history.as_ref().map_or(0, |history| history.outputs.len()),
-            awaited: run.needs.as_deref().map(Needs::awaited).unwrap_or_default(),
+            awaited: run.needs.as_deref().map_or_default(Needs::awaited),
             checkpoints: run
                 .history
                 .as_ref()
@@ -394,7 +392,7 @@ impl<'a> JobDocument<'a> {
         let avoided =
             avoided.map(|node| format!("node {} is avoided: {}", node.node_name, node.text));
         let failure = avoided.or_else(|| self.memory?.last_failure.clone());
-        let failure = failure.map(|failure| format!("; {failure}")).unwrap_or_default();
+        let failure = failure.map_or_default(|failure| format!("; {failure}"));
         match self.explain(number, FleetState::shortage) {
             Some(shortage) => format!("{summary}: {shortage}{failure}"),
             None => summary,
@@ -408,7 +406,7 @@ impl<'a> JobDocument<'a> {
         let Some(spec) = run.and_then(|run| service.spec(run.version).ok()) else {
             return T::default();
         };
-        let avoid = &self.memory.map(|memory| memory.avoid(number, self.now)).unwrap_or_default();
+        let avoid = &self.memory.map_or_default(|memory| memory.avoid(number, self.now));
         query(self.planner.fleet(), &Wanted { service, spec, slots: &[], run: Some(number), avoid })
     }
 
@@ -474,7 +472,7 @@ impl<'a> JobDocument<'a> {
             let stop_cause = replica.stop_cause.filter(|cause| *cause != StopCause::Idle);
             let view = LaneView {
                 state: Some(reported_state(fleet, replica)),
-                detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
+                detail: status.map_or_default(|status| status.detail.clone()),
                 task: lane.tasks.first().map(|range| range.first),
                 attempt: lane.tasks.first().map(|range| range.attempt),
                 restarts: lane.tasks.first().and_then(|range| range.restarts),

@@ -134,7 +134,7 @@ fn ranges(
                     started_ms: run.started_ms,
                     stopping: replica.stopping,
                     lane_state: Some(reported_state(fleet, replica)),
-                    detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
+                    detail: status.map_or_default(|status| status.detail.clone()),
                     ..TaskRow::new(range.first, range.first, Running)
                 });
             }

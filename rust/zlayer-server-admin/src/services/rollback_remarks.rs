@@ -52,7 +52,7 @@ fn describe_move(service: &ServiceRecord, from: u64, to: u64) -> String {
     let is_proven = service.proven_versions().contains(&to);
     let verb = if is_proven || to < from { "returning" } else { "going forward" };
     let message = new.note.as_ref().map(|note| &note.message).filter(|text| !text.is_empty());
-    let message = message.map(|text| format!(" ({text})")).unwrap_or_default();
+    let message = message.map_or_default(|text| format!(" ({text})"));
     let start = format!("{verb} from version {from} to version {to}{message}");
     let keys = differing_keys(old, &new.spec);
     if keys.is_empty() {

@@ -24,7 +24,7 @@ pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
         bytes: present().map(|(_, lane)| lane.bytes).fold(0, u64::saturating_add),
         nodes: nodes.into_iter().take(NODES_MAX).map(|id| names.display_name(id)).collect(),
         task: sample.map_or(0, |sample| sample.task),
-        names: sample.map(|sample| sample.names.clone()).unwrap_or_default(),
+        names: sample.map_or_default(|sample| sample.names.clone()),
         deleted: run.files_left_by_lane().any(|(_, lane)| lane.deleted),
     };
     (view.files > 0 || view.deleted).then_some(view)

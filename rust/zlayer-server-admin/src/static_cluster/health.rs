@@ -98,15 +98,9 @@ impl HealthDocument {
             desired: common.state.with_state(State::desired_digest).to_string(),
             wall_ms: Clock::unix().0,
             inventory: inventory.as_ref().map(|inventory| inventory.at_level(MIN)),
-            containers: inventory
-                .as_ref()
-                .map(|inventory| inventory.containers)
-                .unwrap_or_default(),
-            gpu_model: inventory
-                .as_ref()
-                .map(|inventory| inventory.gpu_model.clone())
-                .unwrap_or_default(),
-            address: inventory.map(|inventory| inventory.address).unwrap_or_default(),
+            containers: inventory.as_ref().map_or_default(|inventory| inventory.containers),
+            gpu_model: inventory.as_ref().map_or_default(|inventory| inventory.gpu_model.clone()),
+            address: inventory.map_or_default(|inventory| inventory.address),
             feature_level: Some(MAX),
             secret_hash: cluster.secrets.hash_of(cluster.node_id),
             misses: Some(to_ranges(&cluster.misses())),

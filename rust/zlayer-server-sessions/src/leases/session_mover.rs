@@ -42,7 +42,7 @@ impl SessionMover {
         }
         let taken = planned
             .left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         taken.ok().map(|_| planned.to)
     }
 }

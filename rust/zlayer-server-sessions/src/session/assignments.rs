@@ -87,7 +87,7 @@ fn parts(
             && !spec.volumes.is_empty()
         {
             let slot_volumes = state.volumes().of_slot(&service.name, item.slot);
-            wire.volumes = slot_volumes.map(identities_to_wire).unwrap_or_default();
+            wire.volumes = slot_volumes.map_or_default(identities_to_wire);
             // The slot may have had a volume of its own under the name of a shared one.
             wire.volumes.retain(|volume| !spec.shares(&volume.name));
             let shared = state.volumes().shared(&service.name, spec.shared_volumes());

@@ -50,7 +50,7 @@ fn nanos(now: MonoMs) -> u64 {
 /// Subtract up to `bytes` from `allowance`, and return the number of bytes that it did not cover.
 fn take(allowance: &AtomicU64, bytes: u64) -> u64 {
     let before = allowance
-        .fetch_update(Relaxed, Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes)));
+        .try_update(Relaxed, Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes)));
     bytes.saturating_sub(before.unwrap_or(0))
 }
 

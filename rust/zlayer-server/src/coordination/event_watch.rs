@@ -155,7 +155,7 @@ fn message(state: &State, event: &EventRecord, include_all: bool) -> v1::Event {
         node_id,
         node_name,
         service,
-        reason: reason.map(|reason| nodes::name(&reason)).unwrap_or_default(),
+        reason: reason.map_or_default(|reason| nodes::name(&reason)),
         detail: if include_all { event.detail.clone() } else { String::new() },
         actor: if include_all { event.actor.clone() } else { String::new() },
         node: state.node(node_id).map(|record| nodes::message(state, record)),

@@ -85,7 +85,7 @@ fn refuse_too_many_servers(
     let Command::RedeemServer { jti, certificate, .. } = command else { return None };
     // A new member is recorded in the control state a moment after it has joined Raft, so both are
     // counted.
-    let members = replicated.map(|replicated| replicated.members().peers).unwrap_or_default();
+    let members = replicated.map_or_default(|replicated| replicated.members().peers);
     admin.common.state.with_state(|state| {
         let uses = state.token(jti).map(|token| &token.uses);
         let is_known = uses.is_some_and(|uses| uses.contains_key(&certificate.key_hash));

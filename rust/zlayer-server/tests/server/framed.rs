@@ -160,7 +160,7 @@ impl Framed {
         let (echo, echoed) = oneshot::channel();
         {
             let mut routes = self.routes.lock().unwrap();
-            let echo = Some(echo).filter(|_| !routes.is_closed);
+            let echo = (!routes.is_closed).then_some(echo);
             routes.echoes.extend(echo);
         }
         let _ = self.outgoing.send(frame(CALLS_END, &[]));

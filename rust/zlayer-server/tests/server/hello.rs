@@ -49,7 +49,7 @@ impl Hello {
         let session = reader.number(1);
         head.extend(sized(1, reader.take(session)));
         let length = reader.number(2);
-        let suites = reader.take(length).chunks_exact(2).map(|pair| [pair[0], pair[1]]).collect();
+        let suites = reader.take(length).as_chunks::<2>().0.to_vec();
         assert_eq!(reader.number(2), 0x0100, "no compression");
         let length = reader.number(2);
         let mut reader = Reader(reader.take(length));

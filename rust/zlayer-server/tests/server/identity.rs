@@ -67,7 +67,7 @@ fn s10_invalid_certificates_are_refused_in_the_tls_handshake() {
         key: cluster.options.key_pem.clone(),
     };
     refused(&cluster, "the server's own", Some(&server), "tls");
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let alone = Profile::worker(id).params().self_signed(&key).unwrap();
     let alone = Leaf { cert: alone.pem(), key: key.serialize_pem() };
     refused(&cluster, "self-signed", Some(&alone), "tls");

@@ -26,6 +26,7 @@ pub(crate) fn config(ca: &str, leaf: Option<&Leaf>) -> ClientConfig {
     config_of(ca, leaf, &[&rustls::version::TLS13])
 }
 
+#[expect(deprecated, reason = "the product uses ring too")]
 pub(crate) fn config_of(
     ca: &str,
     leaf: Option<&Leaf>,

@@ -76,6 +76,7 @@ fn s28_the_raft_port_accepts_only_servers_of_the_cluster() {
 
 /// Return the TLS alert with which the Raft port refuses a certificate, even if the peer keeps
 /// sending.
+#[expect(deprecated, reason = "the product uses ring too")]
 fn alert(fleet: &Fleet, leaf: &Leaf) -> AlertDescription {
     let roots = [CertificateDer::from_pem_slice(fleet.ca.pem.as_bytes()).unwrap()];
     let mut store = rustls::RootCertStore::empty();

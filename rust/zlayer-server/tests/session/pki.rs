@@ -66,7 +66,7 @@ impl Ca {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let cert: Certificate = params.self_signed(&key).unwrap();
         Self { pem: cert.pem(), issuer: Issuer::new(params, key) }
     }
@@ -77,7 +77,7 @@ impl Ca {
 
     /// Make a key and sign a certificate with these contents for it.
     pub(crate) fn sign(&self, params: &CertificateParams) -> Leaf {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
         Leaf { cert: cert.pem(), key: key.serialize_pem() }
     }

@@ -63,6 +63,7 @@ impl Tls {
         }
     }
 
+    #[expect(deprecated, reason = "the product uses ring too")]
     fn acceptor(&self) -> TlsAcceptor {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();

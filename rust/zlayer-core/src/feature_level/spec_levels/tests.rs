@@ -70,7 +70,7 @@ impl Survey {
         // The deserializer's error for an unknown name lists the names that it accepts.
         let mut probe = document.clone();
         *probe.pointer_mut(pointer).unwrap() = json!({"?": null});
-        let error = T::deserialize(probe).err().map(|error| error.to_string()).unwrap_or_default();
+        let error = T::deserialize(probe).err().map_or_default(|error| error.to_string());
         let known = error.split_once("`?`, expected").map(|(_, known)| known);
         let names = known.into_iter().flat_map(|known| known.split('`').skip(1).step_by(2));
         self.accepted.extend(names.map(|name| format!("{path}/{name}")));

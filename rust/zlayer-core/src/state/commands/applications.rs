@@ -312,8 +312,7 @@ impl State {
             stayed: not_rolled_back,
         };
         app.end(ReleaseState::Failed(failure), self.now);
-        let rollback_note =
-            returned_to.map(|to| format!(", back to release {to}")).unwrap_or_default();
+        let rollback_note = returned_to.map_or_default(|to| format!(", back to release {to}"));
         Ok(format!("release {number} failed at {service}{rollback_note}"))
     }
 

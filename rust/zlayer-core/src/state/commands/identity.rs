@@ -70,7 +70,7 @@ impl State {
         self.next_node_id += 1;
         let token = self.tokens.get(request.jti);
         let is_client = token.is_some_and(|token| token.role == TokenRole::Client);
-        let grants = token.map(|token| token.grants.clone()).unwrap_or_default();
+        let grants = token.map_or_default(|token| token.grants.clone());
         let role = if is_client { "client" } else { "worker" };
         let name =
             if request.name.is_empty() { format!("{role}-{id}") } else { request.name.to_owned() };

@@ -91,7 +91,7 @@ impl State {
         let version =
             service.job.as_ref().and_then(|job| job.runs.get(&number)).map_or(0, |run| run.version);
         let ends = service.spec(version).ok().and_then(|spec| spec.job.as_ref());
-        let ends = ends.map(|job| job.needs_end.clone()).unwrap_or_default();
+        let ends = ends.map_or_default(|job| job.needs_end.clone());
         let Some(run) = service.job.as_mut().and_then(|job| job.run_mut(number)) else {
             return Ok(());
         };

@@ -144,7 +144,7 @@ impl State {
     ) -> Applied {
         let name = &settings.name;
         let existing = self.projects.get(&settings.name);
-        let uploads = existing.map(|existing| existing.uploads.clone()).unwrap_or_default();
+        let uploads = existing.map_or_default(|existing| existing.uploads.clone());
         let stored =
             StoredProject { settings: settings.clone(), revision: self.applied_index, uploads };
         check_project(&stored)?;

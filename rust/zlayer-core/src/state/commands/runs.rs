@@ -101,10 +101,7 @@ impl State {
                 format!(", {} failed (task {}: {})", run.failed(), first.task, first.end)
             }
             Some(group) => format!(", {} failed ({})", run.failed(), group.first.end),
-            None => run
-                .failed_dependency()
-                .map(|reason| format!(", because {reason}"))
-                .unwrap_or_default(),
+            None => run.failed_dependency().map_or_default(|reason| format!(", because {reason}")),
         };
         let detail = format!("run {number}: {succeeded} of {count} succeeded{failed}");
         self.record_service_event(kind, name, &detail.replace(char::is_control, " "));

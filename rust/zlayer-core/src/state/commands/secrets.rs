@@ -483,7 +483,7 @@ impl State {
             released.append(&mut self.pin_secrets(&mut service));
             service.revision = self.applied_index;
             self.update_assignments(Some(&before), &service, &ServiceStep::default(), &[]);
-            let secret = target(&before).map(stale_secrets).unwrap_or_default().join(", ");
+            let secret = target(&before).map_or_default(stale_secrets).join(", ");
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
             self.record_event_naming_secret(EventKind::ServiceChanged, &service.name, &detail);
             restarted.push(service.name.clone());

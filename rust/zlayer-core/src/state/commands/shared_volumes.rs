@@ -39,7 +39,7 @@ impl State {
                 self.secret_totals.update_unclaimed(secret, &self.secret_references);
             }
         }
-        let keys = after.map(ServiceRecord::shared_keys).unwrap_or_default();
+        let keys = after.map_or_default(ServiceRecord::shared_keys);
         if let Some(before) = before {
             for key in before.shared_keys().difference(&keys) {
                 if let Some(names) = self.sharers.get_mut(key)

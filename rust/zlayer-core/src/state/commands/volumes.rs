@@ -185,7 +185,7 @@ impl State {
             (Some(volumes), found) => format!(
                 "the volumes {volumes}{}: move them with {drain}; if the machine has enrolled \
                  again, run {adopt}; or remove it with {flag}, and their slots wait for their data",
-                found.map(|found| format!(", and found data of {found}")).unwrap_or_default()
+                found.map_or_default(|found| format!(", and found data of {found}"))
             ),
             (None, Some(found)) => format!(
                 "found data of the volumes {found}: use it with {adopt}, or delete it; or remove \

@@ -82,7 +82,7 @@ fn queue(name: &str, holder: u64) -> Command {
 /// The holder and the waiters of a lock, by their fences.
 fn holder_and_waiters(log: &Log, name: &str) -> Vec<u64> {
     let fences = |lock: &LockRecord| lock.leases().map(|(fence, _)| fence).collect();
-    log.state.lock(name).map(fences).unwrap_or_default()
+    log.state.lock(name).map_or_default(fences)
 }
 
 #[test]

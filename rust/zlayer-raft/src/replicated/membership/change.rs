@@ -129,7 +129,10 @@ impl Engine {
             RaftError::APIError(InitializeError::NotInMembers(error)) => {
                 MembershipError::NotMember { id: error.node_id }
             }
-            RaftError::Fatal(error) => MembershipError::stopped(&error),
+            // A membership that contains this server has a quorum, and so is valid.
+            RaftError::APIError(InitializeError::InvalidMembership(_)) | RaftError::Fatal(_) => {
+                MembershipError::stopped(&error)
+            }
         })
     }
 

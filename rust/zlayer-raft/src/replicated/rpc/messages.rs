@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 use zlayer_core::feature_level::LevelRange;
@@ -93,30 +93,28 @@ pub(crate) fn get_append(
     Ok((AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }, acknowledged))
 }
 
-pub(crate) fn put_appended(writer: &mut ByteWriter, result: &StreamAppendResult<Types>) {
+pub(crate) fn put_appended(writer: &mut ByteWriter, result: &AppendResult<Types>) {
     match result {
         Ok(matched) => {
             writer.u8(0);
             writer.optional_log_id(matched.as_ref());
         }
-        Err(StreamAppendError::Conflict(at)) => {
+        Err(AppendError::Conflict { log_id, .. }) => {
             writer.u8(1);
-            writer.log_id(at);
+            writer.log_id(log_id);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             writer.u8(2);
             writer.vote(vote);
         }
     }
 }
 
-pub(crate) fn get_appended(
-    reader: &mut ByteReader<'_>,
-) -> Result<StreamAppendResult<Types>, CodecError> {
+pub(crate) fn get_appended(reader: &mut ByteReader<'_>) -> Result<AppendResult<Types>, CodecError> {
     match reader.u8()? {
         0 => Ok(Ok(reader.optional_log_id()?)),
-        1 => Ok(Err(StreamAppendError::Conflict(reader.log_id()?))),
-        2 => Ok(Err(StreamAppendError::HigherVote(reader.vote()?))),
+        1 => Ok(Err(AppendError::Conflict { log_id: reader.log_id()?, hint: None })),
+        2 => Ok(Err(AppendError::HigherVote(reader.vote()?))),
         other => Err(format!("{other} is not a valid result of an append")),
     }
 }
@@ -124,12 +122,22 @@ pub(crate) fn get_appended(
 pub(crate) fn put_vote(writer: &mut ByteWriter, request: &VoteRequest<Types>) {
     writer.vote(&request.vote);
     writer.optional_log_id(request.last_log_id.as_ref());
-    writer.u8(u8::from(request.leadership_transfer));
+    writer.u8(u8::from(request.leadership_transfer_from.is_some()));
 }
 
-pub(crate) fn get_vote(reader: &mut ByteReader<'_>) -> Result<VoteRequest<Types>, CodecError> {
-    let mut request = VoteRequest::new(reader.vote()?, reader.optional_log_id()?);
-    request.leadership_transfer = reader.flag()?;
+/// Decodes a vote request for a server whose vote is `own_vote`.
+///
+/// The message says whether a leader has handed over to the candidate, but not which leader. That
+/// leader's term is one below the candidate's. A server in another term ignores the hand-over, so
+/// that a delayed request can't override the lease of a later leader.
+pub(crate) fn get_vote(
+    reader: &mut ByteReader<'_>,
+    own_vote: Vote,
+) -> Result<VoteRequest<Types>, CodecError> {
+    let mut request = VoteRequest::<Types>::new(reader.vote()?, reader.optional_log_id()?);
+    let is_transfer = reader.flag()?;
+    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+    request.leadership_transfer_from = (is_transfer && is_next_term).then_some(own_vote);
     reader.end()?;
     Ok(request)
 }

@@ -13,8 +13,8 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkV2, Snapshot};
 use tokio::task::spawn_blocking;
@@ -31,7 +31,7 @@ use crate::replicated::rpc::transport::{
 };
 use crate::replicated::rpc::unanswered::Unanswered;
 use crate::replicated::storage::snapshot_store::SnapshotHandle;
-use crate::replicated::types::{RaftLeaderId, Types, Vote};
+use crate::replicated::types::{Membership, RaftLeaderId, Types, Vote};
 use crate::snapshot_throttle::pause_after_sending;
 
 type Failure = RPCError<Types>;
@@ -107,7 +107,7 @@ impl PeerNetwork {
     async fn send_snapshot(
         &self,
         vote: Vote,
-        snapshot: Snapshot<RaftLeaderId, u64, Peer, SnapshotHandle>,
+        snapshot: Snapshot<RaftLeaderId, Membership, SnapshotHandle>,
         deadline: Duration,
     ) -> Result<SnapshotResponse<Types>, PeerError> {
         let Snapshot { meta, snapshot: handle } = snapshot;
@@ -158,7 +158,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, Failure> {
+    ) -> Result<AppendResult<Types>, Failure> {
         let acknowledged = self.peer_client.acknowledged.committed();
         let put = |put: &mut _| messages::put_append(put, &request, &acknowledged);
         let deadline = option.soft_ttl();
@@ -171,18 +171,14 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             .await;
         let result = response.map_err(failed)?;
         self.peer_client.record_append_result(self.to, &request.vote, &result).map_err(failed)?;
-        Ok(match result {
-            // A request is accepted entirely or not at all.
-            Ok(_) => AppendEntriesResponse::Success,
-            Err(error) => AppendEntriesResponse::from(Err(error)),
-        })
+        Ok(result)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, Failure>>, Failure>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, Failure>>, Failure>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -253,7 +249,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<RaftLeaderId, u64, Peer, SnapshotHandle>,
+        snapshot: Snapshot<RaftLeaderId, Membership, SnapshotHandle>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
@@ -325,7 +321,7 @@ impl AppendStream<'_> {
         Some(Ok(()))
     }
 
-    async fn next(mut self) -> Option<(Result<StreamAppendResult<Types>, Failure>, Self)> {
+    async fn next(mut self) -> Option<(Result<AppendResult<Types>, Failure>, Self)> {
         if self.answers.is_some() {
             // openraft polls for the next response only after it has processed the previous one.
             self.unanswered.record_answer();

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use openraft::Instant as _;
-use openraft::raft::{StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendError, AppendResult};
 use thiserror::Error;
 
 use crate::codec::CodecError;
@@ -175,15 +175,15 @@ impl PeerClient {
         &self,
         to: u64,
         vote: &Vote,
-        result: &StreamAppendResult<Types>,
+        result: &AppendResult<Types>,
     ) -> Result<(), PeerError> {
         let missing = match result {
             Ok(Some(matched)) => {
                 self.acknowledged.record(to, vote, matched.index);
                 return Ok(());
             }
-            Err(StreamAppendError::Conflict(at)) => at.index,
-            Ok(None) | Err(StreamAppendError::HigherVote(_)) => return Ok(()),
+            Err(AppendError::Conflict { log_id, .. }) => log_id.index,
+            Ok(None) | Err(AppendError::HigherVote(_)) => return Ok(()),
         };
         let Some(refusal) = self.acknowledged.record_missing(to, vote, missing) else {
             return Ok(());

@@ -9,9 +9,7 @@ use futures_core::Stream;
 use futures_util::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, VoteRequest,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, VoteRequest};
 use openraft::{Raft, ReadPolicy, Snapshot};
 use tokio::runtime::Handle;
 use tokio::task::{spawn_blocking, unconstrained};
@@ -175,7 +173,8 @@ impl RpcServer {
                 self.append(request).await.map(|(answer, _)| answer)
             }
             RequestKind::Vote | RequestKind::PreVote => {
-                let request = messages::get_vote(&mut get).map_err(unreadable)?;
+                let own_vote = self.raft.server_metrics().borrow_watched().vote;
+                let request = messages::get_vote(&mut get, own_vote).map_err(unreadable)?;
                 self.vote(envelope, request).await
             }
             RequestKind::Snapshot => {
@@ -240,20 +239,8 @@ impl RpcServer {
         }
         let before = request.prev_log_id;
         self.check_keeps_committed(&request.vote, before.as_ref(), &request.entries)?;
-        let last = request.entries.last().map(|entry| entry.log_id).or(before);
-        let answer = self.raft.append_entries(request).await.map_err(|error| stopped(&error))?;
-        let result = match (answer, before) {
-            (AppendEntriesResponse::Success, _) => Ok(last),
-            (AppendEntriesResponse::PartialSuccess(matched), _) => Ok(matched),
-            (AppendEntriesResponse::HigherVote(vote), _) => {
-                Err(StreamAppendError::HigherVote(vote))
-            }
-            (AppendEntriesResponse::Conflict, Some(at)) => Err(StreamAppendError::Conflict(at)),
-            (AppendEntriesResponse::Conflict, None) => {
-                return Err(stopped(&"entries with nothing before them conflict"));
-            }
-        };
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        let result = self.raft.append_entries(request).await.map_err(|error| stopped(&error))?;
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
             self.peer_client.record_leader_contact();
         }
         Ok((envelope::answer(|put| messages::put_appended(put, &result)), result.is_ok()))

@@ -65,7 +65,7 @@ impl SnapshotReceiver {
         if received < piece.length {
             return Ok(Received::Want(received));
         }
-        let whole = arriving.take().map(|part| part.bytes).unwrap_or_default();
+        let whole = arriving.take().map_or_default(|part| part.bytes);
         Ok(Received::Whole(whole.into()))
     }
 }

@@ -13,9 +13,11 @@ use tokio::task::{coop::consume_budget, spawn_blocking};
 
 use crate::replicated::state_machine::core::{StateCopy, StateMachineCore};
 use crate::replicated::storage::snapshot_store::SnapshotHandle;
-use crate::replicated::types::{LogId, RaftLeaderId, SnapshotMeta, StoredMembership, Types};
+use crate::replicated::types::{
+    LogId, Membership, RaftLeaderId, SnapshotMeta, StoredMembership, Types,
+};
 
-type SnapshotOf = Snapshot<RaftLeaderId, u64, crate::peer::Peer, SnapshotHandle>;
+type SnapshotOf = Snapshot<RaftLeaderId, Membership, SnapshotHandle>;
 
 /// The state machine that openraft drives.
 pub(crate) struct StateMachine(pub(crate) Arc<StateMachineCore>);

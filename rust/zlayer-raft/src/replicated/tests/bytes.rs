@@ -1,7 +1,7 @@
 //! Tests of the byte formats: values are read back as they were, and anything else is refused without a panic.
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest};
 use proptest::prelude::*;
 use zlayer_core::feature_level::LevelRange;
 
@@ -73,20 +73,23 @@ fn messages_are_read_back() {
     let results = [
         Ok(None),
         Ok(Some(log_id(1, 2, 3))),
-        Err(StreamAppendError::Conflict(log_id(3, 2, 1))),
-        Err(StreamAppendError::HigherVote(Vote::new(8, 8))),
+        Err(AppendError::Conflict { log_id: log_id(3, 2, 1), hint: None }),
+        Err(AppendError::HigherVote(Vote::new(8, 8))),
     ];
     for result in results {
         let answer = envelope::answer(|put| messages::put_appended(put, &result));
         assert_eq!(envelope::read_answer(&answer, messages::get_appended), Ok(result));
     }
     // Without this flag, a leadership is never handed over.
-    for transfer in [true, false] {
+    let leader = Vote::new_committed(4, 1);
+    for transfer_from in [Some(leader), None] {
         let mut request = VoteRequest::<Types>::new(Vote::new(5, 4), Some(log_id(4, 4, 4)));
-        request.leadership_transfer = transfer;
+        request.leadership_transfer_from = transfer_from;
         let mut put = ByteWriter::default();
         messages::put_vote(&mut put, &request);
-        assert_eq!(messages::get_vote(&mut ByteReader(&put.0)).unwrap(), request);
+        assert_eq!(messages::get_vote(&mut ByteReader(&put.0), leader).unwrap(), request);
+        let delayed = messages::get_vote(&mut ByteReader(&put.0), Vote::new_committed(5, 2));
+        assert_eq!(delayed.unwrap().leadership_transfer_from, None);
     }
     let last = Some(log_id(2, 1, 50));
     let meta =
@@ -115,7 +118,7 @@ fn read_as_anything(bytes: &[u8]) {
     let _ = snapshot_contents::decode(bytes, "zl-test");
     let _ = Envelope::open(shared.clone());
     let _ = messages::get_append(&mut ByteReader(bytes), LevelRange::OWN);
-    let _ = messages::get_vote(&mut ByteReader(bytes));
+    let _ = messages::get_vote(&mut ByteReader(bytes), Vote::new(u64::MAX, 1));
     let _ = messages::get_transfer(&mut ByteReader(bytes));
     let _ = messages::get_piece(&shared);
     let _ = envelope::read_answer(bytes, messages::get_appended);

@@ -66,7 +66,7 @@ async fn a_rolling_upgrade_can_be_reverted_while_the_level_is_held() {
     cluster.server(3).shutdown();
     cluster.kill(3);
     cluster.levels.insert(3, OLD);
-    let error = cluster.try_start(3).err().map(|error| error.to_string()).unwrap_or_default();
+    let error = cluster.try_start(3).err().map_or_default(|error| error.to_string());
     assert!(error.contains("feature level 2") && error.contains("supports level 1"), "{error}");
     cluster.levels.insert(3, LevelRange::OWN);
     cluster.restart(3);

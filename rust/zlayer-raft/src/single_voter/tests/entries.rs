@@ -142,7 +142,7 @@ async fn a_log_of_a_later_feature_level_is_refused_by_name() {
     let state = hash(&log);
     drop(log);
     rig.levels = LevelRange { min: 1, max: 1 };
-    let error = rig.open().err().map(|error| error.to_string()).unwrap_or_default();
+    let error = rig.open().err().map_or_default(|error| error.to_string());
     assert!(error.contains("feature level 2") && error.contains("supports level 1"), "{error}");
     rig.levels = LevelRange::OWN;
     let log = rig.open().unwrap();

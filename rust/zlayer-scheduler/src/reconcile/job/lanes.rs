@@ -123,7 +123,7 @@ impl<'a> RunPlan<'a> {
     /// Return the nodes on which this change may still backfill, with one entry per lane.
     fn backfill_left(&self, position: QueuePosition) -> Vec<NodeId> {
         let claim = self.around.view.reservations.claim(position);
-        let mut nodes = claim.map(|claim| claim.backfill.clone()).unwrap_or_default();
+        let mut nodes = claim.map_or_default(|claim| claim.backfill.clone());
         for used in self.started_on() {
             if let Some(index) = nodes.iter().position(|node| *node == used) {
                 nodes.remove(index);

@@ -19,7 +19,7 @@ pub(super) fn shortage(rig: &Rig, name: &str) -> String {
         run: service.job.as_ref().map(|job| job.last_run),
         avoid: &SortedMap::new(),
     };
-    rig.planner.fleet().shortage(&wanted).map(|shortage| shortage.to_string()).unwrap_or_default()
+    rig.planner.fleet().shortage(&wanted).map_or_default(|shortage| shortage.to_string())
 }
 
 /// Make nodes `a`, `b` and so on, with these cores, whose tasks do not end.

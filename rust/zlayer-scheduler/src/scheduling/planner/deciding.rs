@@ -344,8 +344,7 @@ impl Planner {
         // between copies of one volume, and no two such copies are created in the same millisecond.
         let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
         let mut volumes = self.fleet.volume_notes(&service, &change.start, new_id);
-        let now =
-            Some(self.time.0).filter(|_| !request.as_ref().is_some_and(|request| request.dry_run));
+        let now = (!request.as_ref().is_some_and(|request| request.dry_run)).then_some(self.time.0);
         volumes.extend(self.fleet.shared_notes(&service, &change.start, (new_id, now)));
         let memory = self.services.entry(service.name.clone()).or_default();
         self.stamp += 1;

@@ -133,7 +133,7 @@ impl Planner {
         let FleetState { fleet, view, statuses, reachability, records, .. } = &mut self.fleet;
         let address_of = &|node| reachability.address(node).to_owned();
         let detail_of =
-            &|fence| statuses.get(&fence).map(|status| status.detail.clone()).unwrap_or_default();
+            &|fence| statuses.get(&fence).map_or_default(|status| status.detail.clone());
         let around = Surroundings {
             view,
             now,

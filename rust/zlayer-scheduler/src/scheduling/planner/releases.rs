@@ -187,7 +187,7 @@ impl Planner {
             let started = service.filter(|service| service.waiting.is_none());
             let failure =
                 started.and_then(|member| self.memory(&member.name)?.last_failure.as_ref());
-            let failure = failure.map(|failure| format!(": {failure}")).unwrap_or_default();
+            let failure = failure.map_or_default(|failure| format!(": {failure}"));
             let reason = format!("{} {outcome}{failure}", part.name);
             let reason = reason
                 .chars()

@@ -188,7 +188,7 @@ impl Line {
             firsts.partition(|(_, queued)| is_hopeless(queued));
         let next = others.into_iter().chain(first_of(&self.ungrouped)).map(|(key, _)| key).min();
         let skipped = hopeless.into_iter().filter(|(key, _)| next.is_none_or(|next| *key < next));
-        let rest = next.map(|next| self.entries.range::<Key, _>(next..)).unwrap_or_default();
+        let rest = next.map_or_default(|next| self.entries.range::<Key, _>(next..));
         (rest, skipped.map(|(_, queued)| queued).collect())
     }
 }

@@ -23,8 +23,12 @@ struct Pki {
 fn pki() -> Pki {
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap();
-    let key = KeyPair::generate().unwrap();
+    let ca = CertifiedIssuer::self_signed(
+        ca,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let leaf = CertificateParams::new(["a.test".to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
     let chain = vec![leaf.der().clone()];
     let key_der = || PrivatePkcs8KeyDer::from(key.serialize_der()).into();

@@ -125,7 +125,7 @@ fn held(state: &State, node: NodeId, resource: usize) -> Vec<(&str, u64)> {
 }
 
 fn check(state: &State, service: &ServiceRecord, obstacle: Option<&Obstacle>) -> Checked {
-    let demand = service.spec(1).map(|spec| amounts(&spec.place)).unwrap_or_default();
+    let demand = service.spec(1).map_or_default(|spec| amounts(&spec.place));
     let free = |node, resource: usize| {
         capacity(state, node)[resource]
             - held(state, node, resource).iter().map(|(_, amount)| amount).sum::<u64>()

@@ -158,7 +158,7 @@ impl Fs for SimFs {
         let mut disk = self.disk();
         disk.begin_atomic()?;
         let inode = disk.inode(path)?;
-        Ok(disk.inodes.get(&inode).map(Inode::contents).unwrap_or_default())
+        Ok(disk.inodes.get(&inode).map_or_default(Inode::contents))
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn ReadFile>> {
@@ -219,7 +219,7 @@ impl ReadFile for SimFile {
     fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let mut disk = self.fs.disk();
         disk.begin_atomic()?;
-        let contents = disk.inodes.get(&self.inode).map(Inode::contents).unwrap_or_default();
+        let contents = disk.inodes.get(&self.inode).map_or_default(Inode::contents);
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(contents.len());
         let end = start.saturating_add(len).min(contents.len());
         Ok(contents[start..end].to_vec())
