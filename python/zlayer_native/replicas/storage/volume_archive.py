@@ -22,13 +22,12 @@ from zlayer_native._bridge import syscalls
 from zlayer_native.errors import Refused
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.replicas.storage import extended_attributes
+from zlayer_native.system.archives.bounded_member import BoundedMember, HeaderTooLarge
 from zlayer_native.system.archives.member_paths import safe_parts
 from zlayer_native.system.files.folders import Entry, Folder
 
 #: The end-of-archive marker. The caller appends it once it knows that the copy is good.
 END = bytes(2 * tarfile.BLOCKSIZE)
-#: Maximum bytes of one entry's extended header, which `tarfile` reads into memory.
-_HEADER_BYTES_MAX = 1 << 20
 #: Bytes that unpacking leaves free for other programs on the same disk.
 _RESERVE_BYTES = 32 << 20
 #: The PAX comment that marks a file with holes. Other readers ignore it.
@@ -155,10 +154,6 @@ class _Source:
             yield piece
 
     def read(self, size: int) -> bytes:
-        if not 0 <= size <= _HEADER_BYTES_MAX:
-            raise _invalid_archive(
-                f"the archive has a header of more than {_HEADER_BYTES_MAX} bytes"
-            )
         self.last = b"".join(self.pieces(size))
         return self.last
 
@@ -188,7 +183,8 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
     with Folder.own(path) as folder:
         writer = _Writer(folder, source, owner)
         try:
-            with tarfile.TarFile(fileobj=cast("IO[bytes]", source), encoding="utf-8") as archive:
+            file = cast("IO[bytes]", source)
+            with tarfile.TarFile(fileobj=file, encoding="utf-8", tarinfo=BoundedMember) as archive:
                 count = 0
                 while (member := archive.next()) is not None:
                     # `tarfile` would keep every member in memory.
@@ -197,6 +193,8 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
                         _read_incremental(member, source)
                         writer.add(member)
                         count += 1
+        except HeaderTooLarge as error:
+            raise _invalid_archive(str(error)) from None
         except (tarfile.TarError, RecursionError, ValueError, OverflowError):
             if source.tell() > tarfile.BLOCKSIZE:
                 raise _invalid_archive(

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from zlayer_native.errors import Refused
+from zlayer_native.system.archives.bounded_member import BoundedMember
 from zlayer_native.system.archives.left_out import LeftOut, outward_links, skip_reason
 from zlayer_native.system.archives.listing import ENTRIES_MAX, NO_EXCLUDES, Excludes
 from zlayer_native.system.archives.member_paths import safe_parts
@@ -82,7 +83,9 @@ def unpack(
     """
     writer = _Writer(folder, depth)
     try:
-        with tarfile.open(fileobj=file, mode="r|", bufsize=CHUNK_BYTES) as archive:
+        with tarfile.open(
+            fileobj=file, mode="r|", bufsize=CHUNK_BYTES, tarinfo=BoundedMember
+        ) as archive:
             for count, member in enumerate(archive):
                 if count > ENTRIES_MAX:
                     raise _refused(f"more than {ENTRIES_MAX} files: pack them with tar first")

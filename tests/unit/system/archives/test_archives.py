@@ -197,3 +197,10 @@ def test_nothing_is_moved_if_one_name_is_in_the_way(folder: Path, tmp_path: Path
     with pytest.raises(Refused, match="b is a folder, and is in the way"):
         archives.publish(new, folder)
     assert names_in(folder) == ["b"]
+
+
+def test_a_huge_header_is_refused_before_it_is_read(folder: Path) -> None:
+    member = tarfile.TarInfo("a")
+    member.pax_headers = {"comment": "x" * (2 << 20)}
+    with pytest.raises(Refused, match="a header of more than"):
+        archives.unpack(io.BytesIO(member.tobuf() + packing.END), folder)
