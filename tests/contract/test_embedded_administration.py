@@ -18,6 +18,7 @@ from tests.clusters import MODES, configs, running
 from tests.patience import PATIENCE
 from tests.ports import free_port
 from zlayer_native import blocking
+from zlayer_native.client.http.client import Api
 from zlayer_native.model import backup_frame
 
 pytestmark = pytest.mark.cluster
@@ -73,6 +74,45 @@ async def test_administration_needs_no_port_and_no_secret_on_disk(mode, tmp_path
     assert not list(tmp_path.rglob("admin.token"))
     with pytest.raises(zl.Closed):
         await cluster.raft.peers()
+
+
+async def read_administration(cluster):
+    return await asyncio.gather(
+        cluster.api_tokens.list(),
+        cluster.clients.list(),
+        cluster.raft.feature_level(),
+        cluster.tokens.list(),
+    )
+
+
+async def test_administrative_reads_are_linearizable(tmp_path, monkeypatch):
+    reads = []
+    get = Api.get
+
+    def recording_get(self, path, query=None, *more, **named):
+        reads.append((path, dict(query or {}).get("consistency")))
+        return get(self, path, query, *more, **named)
+
+    async with running("worker-tier", tmp_path) as (cluster,):
+        token = await cluster.tokens.create()
+        monkeypatch.setattr(Api, "get", recording_get)
+        await read_administration(cluster)
+        assert (await cluster.tokens.get(token.id[:16])).id == token.id
+        assert await cluster.tokens.admitted(token.id[:16]) == []
+        for by_name in (cluster.clients.remove, cluster.node):
+            with pytest.raises(zl.NodeNotFound):
+                await by_name("nobody")
+        assert {consistency for _, consistency in reads} == {"linearizable"}, reads
+
+
+async def test_administrative_reads_still_answer_without_a_leader(tmp_path):
+    async with running("raft", tmp_path) as (cluster, *others):
+        await create_api_token(cluster, "ci")
+        await read_administration(cluster)
+        for other in others:
+            await other.close()
+        api_tokens, *_ = await read_administration(cluster)
+        assert "ci" in [token.name for token in api_tokens]
 
 
 async def test_an_embedded_worker_tier_admits_a_client_and_rotates_its_ca(tmp_path):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from zlayer_native.client.generated.paths import TOKENS, token_nodes_path
 from zlayer_native.client.http import compat
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.http.paging import read_list
 from zlayer_native.errors import ApiError, TokenNotFound
 
@@ -21,35 +22,46 @@ ID_PREFIX = re.compile(rf"[0-9a-f]{{1,{_ID_DIGITS}}}")
 _LISTED_MAX = 10
 
 
-def list_tokens(api: Api, prefix: str = "") -> TokensPage:
-    """Return the tokens whose ids begin with `prefix`, with all pages merged into one."""
+def list_tokens(api: Api, prefix: str = "", *, fresh: bool = False) -> TokensPage:
+    """Return the tokens whose ids begin with `prefix`, with all pages merged into one.
+
+    With `fresh`, the read is linearizable: it sees all acknowledged writes, and needs a leader.
+    """
+    consistency = consistency_for(fresh)
     try:
         return read_list(
             TOKENS,
-            lambda after, size: api.tokens_index(after=after, limit=size, prefix=prefix),
+            lambda after, size: api.tokens_index(
+                after=after, limit=size, prefix=prefix, consistency=consistency
+            ),
             first="",
             last_id=lambda page: page["items"][-1]["jti"],
         )
     except compat.OlderServer:  # Older servers do not paginate.
-        page = api.tokens_index()
+        page = api.tokens_index(consistency=consistency)
         return {**page, "items": [item for item in page["items"] if item["jti"].startswith(prefix)]}
 
 
-def list_admitted(api: Api, jti: str, limit: int | None = None) -> list[int]:
+def list_admitted(
+    api: Api, jti: str, limit: int | None = None, *, fresh: bool = False
+) -> list[int]:
     """List the ids of the nodes or servers that a token admitted, or the first `limit` of them."""
+    consistency = consistency_for(fresh)
     try:
         return read_list(
             token_nodes_path(jti),
-            lambda after, size: api.tokens_nodes(jti, after=after, limit=size),
+            lambda after, size: api.tokens_nodes(
+                jti, after=after, limit=size, consistency=consistency
+            ),
             first=0,
             last_id=lambda page: page["items"][-1],
             limit=limit,
         )["items"]
     except compat.OlderServer:
-        return sorted(set(api.tokens_show(jti)["uses"].values()))[:limit]
+        return sorted(set(api.tokens_show(jti, consistency=consistency)["uses"].values()))[:limit]
 
 
-def find_token(api: Api, prefix: str) -> str:
+def find_token(api: Api, prefix: str, *, fresh: bool = False) -> str:
     """Find the one token whose id has this prefix; return its whole id.
 
     Raises:
@@ -62,7 +74,7 @@ def find_token(api: Api, prefix: str) -> str:
         )
     if len(prefix) == _ID_DIGITS:
         return prefix
-    items = list_tokens(api, prefix)["items"]
+    items = list_tokens(api, prefix, fresh=fresh)["items"]
     if not items:
         raise TokenNotFound(f"there is no token whose id begins with {prefix}")
     if len(items) > 1:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from zlayer_native.client.generated.paths import CLIENTS, NODES
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.http.paging import read_list
 from zlayer_native.errors import ApiError
 
@@ -57,7 +58,7 @@ def list_nodes(
         return api.nodes_index(
             after=after,
             limit=size,
-            consistency="linearizable" if fresh else None,
+            consistency=consistency_for(fresh),
             selector=selector,
             label=[f"{key}={value}" for key, value in (labels or {}).items()],
             state=states,
@@ -75,11 +76,13 @@ def cluster_time_ms(api: Api) -> float:
     return time.time() * 1000 if clock is None else float(clock["time_ms"])
 
 
-def list_clients(api: Api) -> ClientsPage:
+def list_clients(api: Api, *, fresh: bool = False) -> ClientsPage:
     """List all clients in order of id, as the API's list."""
     return read_list(
         CLIENTS,
-        lambda after, size: api.nodes_clients(after=after, limit=size),
+        lambda after, size: api.nodes_clients(
+            after=after, limit=size, consistency=consistency_for(fresh)
+        ),
         first=0,
         last_id=lambda page: page["items"][-1]["id"],
     )
@@ -91,13 +94,13 @@ class Directory:
     Its methods raise `ApiError` if nothing matches, or if the name is ambiguous.
     """
 
-    def __init__(self, api: Api) -> None:
-        self._api = api
+    def __init__(self, api: Api, *, fresh: bool = False) -> None:
+        self._api, self._fresh = api, fresh
 
     def node(self, wanted: str) -> Node:
         """Find the node with this id, or the only one with this name. Digits are an id."""
         if wanted.isascii() and wanted.isdigit():
-            return self._api.nodes_show(wanted)
+            return self._api.nodes_show(wanted, consistency=consistency_for(self._fresh))
         return _only_match(self._nodes, wanted, "node")
 
     def client(self, wanted: str) -> ClientView:
@@ -111,11 +114,11 @@ class Directory:
 
     @functools.cached_property
     def _nodes(self) -> list[Node]:
-        return list_nodes(self._api)["items"]
+        return list_nodes(self._api, fresh=self._fresh)["items"]
 
     @functools.cached_property
     def _clients(self) -> list[ClientView]:
-        return list_clients(self._api)["items"]
+        return list_clients(self._api, fresh=self._fresh)["items"]
 
 
 def _only_match(items: Sequence[_Identity], wanted: str, kind: str) -> _Identity:

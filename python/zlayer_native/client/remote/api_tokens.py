@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Literal
 from zlayer_native._public import public
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.remote.group import Group, as_list, from_document, whole_seconds
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.scalars.projects import shown
@@ -106,7 +107,9 @@ class ClusterApiTokens(Group):
 
     async def list(self) -> Sequence[ApiToken]:
         """Return the tokens of all projects, and the servers' own admin secrets."""
-        page = await self._request(Api.api_tokens_index, consistency="linearizable")
+        page = await self._read_latest(
+            lambda api, fresh: api.api_tokens_index(consistency=consistency_for(fresh))
+        )
         return [from_document(ApiToken, item) for item in page["items"]]
 
     async def rotate(

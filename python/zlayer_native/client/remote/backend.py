@@ -304,7 +304,7 @@ class RemoteBackend(HttpBackend):
         )
 
     async def find_node(self, wanted: str, *, or_client: bool = False) -> int:
-        directory = Directory(self.api.everywhere())
+        directory = Directory(self.api.everywhere(), fresh=True)
         if or_client:
             return (await self.call(directory.identity, wanted))["id"]
         return (await self.call(directory.node, wanted))["id"]

@@ -37,9 +37,8 @@ class ClusterClients(Group):
 
     async def list(self) -> Sequence[ClientInfo]:
         """Return the clients, sorted by id."""
-        return [
-            from_document(ClientInfo, item) for item in (await self._request(list_clients))["items"]
-        ]
+        page = await self._read_latest(lambda api, fresh: list_clients(api, fresh=fresh))
+        return [from_document(ClientInfo, item) for item in page["items"]]
 
     async def remove(self, client: int | str) -> None:
         """Remove a client, given by its id or its unique name. Its certificate stops working.
@@ -47,5 +46,5 @@ class ClusterClients(Group):
         Raises:
             NodeNotFound: there is no such client.
         """
-        identity = await self._request(lambda api: Directory(api).client(str(client)))
+        identity = await self._request(lambda api: Directory(api, fresh=True).client(str(client)))
         await self._request(Api.nodes_remove, identity["id"])

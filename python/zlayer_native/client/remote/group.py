@@ -10,6 +10,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.errors import PASSING
 from zlayer_native.system.process_bound import ProcessBound
 
 _P = ParamSpec("_P")
@@ -30,6 +31,16 @@ class Group(ProcessBound):
     ) -> _T:
         """Call a function of `Api` in a thread, without a project."""
         return await self._backend.call(request, self._backend.api.everywhere(), *given, **named)
+
+    async def _read_latest(self, read: Callable[[Api, bool], _T]) -> _T:
+        """Read state that includes all acknowledged writes; without a leader, this server's state.
+
+        The second argument of `read` says whether it must make a linearizable read.
+        """
+        try:
+            return await self._request(read, True)
+        except PASSING:
+            return await self._request(read, False)
 
 
 def as_list(items: Sequence[str]) -> list[str]:

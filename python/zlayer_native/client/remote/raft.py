@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from zlayer_native._public import public
 from zlayer_native.client.admin import backups
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.remote.group import Group, from_document
 from zlayer_native.model import backup_frame
 from zlayer_native.model.views.health import Verdict
@@ -134,7 +135,10 @@ class ClusterRaft(Group):
 
     async def feature_level(self) -> FeatureLevel:
         """Return the active feature level, and the levels that each server supports."""
-        return _level(await self._request(Api.servers_feature_level))
+        levels = await self._read_latest(
+            lambda api, fresh: api.servers_feature_level(consistency=consistency_for(fresh))
+        )
+        return _level(levels)
 
     async def hold_feature_level(self) -> FeatureLevel:
         """Keep the feature level from rising, so that an upgrade can be rolled back."""

@@ -10,6 +10,7 @@ from zlayer_native._public import public
 from zlayer_native.client.admin.join_tokens import find_token, list_admitted, list_tokens
 from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.remote.group import Group, as_list, from_document, whole_seconds
 from zlayer_native.errors import InvalidRequest
 
@@ -120,21 +121,30 @@ class ClusterTokens(Group):
 
     async def list(self) -> Sequence[JoinToken]:
         """Return the join tokens, including those that are no longer valid."""
-        return [*map(_token, (await self._request(list_tokens))["items"])]
+        page = await self._read_latest(lambda api, fresh: list_tokens(api, fresh=fresh))
+        return [*map(_token, page["items"])]
 
     async def get(self, token_id: str) -> JoinToken:
         """Return what a token allows, and how often it was used."""
-        return _token(
-            await self._request(Api.tokens_show, await self._request(find_token, token_id))
-        )
+
+        def read(api: Api, fresh: bool) -> Token:
+            jti = find_token(api, token_id, fresh=fresh)
+            return api.tokens_show(jti, consistency=consistency_for(fresh))
+
+        return _token(await self._read_latest(read))
 
     async def admitted(self, token_id: str) -> Sequence[int]:
         """Return the ids of the nodes, servers or clients that have joined with a token."""
-        return await self._request(list_admitted, await self._request(find_token, token_id))
+        return await self._read_latest(
+            lambda api, fresh: list_admitted(
+                api, find_token(api, token_id, fresh=fresh), fresh=fresh
+            )
+        )
 
     async def revoke(self, token_id: str) -> None:
         """Revoke a token. Machines that have joined with it stay in the cluster."""
-        await self._request(Api.tokens_revoke, await self._request(find_token, token_id))
+        jti = await self._request(find_token, token_id, fresh=True)
+        await self._request(Api.tokens_revoke, jti)
 
 
 def _token(item: Token) -> JoinToken:
