@@ -116,3 +116,15 @@ def test_a_test_container_that_took_too_long_is_tried_again(tmp_path, monkeypatc
     assert asyncio.run(support.find_support(tmp_path)) is None
     asyncio.run(support.keep_testing(tmp_path, announced.append))
     assert (limits, announced) == ([None, 60, 120], ["images"])
+
+
+def test_every_link_on_the_way_to_the_interpreter_is_checked(tmp_path):
+    for folder in ("venv", "home", "opt"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / "opt/python").touch()
+    (tmp_path / "home/versions").symlink_to(tmp_path / "opt")
+    (tmp_path / "venv/python3").symlink_to(tmp_path / "home/versions/python")
+    (tmp_path / "venv/python").symlink_to("python3")
+    chain = installation.link_chain(tmp_path / "venv/python")
+    names = ["venv/python", "venv/python3", "home/versions/python", "opt/python"]
+    assert chain == [tmp_path / name for name in names]

@@ -47,7 +47,7 @@ def check_installation(user: str) -> Check:
         )
         return passed("installation", f"{user} can run {sys.prefix}")
     detail = f"the account {user} can't run the installation in {sys.prefix}"
-    paths = (Path(sys.executable), Path(sys.executable).resolve(), _PACKAGE / "__init__.py")
+    paths = (*link_chain(Path(sys.executable)), _PACKAGE / "__init__.py")
     outside = (
         parent for path in paths for parent in path.parents if not parent.is_relative_to(sys.prefix)
     )
@@ -62,6 +62,14 @@ def check_installation(user: str) -> Check:
     # Never suggest a `chmod` of all of /usr.
     target = sys.prefix if sys.prefix != sys.base_prefix else _PACKAGE.parent
     return failed("installation", detail, command("chmod", "-R", "a+rX", target))
+
+
+def link_chain(path: Path) -> list[Path]:
+    """Return the path, the target of each link that it leads through, and the resolved path."""
+    chain = [path]
+    while chain[-1].is_symlink():
+        chain.append(chain[-1].parent.resolve() / chain[-1].readlink())
+    return [*chain, path.resolve()]
 
 
 def check_restart(subject: Subject) -> Check:
