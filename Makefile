@@ -3,8 +3,10 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-# The system's Python if it will do: servers run on that one, and it is a third faster than one that pyenv has built.
-PYTHON ?= $(shell /usr/bin/python3 -c 'import ensurepip, tomllib' 2>/dev/null && echo /usr/bin/python3 || echo python3)
+# The version in .python-version if it is installed, because the code generators of `make lint` need it. Links are resolved:
+# they may lead through a home folder, which the other accounts of the tests can't enter.
+REAL_PATH := -c 'import os, sys; print(os.path.realpath(sys.executable))'
+PYTHON ?= $(shell python$$(cat .python-version) $(REAL_PATH) 2>/dev/null || python3 $(REAL_PATH))
 VENV ?= .venv
 BIN := $(VENV)/bin
 CARGO ?= cargo
@@ -311,15 +313,17 @@ docs: build $(VENV)/.dev-installed $(VENV)/.docs-installed ## Build the document
 protos-baseline: $(VENV)/.dev-installed ## Take proto/ as the released state of the wire contract
 	$(BIN)/buf build --exclude-source-info --output $(PROTOS_BASELINE)
 
-UV_LOCK := uv pip compile --quiet --generate-hashes --python-version 3.11 --no-header --no-annotate \
-  --no-emit-index-url --no-emit-find-links
+UV_COMPILE := uv pip compile --quiet --upgrade --generate-hashes --no-header --no-annotate --no-emit-index-url --no-emit-find-links
+# For every Python that the package supports; the other locks are for the version in .python-version.
+UV_LOCK_ALL := $(UV_COMPILE) --universal --python-version 3.11
+UV_LOCK = $(UV_COMPILE) --python-version $(shell cat .python-version)
 # What torch runs without on a CPU. It is linked against the other CUDA libraries, and can't be imported without them.
 GPU_ONLY := cuda-bindings cuda-pathfinder nvidia-cuda-cccl nvidia-cusolver nvidia-nvtx triton
 
 .PHONY: lock
-lock: ## Lock the Python dependencies again (needs uv)
-	$(UV_LOCK) pyproject.toml --group dev -o requirements/dev.lock
-	$(UV_LOCK) pyproject.toml --group build --constraint requirements/dev.lock -o requirements/run.lock
+lock: ## Lock the newest releases of the Python dependencies (needs uv)
+	$(UV_LOCK_ALL) pyproject.toml --group dev -o requirements/dev.lock
+	$(UV_LOCK_ALL) pyproject.toml --group build --constraint requirements/dev.lock -o requirements/run.lock
 	$(UV_LOCK) --group bench --constraint requirements/dev.lock -o requirements/bench.lock
 	$(UV_LOCK) --group engines $(GPU_ONLY:%=--no-emit-package %) -o requirements/engines.lock
 	$(UV_LOCK) --group recipes -o requirements/recipes.lock

@@ -6,6 +6,7 @@ import contextlib
 import fcntl
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -100,8 +101,12 @@ def _build(commit: str, venv: Path, cargo_target: Path, profile: str) -> None:
         "CARGO_INCREMENTAL": "0",
     }
     pip = [str(venv / "bin" / "python"), "-m", "pip", "install", "--quiet", "--no-compile"]
+    if sys.version_info >= (3, 14):
+        # The locks up to 0.5.0 have no markers, and this backport exists only for older Pythons.
+        lock = source / "requirements" / "dev.lock"
+        lock.write_text(re.sub(r"(?m)^backports-zstd==.*\n(?: .*\n)*", "", lock.read_text()))
     for args in (
-        ["--require-hashes", "-r", "requirements/dev.lock"],
+        ["--no-deps", "--require-hashes", "-r", "requirements/dev.lock"],
         ["--no-deps", "--no-build-isolation", "--editable", "."],
     ):
         subprocess.run([*pip, *args], cwd=source, env=env, check=True)

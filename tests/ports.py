@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import atexit
 import time
 
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts
 
 _ports, _blocks = ReservedPorts(), ReservedPorts()
+atexit.register(_ports.release)
 
 
 def free_port() -> int:

@@ -28,7 +28,7 @@ def _allowed() -> set[tuple[str, ...]]:
     project = tomllib.loads((Path(__file__).parent.parent / "pyproject.toml").read_text())
     contracts = project["tool"]["importlinter"]["contracts"]
     (layers,) = (one for one in contracts if one["type"] == "layers")
-    return {tuple(one.split(" -> ")) for one in layers["ignore_imports"]}
+    return {tuple(one.split(" -> ")) for one in layers["ignored_imports"]}
 
 
 def _module(file: Path) -> str:

@@ -54,10 +54,13 @@ def generate_python(out: Path) -> None:
 def check_generators() -> None:
     """Exit unless the pinned generators are installed: another one needs another protobuf."""
     groups = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]
-    for pin in groups["protos"]:
-        name, _, wanted = pin.partition("==")
-        if version(name) != wanted:
-            sys.exit(f"{name} is {version(name)}, not {wanted}: `make protos` installs that one")
+    for requirement in groups["protos"]:
+        name, _, wanted = requirement.partition(";")[0].partition("==")
+        if wanted and version(name) != wanted:
+            sys.exit(
+                f"{name} is {version(name)}, not {wanted}: `make protos` installs that version,"
+                " in a virtual environment of the Python in .python-version"
+            )
 
 
 def _plugins() -> list[str]:

@@ -50,8 +50,11 @@ inside() { env -i PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 chroot "$tree" "$@"; }
 
 # The machines reach no index, so the host's pip fetches the packages for their Python.
 python=$(inside python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')
-"$root/${VENV:-.venv}/bin/python" -m pip download --quiet --disable-pip-version-check --no-deps --only-binary :all: \
-  --python-version "$python" --dest "$tree/srv/wheels" -r "$lock"
+bin=$root/${VENV:-.venv}/bin
+# pip would evaluate the lock's markers for the host's Python.
+"$bin/uv" pip compile --quiet --no-deps --generate-hashes --python-version "$python" "$lock" >"$folder/requirements.txt"
+"$bin/python" -m pip download --quiet --disable-pip-version-check --no-deps --only-binary :all: \
+  --python-version "$python" --dest "$tree/srv/wheels" -r "$folder/requirements.txt"
 inside python3 -m venv /opt/zlayer
 inside sh -c '/opt/zlayer/bin/pip install --quiet --no-index --no-deps /srv/wheels/*.whl && rm -r /srv/wheels'
 

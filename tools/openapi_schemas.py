@@ -90,8 +90,7 @@ def _fields(cls: type) -> dict[str, str]:
     found: dict[str, str] = {}
     for base in reversed(typing_extensions.get_original_bases(cls)):  # The first base wins.
         found |= _fields(base)
-    with contextlib.suppress(OSError):  # A TypedDict that a call made has no source.
-        source = textwrap.dedent(inspect.getsource(cls))
+    if source := _class_source(cls):
         for comment, name in _COMMENT.findall(source):
             found[name] = " ".join(comment.replace("#:", "").split())
         for pair in itertools.pairwise(ast.parse(source).body[0].body):
@@ -99,6 +98,16 @@ def _fields(cls: type) -> dict[str, str]:
                 case ast.AnnAssign(target=ast.Name(name)), ast.Expr(ast.Constant(str(text))):
                     found[name] = " ".join(text.split())
     return found | attributes(cls)
+
+
+def _class_source(cls: type) -> str:
+    """Return the `class` statement; empty for a class that a call made, such as a TypedDict."""
+    with contextlib.suppress(OSError):
+        source = textwrap.dedent(inspect.getsource(cls))
+        # Such a class can inherit its first line's number, which then points at other code.
+        if re.search(rf"^class {re.escape(cls.__name__)}\b", source, re.MULTILINE):
+            return source
+    return ""
 
 
 def prose(documented: object) -> str:

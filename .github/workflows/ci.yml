@@ -26,6 +26,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version-file: .python-version
       - uses: ./.github/actions/rust
       # As root, for the tests of partitions, power cuts and systemd.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
@@ -83,6 +86,9 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # The earlier releases are built from the history.
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version-file: .python-version
       - uses: ./.github/actions/rust
       - if: matrix.part == 'instructions'
         run: sudo apt-get update --quiet && sudo apt-get install --yes --quiet valgrind
@@ -118,6 +124,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version-file: .python-version
       - uses: ./.github/actions/rust
       - run: sudo tools/system_packages.sh tests
       - run: make release-check PARTS=docs
@@ -135,12 +144,15 @@ jobs:
           - { python: "3.11", part: bounds-lowest }
           - { python: "3.14", part: bounds-lowest }
           - { python: "3.11", part: bounds-highest }
-          - { python: "3.14", part: bounds-highest }
+          - { python: "3.15", part: bounds-highest }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - uses: astral-sh/setup-uv@20cfd1bf945f4377ade1205e4dbc17946fc9a30d # v10.0.1
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version-file: .python-version
       - uses: ./.github/actions/rust
       - run: sudo tools/system_packages.sh tests
       - run: make release-check PARTS="$PART"
@@ -160,7 +172,7 @@ jobs:
         runner: [macos-15, macos-15-intel, windows-2025, windows-11-arm]
     env:
       # On Windows for ARM, uv would otherwise choose a Python for x86-64.
-      CLIENT_PYTHON: ${{ matrix.runner == 'windows-11-arm' && 'cpython-3.13-windows-aarch64' || '3.13' }}
+      CLIENT_PYTHON: ${{ matrix.runner == 'windows-11-arm' && 'cpython-3.15-windows-aarch64' || '3.15' }}
     defaults:
       run:
         shell: bash

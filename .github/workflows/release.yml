@@ -73,7 +73,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        image: ["python:3.11", "python:3.12", "python:3.13", "python:3.14", "python:3.14-alpine"]
+        image: ["python:3.11", "python:3.12", "python:3.13", "python:3.14", "python:3.15", "python:3.15-alpine"]
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:

@@ -139,6 +139,8 @@ from zlayer_native._bridge import logs
 logging.getLogger("zlayer_native").addHandler(lines)
 logging.getLogger("zlayer_native").setLevel("INFO")
 zl.enable_core_logging("info")
+import warnings
+warnings.filterwarnings("ignore", "This process .* is multi-threaded")
 pid = os.fork()
 if pid == 0:
     log_test_event("unheard", 1)

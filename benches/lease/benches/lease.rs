@@ -99,7 +99,7 @@ fn lease_renew(criterion: &mut Criterion) {
 fn lease_renew_many(criterion: &mut Criterion) {
     let (mut table, handles) = granted(LEASES);
     let random: Vec<u64> = shuffled(LEASES).into_iter().map(|index| handles[index]).collect();
-    let mut batches = random.chunks_exact(BATCH).cycle();
+    let mut batches = random.as_chunks::<BATCH>().0.iter().cycle();
     let (mut now, mut failed) = (1, Vec::new());
     let mut group = criterion.benchmark_group("lease_renew_many");
     group.throughput(Throughput::Elements(BATCH as u64));

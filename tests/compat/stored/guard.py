@@ -76,7 +76,8 @@ if replica.get("start_report"):  # The end of this pipe says that the program ha
     replica["start_report"] = report
 replica["replica"]["phase"]["pid"] = child.pid
 kept(answers), kept(child.stdin)  # The replica ends with the guard, which holds its input.
-memory = os.memfd_create("state", 0)
+import ctypes  # Some builds of Python lack os.memfd_create.
+memory = ctypes.CDLL(None).memfd_create(b"state", 0)
 os.write(memory, json.dumps(state).encode())
 os.lseek(memory, 0, 0)
 print(child.pid, flush=True)

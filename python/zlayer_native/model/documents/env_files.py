@@ -44,6 +44,8 @@ def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine
     variables: dict[str, str] = {}
     for name in names:
         _read(folder / name, variables, lines)
+    env: Any
+    secret: Any
     env, secret = (
         {} if is_null(data.get(key)) else data[key] for key in ("env", "env_from_secret")
     )

@@ -60,7 +60,7 @@ def _middlewares(value: object) -> tuple[str, ...]:
         if name.lower().endswith("@internal"):
             expected = "one that the ingress's operator has defined"
             raise field_error(f"{name} is one of Traefik's own", expected)
-    return tuple(dict.fromkeys(names))
+    return tuple(dict.fromkeys(map(str, names)))
 
 
 def with_provider(middleware: str) -> str:

@@ -83,7 +83,8 @@ class Record:
             known = {
                 attribute.name: fields[attribute.name] for attribute in dataclasses.fields(cls)
             }
-            return cls(**known | {"figures": FileStats(*known["figures"])})
+            known["figures"] = FileStats(*known["figures"])
+            return cls(**known)
         return None
 
     def save(self, records: Path) -> None:

@@ -6,8 +6,9 @@ import hashlib
 import http.client
 from collections.abc import Iterable
 from http import HTTPStatus
+from io import BufferedIOBase
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 from urllib.parse import urlsplit
 
 import urllib3
@@ -56,7 +57,7 @@ def download(url: str, sha256: str, path: str, max_bytes: int) -> None:
 
 def _hash(file: IO[bytes]) -> str:
     file.seek(0)
-    return hashlib.file_digest(file, "sha256").hexdigest()  # type: ignore[arg-type]
+    return hashlib.file_digest(cast("BufferedIOBase", file), "sha256").hexdigest()
 
 
 def _write(chunks: Iterable[bytes], file: IO[bytes], max_bytes: int) -> bool:

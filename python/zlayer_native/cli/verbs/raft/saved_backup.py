@@ -23,20 +23,19 @@ def verify_backup(file: Path, api: Api) -> BackupHeader:
     Raises:
         CoreError: the file is damaged, or is no backup.
     """
-    header: BackupHeader
     if (backup := optional_core.bridge("backup")) is None:
-        header = backup_frame.read_header(file)
+        frame_header = backup_frame.read_header(file)
         _note_volumes(_current_volume_names(api))
-        return header
+        return frame_header
     try:
-        header = backup.inspect_backup(file)
+        header: BackupHeader = backup.inspect_backup(file)
     except CoreError as error:
-        header = backup.read_header(file)
+        newer_header: BackupHeader = backup.read_header(file)
         output.note(
             f"the backup has arrived whole, but this command line can't read its contents: {error}."
             " If the servers are newer, verify and restore it with their version"
         )
-        return header
+        return newer_header
     work: BackupWork = backup.read_work(file)
     _note_volumes(work["volumes"])
     return header
