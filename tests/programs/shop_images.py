@@ -11,8 +11,8 @@ import sysconfig
 import zipfile
 from pathlib import Path
 
-from tests.cluster.containers.registry import Files, Registry, busybox
-from tests.cluster.network.images import ACCOUNTS, libraries_of
+from tests.cluster.containers.registry import Files, Registry, busybox, libraries_of
+from tests.cluster.network.images import ACCOUNTS
 
 #: Changes of `shop.py`, by tag: a worker that crashes, and a migration that fails.
 _FAULTS = {

@@ -7,6 +7,7 @@ import gzip
 import hashlib
 import io
 import json
+import os
 import platform
 import re
 import shutil
@@ -30,13 +31,25 @@ _MODES = {"sticky": 0o1777, "private": 0o700}
 Files = Mapping[str, bytes | Path | str]
 
 
-def with_libraries(*programs: str | Path) -> dict[str, Path]:
+def libraries_of(*binaries: Path) -> dict[str, Path | str]:
+    """Returns the libraries that these files load, except those that a Python wheel brings."""
+    listed = subprocess.run(["ldd", *binaries], capture_output=True, text=True, check=False).stdout
+    paths = [Path(name) for name in re.findall(r"(/\S+) \(0x", listed) if ".libs/" not in name]
+    # An image has no ld.so.cache, so its loader searches only the default folders.
+    links = {
+        f"/usr/lib/{path.name}": os.path.normpath(path)
+        for path in paths
+        if not str(path).startswith(("/lib", "/usr/lib"))
+    }
+    return {os.path.normpath(path): path.resolve() for path in paths} | links
+
+
+def with_libraries(*programs: str | Path) -> dict[str, Path | str]:
     """Returns the files of these programs, as `/bin/NAME`, and of the libraries that they load."""
     files = {}
     for program in programs:
         path = files[f"/bin/{Path(program).name}"] = Path(shutil.which(program)).resolve()
-        listed = subprocess.run(["ldd", path], capture_output=True, text=True, check=False).stdout
-        files |= {name: Path(name).resolve() for name in re.findall(r"(/\S+) \(0x", listed)}
+        files |= libraries_of(path)
     return files
 
 

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import re
 import shutil
-import subprocess
 from pathlib import Path
 
-from tests.cluster.containers.registry import Registry, busybox, with_libraries
+from tests.cluster.containers.registry import Registry, busybox, libraries_of, with_libraries
 
 #: What the entrypoint of postgres:18 does: as root, it gives the data folder, which lies below the
 #: volume, to its account. As that account it makes the database, with a server that has only a
@@ -85,9 +83,3 @@ def push_redis(registry: Registry) -> str:
 def push_nginx(registry: Registry) -> str:
     files = {**with_libraries("nginx"), "/start": _NGINX}
     return registry.push("nginx:1", busybox(), files, Cmd=["/start"], StopSignal="SIGQUIT")
-
-
-def libraries_of(*binaries: Path) -> dict[str, Path]:
-    listed = subprocess.run(["ldd", *binaries], capture_output=True, text=True, check=False).stdout
-    names = re.findall(r"(/\S+) \(0x", listed)
-    return {name: Path(name).resolve() for name in names if ".libs/" not in name}
