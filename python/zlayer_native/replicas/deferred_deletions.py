@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.isolation.faults import printable
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.folders import MountInside
 from zlayer_native.system.files.mount_points import mounts_within
@@ -96,7 +97,7 @@ class DeferredDeletions:
         }
         blocked = {path: mounts[path] for path in unrecorded if path in mounts}
         for record in sorted(self._records.glob("*"), key=lambda link: link.lstat().st_mtime):
-            target = record.readlink() if record.is_symlink() else record
+            target = record.readlink() if presence.is_symlink(record) else record
             path = Path(os.path.realpath(target.parent), target.name)
             if mount := mounts.get(path) or _delete(path):
                 blocked[path] = mount

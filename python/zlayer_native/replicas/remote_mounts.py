@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import LINKS_MAX
 from zlayer_native.system.machine.mounts import Mount, read_mounts
 
@@ -27,7 +28,9 @@ class RemoteMounts:
                     return True
             try:
                 link = next(
-                    part for part in (*reversed(current.parents), current) if part.is_symlink()
+                    part
+                    for part in (*reversed(current.parents), current)
+                    if presence.is_symlink(part)
                 )
                 base, target = link.parent, link.readlink()
             except (StopIteration, OSError):

@@ -12,6 +12,7 @@ from pathlib import Path
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.deferred_deletions import delete_or_defer
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.log import get_logger
@@ -133,7 +134,7 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
     Folders above it are never changed. A folder that stays closed is logged.
     """
     work = folder / _WORK
-    if not work.is_dir():
+    if not presence.is_dir(work):
         return
     # A replica with a `workdir` of its own has no slot folder, so also look at the owners of uv's
     # caches and of volumes.

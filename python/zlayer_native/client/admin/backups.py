@@ -11,11 +11,12 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ConfigError, ZLayerError
 from zlayer_native.model.saved_artifacts import verify_artifact
 from zlayer_native.model.text import text
+from zlayer_native.system.files import presence
 
 
 def check_new(file: Path) -> None:
     """Raise `ConfigError` if a backup would overwrite this file."""
-    if file.exists():
+    if presence.exists(file):
         raise ConfigError(f"{file}: already exists; a backup never overwrites a file")
 
 
@@ -63,7 +64,7 @@ def _save_artifacts(
         raise ConfigError(f"--artifacts {folder}: can't be created: {error.strerror}") from None
     for sha256 in artifacts:
         file = folder / sha256
-        if not file.exists():
+        if not presence.exists(file):
             api.download(artifact_path(sha256), file)
         verify_artifact(file)
     note(f"{folder} has the backup's {amount}")

@@ -23,6 +23,7 @@ from zlayer_native.system.archives import packing, tar_messages
 from zlayer_native.system.archives import unpacking as archives
 from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe
 from zlayer_native.system.archives.listing import Excludes, entries
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.supervision import start
 from zlayer_native.system.windows.names import why_not_here
@@ -246,7 +247,7 @@ class _Fetch:
 
     def _store(self, file: IO[bytes], final: Path, far: tuple[str, Command, bytearray]) -> LeftOut:
         label, command, errors = far
-        with archives.staging(final if final.is_dir() else final.parent) as folder:
+        with archives.staging(final if presence.is_dir(final) else final.parent) as folder:
             try:
                 left_out = archives.unpack(file, folder, depth=1, excludes=self._excludes).left_out
             except Refused:
@@ -265,7 +266,9 @@ class _Fetch:
                 a: b for a, b in by_tar.items() if a.partition("/")[2] not in self._excludes
             }
             top = _only_entry(folder, f"{label}: {self._path}", left_out)
-            if self._destination.endswith(("/", os.sep)) and not Path(self._destination).is_dir():
+            if self._destination.endswith(("/", os.sep)) and not presence.is_dir(
+                Path(self._destination)
+            ):
                 _check_folder(top, self._destination.rstrip(f"/{os.sep}"))
             archives.publish(top, final)
         shown = str(PurePosixPath(self._path, "x"))[:-1]
@@ -275,7 +278,7 @@ class _Fetch:
 
 
 def _final_path(path: str, destination: str) -> Path:
-    if (final := Path(destination)).is_dir():
+    if presence.is_dir(final := Path(destination)):
         if reason := why_not_here(name := _name_in_folder(path)):
             raise Refused(f"{name}: {reason}; give the copy another name", code="invalid")
         return final.resolve() / name
@@ -284,7 +287,7 @@ def _final_path(path: str, destination: str) -> Path:
 
 
 def _check_folder(path: Path, name: str) -> None:
-    if not path.is_dir():
+    if not presence.is_dir(path):
         raise Refused(f"there is no folder {name}", code="invalid")
 
 

@@ -18,6 +18,7 @@ from zlayer_native.model.jobs import runs
 from zlayer_native.system.archives import listing, packing
 from zlayer_native.system.archives import unpacking as archives
 from zlayer_native.system.archives.left_out import LeftOut, describe
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.supervision import all_of
 
@@ -82,7 +83,7 @@ class _Remarks:
                 if posixpath.normpath(item) in left_out or listing.matches(new, item, {})
             }
             for name in unchanged:
-                if (folder / name).is_file():
+                if presence.is_file(folder / name):
                     self._kept += [] if packing.is_same_file(new, old, name) else [folder / name]
                     new.delete(name)
             found = (item for item in new.walk() if not stat.S_ISDIR(item.status.st_mode))

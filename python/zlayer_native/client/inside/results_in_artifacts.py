@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.system.files import presence
 
 if TYPE_CHECKING:
     from zlayer_native.client.generated.documents import Job
@@ -51,7 +52,7 @@ def warning(written: Collection[Path], to: Path, spec: Job, artifact: Path | Non
 
 def _files_to_pack(folder: Path, files: Collection[Path]) -> list[Path]:
     """Return those of `files` that would be included if `folder` were packed as an artifact."""
-    if not files or not folder.is_dir():
+    if not files or not presence.is_dir(folder):
         return []
     from zlayer_native.model.packing.selection import select
 
@@ -83,7 +84,7 @@ def _declared_artifacts(to: Path) -> Iterator[Path]:
     files = (entry for entry in entries if entry.suffix.lower() in _EXTENSIONS)
     for _, file in zip(range(_FILES_MAX), files, strict=False):
         with contextlib.suppress(ConfigError, OSError):
-            is_small = file.is_file() and file.stat().st_size <= _BYTES_MAX
+            is_small = presence.is_file(file) and file.stat().st_size <= _BYTES_MAX
             if is_small and b"artifact" in file.read_bytes():
                 yield from _artifacts_of(file)
 

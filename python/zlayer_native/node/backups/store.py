@@ -24,6 +24,7 @@ from zlayer_native._bridge.backup import inspect_backup
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.saved_artifacts import ARTIFACT_NAMES, verify_artifact
 from zlayer_native.model.text import text
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
 from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.files.new_file import create_private
@@ -60,7 +61,9 @@ class Backup(NamedTuple):
         return [
             sha256
             for sha256, source in artifacts.items()
-            if not ((self.path / _ARTIFACTS / sha256).exists() or (source and _is_intact(source)))
+            if not (
+                presence.exists(self.path / _ARTIFACTS / sha256) or (source and _is_intact(source))
+            )
         ]
 
 
@@ -79,7 +82,11 @@ class BackupStore:
             stamp, _, owner = path.name.removesuffix(_INCOMPLETE).partition("-")
             # A folder that this account can't enter was put there by somebody else.
             with contextlib.suppress(ValueError, PermissionError):
-                if owner == self._owner and not path.is_symlink() and (path / _STATE).is_file():
+                if (
+                    owner == self._owner
+                    and not presence.is_symlink(path)
+                    and presence.is_file(path / _STATE)
+                ):
                     made_at = datetime.strptime(stamp, _TIME_FORMAT).replace(tzinfo=UTC)
                     backups.append(Backup(made_at.timestamp(), path))
         return sorted(backups, key=lambda backup: (backup.made_at <= now, backup.made_at))
@@ -166,7 +173,7 @@ def _delete(backup: Backup) -> None:
     if mounts := mounts_within(backup.path.resolve()):
         raise OSError(errno.EBUSY, f"unmount {mounts[0]} first")
     artifacts = backup.path / _ARTIFACTS
-    for file in () if artifacts.is_symlink() else artifacts.glob(ARTIFACT_NAMES):
+    for file in () if presence.is_symlink(artifacts) else artifacts.glob(ARTIFACT_NAMES):
         file.unlink()
     backup.state.unlink()  # Last, so that the next rotation finishes an interrupted one.
     with contextlib.suppress(OSError):

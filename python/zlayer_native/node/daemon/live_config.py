@@ -8,6 +8,7 @@ from typing import Any, Generic, TypeVar
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.node.daemon import logs
+from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 
 _Config = TypeVar("_Config")
@@ -39,7 +40,7 @@ class LiveConfig(Generic[_Config]):
         self._values_of = values_of
         self._started = values_of(config)
         # A pipe can't be read a second time.
-        self._is_readable = file is None or (str(file) != "-" and file.is_file())
+        self._is_readable = file is None or (str(file) != "-" and presence.is_file(file))
         self._read = read
 
     def reload(self) -> _Config:

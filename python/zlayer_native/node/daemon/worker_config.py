@@ -21,6 +21,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from zlayer_native.errors import ConfigError, IdentityError, NotSupported, ZLayerError
+from zlayer_native.system.files import presence
 from zlayer_native.system.processes import collector, own_package
 from zlayer_native.system.processes.child_process import as_child, die_with_parent
 from zlayer_native.system.processes.interpreter import find_interpreter
@@ -232,7 +233,9 @@ def _with_piped_token(settings: Settings) -> Settings:
     from zlayer_native.system.files.token_file import read_token_file
 
     file = settings.token.file
-    if file is None or not (str(file) == "-" or (file.exists() and not file.is_file())):
+    if file is None or not (
+        str(file) == "-" or (presence.exists(file) and not presence.is_file(file))
+    ):
         return settings
     with files.accepting_repairable_modes():
         if IdentityStore(settings.identity_dir).check():

@@ -15,6 +15,7 @@ import psutil
 from zlayer_native.model.generated.inventory import ContainerSupport, Inventory, NodeNetwork
 from zlayer_native.model.generated.session import MachineOptions
 from zlayer_native.model.scalars.labels import is_name
+from zlayer_native.system.files import presence
 from zlayer_native.system.machine import cgroup, fingerprint
 
 
@@ -107,7 +108,7 @@ def _host_name() -> str:
 
 def disk_bytes(folder: Path) -> tuple[int, int, int]:
     """Return size, use and free bytes of the disk that `folder` is or will be on; 0 if unknown."""
-    while not folder.exists() and folder != folder.parent:
+    while not presence.exists(folder) and folder != folder.parent:
         folder = folder.parent
     try:
         usage = psutil.disk_usage(str(folder))

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, cast
 
 from zlayer_native.errors import IdentityError
+from zlayer_native.system.files import presence
 
 if TYPE_CHECKING:
     from zlayer_native.node.config.ca import CaConfig
@@ -47,7 +48,7 @@ def read_passphrase(config: CaConfig) -> Passphrase | None:
     if config.passphrase_command is not None:
         return _validate(_run_command(config.passphrase_command), "ca.passphrase_command")
     credentials = os.environ.get("CREDENTIALS_DIRECTORY")
-    if credentials and (credential := Path(credentials) / CREDENTIAL).exists():
+    if credentials and presence.exists(credential := Path(credentials) / CREDENTIAL):
         return _validate(_read_file(credential), str(credential))
     return None
 

@@ -20,6 +20,7 @@ from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS, labels_of
 from zlayer_native.node.setup.systemctl import SYSTEM_PATH
 from zlayer_native.node.setup.unit_text import UNIT_NAMES
 from zlayer_native.replicas.checks.calling import call
+from zlayer_native.system.files import presence
 
 UNITS = Path("/etc/systemd/system")
 #: The configuration key that each daemon option sets.
@@ -110,7 +111,7 @@ class Daemon:
             name: os.environ[name] for name in ("PYTHONPATH", "LANG") if name in os.environ
         }
         env = {**inherited, "PATH": SYSTEM_PATH, "HOME": entry.pw_dir, **self.env}
-        if (credentials := Path("/run/credentials", self.unit)).exists():
+        if presence.exists(credentials := Path("/run/credentials", self.unit)):
             env["CREDENTIALS_DIRECTORY"] = str(credentials)
         options: dict[str, Any] = {"env": env}
         if entry.pw_uid != os.geteuid():
@@ -145,9 +146,9 @@ def installed(role: str) -> Daemon | None:
         ConfigError: the unit is masked, or starts something other than `zlayerd ROLE`.
     """
     unit = UNITS / UNIT_NAMES[role]
-    if not unit.exists():
+    if not presence.exists(unit):
         return None
-    if not unit.is_file():
+    if not presence.is_file(unit):
         raise ConfigError(f"{unit} is masked: run `systemctl unmask {unit.name}` first")
     unit_settings = list(_settings(unit))
     drop_ins = sorted(UNITS.glob(f"{unit.name}.d/*.conf"))

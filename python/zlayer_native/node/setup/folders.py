@@ -18,6 +18,7 @@ from zlayer_native.node.identity.authority_files import has_authority
 from zlayer_native.node.setup.daemon import Daemon, account, installed
 from zlayer_native.node.setup.links import delete, ensure_folder, make_public_folder, without_links
 from zlayer_native.replicas.workdir import cache_folder
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.private_files import sync_dir
 
@@ -88,8 +89,8 @@ def choose_folders(
 
 def _has_data(folder: Path, role: str) -> bool:
     if role == "worker":
-        return (folder / _WORKER_FOLDER / "identity").exists()
-    return has_authority(folder / "cluster") or (folder / "control").exists()
+        return presence.exists(folder / _WORKER_FOLDER / "identity")
+    return has_authority(folder / "cluster") or presence.exists(folder / "control")
 
 
 def is_shared(folder: Path, other_role: str) -> bool:
@@ -105,7 +106,9 @@ def is_shared(folder: Path, other_role: str) -> bool:
 
 def is_unused(folder: Path) -> bool:
     """Whether a folder is missing or empty, as the root of a new disk is."""
-    return not folder.exists() or all(path.name == "lost+found" for path in folder.iterdir())
+    return not presence.exists(folder) or all(
+        path.name == "lost+found" for path in folder.iterdir()
+    )
 
 
 def make_folder(folder: Path, user: str) -> None:
@@ -124,9 +127,9 @@ def check_move(old: Path, new: Path) -> None:
     """
     source, target = old / _WORKER_FOLDER, new / _WORKER_FOLDER
     without_links(cache_folder(source / "services"))
-    if target.exists():
+    if presence.exists(target):
         raise ConfigError(f"both {source} and {target} hold a worker's files: remove one of them")
-    nearest = next(parent for parent in (new, *new.parents) if parent.exists())
+    nearest = next(parent for parent in (new, *new.parents) if presence.exists(parent))
     if nearest.stat().st_dev != source.stat().st_dev or new.is_relative_to(source):
         raise ConfigError(
             f"{source} can't be renamed to {target}: stop the worker, move it with `mv`, delete"

@@ -12,6 +12,7 @@ from pathlib import Path
 from zlayer_native.node.setup.links import ensure_folder, without_links
 from zlayer_native.node.setup.state import keys_folder
 from zlayer_native.node.setup.target import Rejoin, Target
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.modes import SET_ASIDE
 from zlayer_native.system.files.private_files import sync_dir
@@ -64,9 +65,9 @@ def moves_of(target: Target) -> list[SetAside]:
 def _folders(target: Target) -> Iterator[Path]:
     data_dir, keys = target.config.data_dir, keys_folder(target.config)
     if target.daemon.role == "worker" and target.rejoin is not Rejoin.EMPTY:
-        if target.rejoin or (keys / "key.pem").exists():
+        if target.rejoin or presence.exists(keys / "key.pem"):
             yield keys
-    elif target.rejoin or (data_dir / "control").exists():
-        if keys.exists() and not keys.is_relative_to(data_dir):
+    elif target.rejoin or presence.exists(data_dir / "control"):
+        if presence.exists(keys) and not keys.is_relative_to(data_dir):
             yield keys
         yield data_dir

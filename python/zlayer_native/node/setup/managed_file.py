@@ -13,6 +13,7 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.setup.links import make_public_folder, without_links
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.private_files import sync_dir
 
@@ -113,7 +114,7 @@ def _replace(path: Path, text: str, *, like: Path) -> None:
         folder.delete(temporary)
         with folder.create(temporary) as file:
             mode = 0o644
-            if like.exists():
+            if presence.exists(like):
                 status = like.stat()
                 mode = stat.S_IMODE(status.st_mode) & 0o777
                 os.fchown(file.fileno(), status.st_uid, status.st_gid)

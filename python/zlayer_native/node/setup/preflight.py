@@ -23,6 +23,7 @@ from zlayer_native.node.setup.target import Target
 from zlayer_native.node.setup.units import runs_replicas
 from zlayer_native.replicas.checks.installation import check_installation
 from zlayer_native.replicas.checks.node import check_executables
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.modes import SET_ASIDE
 from zlayer_native.system.files.token_file import read_token_file
 
@@ -86,7 +87,9 @@ def check(request: Request, target: Target, *, is_running: bool) -> str | None:
 
 def _check_folder(target: Target) -> None:
     folder = target.config.data_dir
-    if not next(parent for parent in (folder, *folder.parents) if os.path.lexists(parent)).is_dir():
+    if not presence.is_dir(
+        next(parent for parent in (folder, *folder.parents) if os.path.lexists(parent))
+    ):
         raise ConfigError(f"{folder} can't be the data folder: a file is in the way")
     is_new = not (target.state.is_member or target.rejoin)
     if is_new and runs_replicas(target.config):

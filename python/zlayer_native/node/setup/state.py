@@ -14,6 +14,7 @@ from zlayer_native.node.config import Config, WorkerTierWorker
 from zlayer_native.node.enroll.joined_server import JoinedServer
 from zlayer_native.node.identity.authority_files import CLUSTER, has_authority
 from zlayer_native.node.identity.store import Identity
+from zlayer_native.system.files import presence
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +61,7 @@ def read_state(role: str, folder: Path) -> State:
     joined = None
     is_expired = False
     if role == "worker":
-        is_member = any((folder / name).exists() for name in ("cert.pem", "next-cert.pem"))
+        is_member = any(presence.exists(folder / name) for name in ("cert.pem", "next-cert.pem"))
         with contextlib.suppress(OSError, ValueError, IdentityError):
             texts = [(folder / name).read_text() for name in ("cert.pem", "key.pem", "ca.pem")]
             identity = Identity.of(*texts)
@@ -74,5 +75,7 @@ def read_state(role: str, folder: Path) -> State:
     with contextlib.suppress(OSError, ValueError, TypeError):
         joined = JoinedServer(**json.loads((folder / "server.json").read_text()))
     # An interrupted join leaves the cluster's keys, but no record of the join.
-    is_member = has_authority(folder) and (joined is not None or not (folder / "join.key").exists())
+    is_member = has_authority(folder) and (
+        joined is not None or not presence.exists(folder / "join.key")
+    )
     return State(folder=folder, is_member=is_member, cluster_id=cluster_id, joined=joined)

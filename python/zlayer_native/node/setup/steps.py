@@ -30,6 +30,7 @@ from zlayer_native.replicas.checks.node import useradd
 from zlayer_native.replicas.checks.subject import Subject
 from zlayer_native.replicas.guard import end_guard, socket_path
 from zlayer_native.replicas.network.places import Places
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.private_files import write_private
 from zlayer_native.system.machine.fstab import missing_mount
 
@@ -234,7 +235,7 @@ def plan_removal(role: str) -> list[Step]:
     steps += [_delete_step(ManagedFile.read(UNITS / unit)) for unit in reversed(present)]
     if present:
         steps.append(Step("reload systemd", partial(systemctl.run, "systemctl", "daemon-reload")))
-    if role == "server" and JOIN_TOKEN.exists():
+    if role == "server" and presence.exists(JOIN_TOKEN):
         steps.append(Step(f"delete {JOIN_TOKEN}", JOIN_TOKEN.unlink))
     return steps
 
@@ -254,7 +255,7 @@ def _remove_networks(role: str) -> Iterator[Step]:
         if not _is_listening(guard_folder):  # A guard outside the units still has replicas.
             remove_network(guard_folder)
 
-    if Places(guard_folder).folder.exists():
+    if presence.exists(Places(guard_folder).folder):
         yield Step("remove the links and rules of private networks", remove)
 
 
@@ -337,7 +338,7 @@ def _folder_steps(target: Target) -> Iterator[Step]:
         wanted.append(backups)
     for folder in wanted:
         make = partial(folders.make_folder, folder, user)
-        if not folder.exists():
+        if not presence.exists(folder):
             # Never delete a folder that a move has filled.
             undo = None if target.moved_from else partial(links.delete, folder)
             yield Step(f"create {folder}", make, undo=undo)
@@ -367,7 +368,7 @@ def _move_steps(target: Target) -> Iterator[Step]:
 
 
 def _present_units(role: str) -> list[str]:
-    return [unit for unit in (UNIT_NAMES[role], GUARD_NAMES[role]) if (UNITS / unit).exists()]
+    return [unit for unit in (UNIT_NAMES[role], GUARD_NAMES[role]) if presence.exists(UNITS / unit)]
 
 
 def _is_listening(guard_folder: Path) -> bool:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
+from zlayer_native.system.files import presence
 from zlayer_native.system.processes import exits
 
 #: The `PATH` that systemd gives a service. After `su`, the caller's own `PATH` may lack the folder
@@ -51,7 +52,7 @@ class UnitState:
 
 def has_systemd() -> bool:
     """Whether systemd manages this machine."""
-    return Path("/run/systemd/system").is_dir()
+    return presence.is_dir(Path("/run/systemd/system"))
 
 
 def run(*words: str) -> str:

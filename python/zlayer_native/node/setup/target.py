@@ -27,6 +27,7 @@ from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.server_addresses import own_peer, place_server
 from zlayer_native.node.setup.state import State, keys_folder, read_state
 from zlayer_native.node.setup.units import backup_folder, program, runs_replicas
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.modes import chown_command
 from zlayer_native.system.machine.fstab import missing_mount
 from zlayer_native.system.network.own_addresses import is_own
@@ -112,7 +113,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
         raise ConfigError(
             f"{resolved.what}: cluster.mode and cluster.role are not those of a {role}"
         )
-    is_moved = role == "worker" and old_dir != data_dir and (old_dir / "worker").exists()
+    is_moved = role == "worker" and old_dir != data_dir and presence.exists(old_dir / "worker")
     present = base.resolve(changes | {"data_dir": str(old_dir)}) if is_moved else resolved
     state = read_state(role, keys_folder(present.config))
     former = _former_config(base)
@@ -132,7 +133,7 @@ def decide(request: Request, rejoin: Rejoin | None = None) -> Target:
     if role == "server":
         addresses, joins_at = place_server(request, base, resolved, state, former_peer)
         changes |= addresses
-        changes |= {} if file.exists() else _default_backups(resolved)
+        changes |= {} if presence.exists(file) else _default_backups(resolved)
     if is_new and user == "root" and runs_replicas(resolved.config):
         changes["services.user"] = resolved.config.services.user or REPLICA_USER
     resolved = base.resolve(changes)
@@ -233,7 +234,7 @@ def _with_proxy(daemon: Daemon, text: str | None) -> Daemon:
     file = proxy_file(daemon.role)
     setting = f"EnvironmentFile=-{file}"
     lines = [line for line in daemon.variable_lines if line != setting]
-    has_proxy = file.exists() if text is None else bool(text)
+    has_proxy = presence.exists(file) if text is None else bool(text)
     return replace(daemon, variable_lines=[*lines, setting] if has_proxy else lines)
 
 
@@ -241,7 +242,7 @@ def _base_daemon(request: Request, before: Daemon | None) -> tuple[Daemon, Path]
     """Return the daemon's settings before any changes, and the path of its configuration file."""
     base = before or Daemon(role=request.role)
     file = (request.config or base.config_file or CONFIGS / f"{request.role}.yaml").absolute()
-    if file != base.config_file and (request.config or (before is None and file.exists())):
+    if file != base.config_file and (request.config or (before is None and presence.exists(file))):
         others = [pair for pair in base.options if pair[0] != "--config"]
         base = replace(base, options=[("--config", str(file)), *others])
     return base, file

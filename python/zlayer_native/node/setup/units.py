@@ -15,6 +15,7 @@ from zlayer_native.node.setup.unit_text import Unit
 from zlayer_native.replicas.checks.containers import is_kept_by_apparmor
 from zlayer_native.replicas.checks.subject import Subject
 from zlayer_native.replicas.guard_program import find_guard
+from zlayer_native.system.files import presence
 
 #: Keys of the folders that can be configured outside the data folder.
 _FOLDERS = ("worker_ca_dir", "identity_dir")
@@ -37,7 +38,7 @@ profile {name} flags=(unconfined) {{
 def program(known: Sequence[str] = ()) -> list[str]:
     """Return the command of this installation by its absolute path; `known` if that is the same."""
     for path in (Path(sys.argv[0]), Path(sys.executable).with_name("zlayerd")):
-        if path.name == "zlayerd" and path.is_file():
+        if path.name == "zlayerd" and presence.is_file(path):
             is_same = len(known) == 1 and Path(known[0]).resolve() == path.resolve()
             return [*known] if is_same else [str(path.absolute())]
     return [sys.executable, "-m", "zlayer_native.cli"]

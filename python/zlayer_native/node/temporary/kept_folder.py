@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TextIO
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.private_files import read_private, write_private
 
 #: This file marks a folder as belonging to `zlayerd dev`. It is locked while a cluster runs in the
@@ -28,7 +29,7 @@ def claim(path: Path) -> TextIO:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         if path.stat().st_uid != os.geteuid():
             raise ConfigError(f"--data-dir {path} belongs to another user: name a new folder")
-        if not (path / _LOCK).exists() and any(path.iterdir()):
+        if not presence.exists(path / _LOCK) and any(path.iterdir()):
             raise ConfigError(
                 f"--data-dir {path} has files that are not from `zlayerd dev`: name a new or empty"
                 " folder"
@@ -54,7 +55,7 @@ def claim(path: Path) -> TextIO:
 
 def read_ports(path: Path) -> dict[str, int]:
     """Return the ports of the last run; none if the file is missing or damaged."""
-    if not (path / _PORTS).exists():
+    if not presence.exists(path / _PORTS):
         return {}
     try:
         return {name: int(port) for name, port in json.loads(read_private(path / _PORTS)).items()}

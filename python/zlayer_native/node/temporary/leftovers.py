@@ -20,6 +20,7 @@ import psutil
 from zlayer_native.node.temporary import kept_folder
 from zlayer_native.replicas.guard import end_guard
 from zlayer_native.replicas.network.places import Places
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
 from zlayer_native.system.time_limits import time_limit
 
@@ -79,7 +80,7 @@ class OwnedFolder:
 
     def remove(self) -> None:
         """End the guards and remove the folder unless it is kept; the daemons must have ended."""
-        end_guards(self.path.iterdir() if self.path.is_dir() else ())
+        end_guards(self.path.iterdir() if presence.is_dir(self.path) else ())
         if not self.is_kept:
             try_delete_tree(self.path)
         self._cleaner.kill()
@@ -92,7 +93,7 @@ class OwnedFolder:
 def _let_other_accounts_through(folder: Path) -> None:
     """Let replicas with a `user` reach their files below the folder, but read nothing else."""
     for path in folder.iterdir():
-        if path.is_file() and not path.is_symlink():
+        if presence.is_file(path) and not presence.is_symlink(path):
             path.chmod(0o600)
     folder.chmod(0o711)
 
@@ -100,7 +101,7 @@ def _let_other_accounts_through(folder: Path) -> None:
 def end_guards(data_dirs: Iterable[Path]) -> None:
     """Kill the replicas of workers that have ended: a guard would wait for the next daemon."""
     folders = [
-        path for data_dir in data_dirs if (path := data_dir / "worker" / "services").is_dir()
+        path for data_dir in data_dirs if presence.is_dir(path := data_dir / "worker" / "services")
     ]
 
     async def end() -> None:
@@ -118,7 +119,7 @@ def _remove_networks(guard_folders: Iterable[Path]) -> None:
     """Remove the namespaces, links and rules that killed workers have left."""
     for guard_folder in guard_folders:
         with contextlib.suppress(OSError):
-            if Places(guard_folder).folder.exists():
+            if presence.exists(Places(guard_folder).folder):
                 from zlayer_native.replicas.network.hub import remove_network
 
                 remove_network(guard_folder)
@@ -154,7 +155,7 @@ def remove_leftovers(temporary: Path) -> None:
     """Remove the folders whose owner and cleaner were both killed: each holds the key of a CA."""
     for owner in temporary.glob(f"{_PREFIX}*/{_OWNER}"):
         with contextlib.suppress(OSError, ValueError):
-            if owner.lstat().st_uid != os.geteuid() or not owner.parent.is_dir():
+            if owner.lstat().st_uid != os.geteuid() or not presence.is_dir(owner.parent):
                 continue
             with owner.open() as file:
                 # Test the lock too, because the pid of an owner in another container means nothing

@@ -15,6 +15,7 @@ from zlayer_native.node.temporary.leftovers import OwnedFolder
 from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer, LocalWorker
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts, shared_block
 from zlayer_native.node.temporary.settling import wait_settled
+from zlayer_native.system.files import presence
 
 #: Seconds for each step of the start: some ten times what it takes on a slow machine.
 _START_SECS = 30.0
@@ -68,7 +69,7 @@ class LocalCluster:
         self.workers: dict[str, LocalWorker] = {}
         self._ports = ReservedPorts(kept_folder.read_ports(self.folder))
         #: Whether the folder has no cluster of an earlier run.
-        self.is_new = not (self.folder / _FIRST).exists()
+        self.is_new = not presence.exists(self.folder / _FIRST)
 
     def __enter__(self) -> Self:
         try:

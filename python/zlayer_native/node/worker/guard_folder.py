@@ -8,6 +8,7 @@ from pathlib import Path
 from zlayer_native.errors import FolderInUse, IdentityError, ZLayerError
 from zlayer_native.node.worker.instance_lock import REPLICAS, InstanceLock
 from zlayer_native.replicas.guard import empty_guard
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.log import get_logger
 
@@ -33,7 +34,7 @@ class GuardFolder:
         try:
             self._lock = InstanceLock(self.path.parent, REPLICAS)
         except FolderInUse as error:
-            if self.path.exists():
+            if presence.exists(self.path):
                 raise
             _log.warning("this node can't run replicas, so none are placed on it", why=str(error))
             return False
@@ -52,7 +53,7 @@ class GuardFolder:
 
         A new node can't adopt them: its cluster may use their fences for other replicas.
         """
-        if (self.path / "guard.sock").exists():
+        if presence.exists(self.path / "guard.sock"):
             _log.info("stopping any replicas of this machine's former identity")
             # Errors are harmless: remaining replicas are not assigned to the new node, so the
             # runner stops them.

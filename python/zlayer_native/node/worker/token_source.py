@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError, IdentityError
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.token_file import bare_token, read_token_file
 
 
@@ -49,7 +50,7 @@ class TokenSource:
 
     def read_newer(self, line: str) -> str | None:
         """Return the token that is now in the token file, or None if it has not changed."""
-        if self.line is not None or self.file is None or not self.file.is_file():
+        if self.line is not None or self.file is None or not presence.is_file(self.file):
             return None  # Reading a pipe could block.
         with contextlib.suppress(IdentityError):
             newer = read_token_file(self.file)

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
+from zlayer_native.system.files import presence
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 _PACKAGE = Path(__file__).parents[2]
@@ -67,7 +68,7 @@ def check_installation(user: str) -> Check:
 def link_chain(path: Path) -> list[Path]:
     """Return the path, the target of each link that it leads through, and the resolved path."""
     chain = [path]
-    while chain[-1].is_symlink():
+    while presence.is_symlink(chain[-1]):
         chain.append(chain[-1].parent.resolve() / chain[-1].readlink())
     return [*chain, path.resolve()]
 

@@ -11,6 +11,7 @@ from zlayer_native.replicas.checks.subject import Check, Subject, passed, warned
 from zlayer_native.replicas.network import firewalls, resolver, support
 from zlayer_native.replicas.network.places import PREFIX, RESOLVER_ADDRESS, Places
 from zlayer_native.replicas.settings import NetworkSettings
+from zlayer_native.system.files import presence
 
 _PACKAGES = {"ip": "iproute2", "nft": "nftables"}
 _MODULE = Path("/sys/module/wireguard")
@@ -77,13 +78,15 @@ def _check_resolver() -> Check:
 
 def _check_tunnel(subject: Subject) -> Check:
     name, port, needs = "tunnel", subject.network_port, "`network` across nodes needs"
-    is_in_kernel = _MODULE.exists() or _output("modprobe", "--dry-run", "wireguard") is not None
+    is_in_kernel = (
+        presence.exists(_MODULE) or _output("modprobe", "--dry-run", "wireguard") is not None
+    )
     packages = {"wg": "wireguard-tools"} | (
         {} if is_in_kernel else {"wireguard-go": "wireguard-go"}
     )
     if missing := [package for tool, package in packages.items() if not support.find_program(tool)]:
         return warned(name, f"{needs} {' and '.join(missing)}", subject.install(missing))
-    if not is_in_kernel and not _TUN.exists():
+    if not is_in_kernel and not presence.exists(_TUN):
         return warned(name, f"{needs} WireGuard in the kernel, or {_TUN} for wireguard-go")
     if _is_taken(port) and not _is_own_port(subject):
         reason = f"{needs} UDP port {port}, which is in use"

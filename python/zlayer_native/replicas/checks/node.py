@@ -17,7 +17,7 @@ from zlayer_native.replicas.checks.resources import check_gpus, check_limits
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
 from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.kernel import why_no_pidfd
-from zlayer_native.system.files import modes
+from zlayer_native.system.files import modes, presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.machine.durability import why_ephemeral
 
@@ -61,7 +61,7 @@ async def check_replicas(subject: Subject) -> list[Check]:
 def useradd(name: str) -> list[str]:
     """Return the command that makes a system account without a home or a login."""
     shell = next(
-        (path for path in ("/usr/sbin/nologin", "/sbin/nologin") if Path(path).exists()), ""
+        (path for path in ("/usr/sbin/nologin", "/sbin/nologin") if presence.exists(Path(path))), ""
     )
     options = ["--system", "--no-create-home", "--home-dir", "/nonexistent"]
     return ["useradd", *options, "--shell", shell or "/bin/false", "--", name]

@@ -11,6 +11,7 @@ from typing import Any
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
 from zlayer_native.replicas.guard import GuardClient
+from zlayer_native.system.files import presence
 from zlayer_native.system.machine import gpus, systemd_version
 
 _NEEDED = {"cpu", "memory"}
@@ -43,7 +44,7 @@ async def check_limits(subject: Subject) -> Check:
 
 
 def _has_controllers() -> bool:
-    return _CONTROLLERS.exists() and set(_CONTROLLERS.read_text().split()) >= _NEEDED
+    return presence.exists(_CONTROLLERS) and set(_CONTROLLERS.read_text().split()) >= _NEEDED
 
 
 async def _isolation(folder: Path) -> dict[str, Any]:
@@ -57,7 +58,7 @@ async def _isolation(folder: Path) -> dict[str, Any]:
 
 async def check_gpus(subject: Subject, *, runs_images: bool) -> Check:
     """Check that the daemon finds the GPUs, and that a container image could be given them."""
-    has_driver = gpus.CONTROL_DEVICE.exists()
+    has_driver = presence.exists(gpus.CONTROL_DEVICE)
     if has_driver and importlib.util.find_spec("pynvml") is None:
         install = command(sys.executable, "-m", "pip", "install", "nvidia-ml-py")
         detail = "this machine has NVIDIA's driver, but the extra `gpu` is not installed"

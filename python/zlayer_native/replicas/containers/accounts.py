@@ -10,6 +10,7 @@ from typing import Any
 
 from zlayer_native.replicas.account import Account, Ids, Root, account_of, has_project_account
 from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.system.files import presence
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _TABLE_BYTES_MAX = 1 << 20
@@ -76,9 +77,13 @@ def look_up(wanted: str, layers: Sequence[str]) -> Account | None:
 def _table(layers: Sequence[str], name: str, columns: int) -> list[list[str]]:
     """Read an /etc file from the top layer that has it, following no link out to the host."""
     for path in (Path(layer, "etc", name) for layer in layers):
-        if path.parent.is_symlink() or path.is_symlink() or (path.exists() and not path.is_file()):
+        if (
+            presence.is_symlink(path.parent)
+            or presence.is_symlink(path)
+            or (presence.exists(path) and not presence.is_file(path))
+        ):
             break
-        if path.is_file():
+        if presence.is_file(path):
             with path.open(errors="replace") as file:
                 rows = (line.split(":") for line in file.read(_TABLE_BYTES_MAX).splitlines())
             return [row for row in rows if len(row) == columns]

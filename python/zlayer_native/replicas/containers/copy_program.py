@@ -20,6 +20,7 @@ if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parents[3]))
 
 from zlayer_native.system.archives import listing, packing
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.files.folders import Folder
 
@@ -60,7 +61,7 @@ def _check(result: int) -> None:
 
 
 def _send(path: str, *excluded: str) -> int:
-    if not Path(path).exists():
+    if not presence.exists(Path(path)):
         sys.exit(f"{path.removeprefix('./')}: no such file or folder in {Path.cwd()}")
     real = Path(path).resolve()
     with Folder(real.parent) as root:
@@ -68,9 +69,9 @@ def _send(path: str, *excluded: str) -> int:
 
 
 def _receive(path: str, name: str) -> None:
-    to = Path(path, name) if Path(path).is_dir() or path.endswith("/") else Path(path)
-    folder = to if to.is_dir() else to.parent
-    if not folder.is_dir():
+    to = Path(path, name) if presence.is_dir(Path(path)) or path.endswith("/") else Path(path)
+    folder = to if presence.is_dir(to) else to.parent
+    if not presence.is_dir(folder):
         sys.exit(f"there is no folder {folder}")
     try:
         stage = Path(tempfile.mkdtemp(prefix=".zlayer-", dir=folder))
@@ -83,7 +84,7 @@ def _receive(path: str, name: str) -> None:
                 extraction_filter=lambda member, _: member, chown=lambda *_, **__: None
             )
             archive.extractall(stage)  # noqa: S202
-        if not any((stage / last).exists() for last in ("complete", "partial")):
+        if not any(presence.exists(stage / last) for last in ("complete", "partial")):
             sys.exit("the copy was cut short")
         for torn in stage.glob("torn/*"):
             (stage / "data" / os.fsdecode(torn.read_bytes())).unlink()
@@ -93,7 +94,7 @@ def _receive(path: str, name: str) -> None:
 
 
 def _merge(source: Path, to: Path) -> None:
-    if source.is_symlink() or not (source.is_dir() and to.is_dir()):
+    if presence.is_symlink(source) or not (presence.is_dir(source) and presence.is_dir(to)):
         source.replace(to)
         return
     with contextlib.suppress(OSError):

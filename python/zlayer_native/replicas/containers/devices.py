@@ -11,6 +11,7 @@ from typing import Any
 import yaml
 
 from zlayer_native.replicas.containers import oci
+from zlayer_native.system.files import presence
 from zlayer_native.system.machine.gpus import Gpus
 
 #: A later folder overrides an earlier one.
@@ -57,7 +58,7 @@ def _apply(config: dict[str, Any], edits: Sequence[dict[str, Any]]) -> dict[str,
     mounts = [oci.bind(node.get("hostPath") or node["path"], node["path"]) for node in nodes]
     mounts += [oci.bind(file["hostPath"], file["containerPath"], read_only=True) for file in files]
     for path in (mount["source"] for mount in mounts):
-        if not Path(path).exists():
+        if not presence.exists(Path(path)):
             raise OSError(f"a CDI file names {path}, which is gone: {_REMEDY}")
     config["mounts"] += mounts
     # If the worker is not root, hooks run as the container's only user. Unless that user is root,

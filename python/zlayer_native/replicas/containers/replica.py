@@ -25,6 +25,7 @@ from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.storage.volumes import mounts_of
 from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
+from zlayer_native.system.files import presence
 from zlayer_native.system.machine.gpus import Gpus
 
 #: Environment variables that hold the path of a folder which the worker has prepared for the
@@ -87,7 +88,7 @@ def contain(
     places = (Path(mount["destination"]) for mount in mounts)
     cwd = inside or declared["workdir"] or _path_in_container(spec["workdir"], mounts)
     if inside is None and not any(map(Path(cwd).is_relative_to, places)):
-        if not Path(spec["workdir"]).is_dir():
+        if not presence.is_dir(Path(spec["workdir"])):
             raise ZLayerError(f"working directory {cwd}: there is no such folder")
         if cwd != "/":
             mounts.append(oci.pinned_mount(spec["workdir"], cwd))

@@ -13,6 +13,7 @@ from typing import Any
 from zlayer_native.replicas.account import Root
 from zlayer_native.replicas.containers import oci
 from zlayer_native.replicas.workdir import without_own_links
+from zlayer_native.system.files import presence
 from zlayer_native.system.processes import own_package
 
 #: Empty folders that each run gets on disk: a sandbox's /tmp, and the `TMPDIR` of a task.
@@ -68,7 +69,7 @@ def container(root: Root, folder: Path, config: dict[str, Any]) -> dict[str, Any
 def environment_mounts(venv: str | Path) -> list[oci.Mount]:
     """Return the mounts of a virtual environment, and of the Python that it was made with."""
     python = Path(venv, "bin/python")
-    bases = {python.resolve(), python.readlink() if python.is_symlink() else python}
+    bases = {python.resolve(), python.readlink() if presence.is_symlink(python) else python}
     prefixes = (path.parent.parent for path in bases if path.is_absolute())
     sources = {str(path): real for path in prefixes if _is_python(real := os.path.realpath(path))}
     # A package's build may have pointed `bin/python` at a Python in another user's private home, so
@@ -109,7 +110,7 @@ def _credentials() -> Iterator[str]:
 def _closed_to_others(folder: str) -> Iterator[str]:
     """Yield the paths that only the worker's account may read, such as /etc/shadow for root."""
     with contextlib.suppress(OSError), os.scandir(folder) as entries:
-        for entry in (child for child in entries if not child.is_symlink()):
+        for entry in (entry for entry in entries if not entry.is_symlink()):
             with contextlib.suppress(OSError):
                 if not entry.stat().st_mode & stat.S_IROTH:
                     if os.access(entry, os.R_OK):

@@ -43,6 +43,7 @@ from zlayer_native.replicas.storage.volume_disk import VolumeDisk
 from zlayer_native.replicas.storage.volume_store import claim_of
 from zlayer_native.replicas.storage.volumes import uncovered
 from zlayer_native.replicas.workdir import let_users_through, remove_empty_workdir
+from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.machine.gpus import Gpus
 from zlayer_native.system.supervision import spawn, start
@@ -180,7 +181,7 @@ class GuardDriver:
         return {fence: state["replica"] for fence, state in states if state["phase"] != "ended"}
 
     async def adopt(self) -> None:  # noqa: D102 - see Driver
-        if self._guard is None and (self.folder / "guard.sock").exists():
+        if self._guard is None and presence.exists(self.folder / "guard.sock"):
             await self._connect()
             await self._reopen_folders()
         await self.kept.adopt(self.live_names)
@@ -398,7 +399,7 @@ class GuardDriver:
 
     async def read_logs(self, request: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
         guard = self._guard
-        if guard is None and (self.folder / "logs").is_dir():
+        if guard is None and presence.is_dir(self.folder / "logs"):
             # There may be logs of ended replicas, even from before this process.
             try:
                 guard = await self._connect()

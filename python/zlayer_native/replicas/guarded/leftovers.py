@@ -25,6 +25,7 @@ from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, Overdue
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.folders import MountInside
 from zlayer_native.system.log import get_logger
@@ -156,12 +157,14 @@ class Leftovers:
         """Return whether a slot's folder has only what tasks have put there, and is not in use."""
         is_free = slot not in self._removing and not self._host.is_in_use(slot)
         path = self._slot_folder(slot)
-        return is_free and self._record(slot, _FOLDER).exists() and not workdir.has_mount(path)
+        return (
+            is_free and presence.exists(self._record(slot, _FOLDER)) and not workdir.has_mount(path)
+        )
 
     def had_log(self, slot: str, fence: int) -> bool:
         """Return whether a lane is known to have had a log here."""
         is_known = fence in self._fences.get(slot, ()) and fence not in self._without_log
-        return is_known or self._record(slot, fence).exists()
+        return is_known or presence.exists(self._record(slot, fence))
 
     def _slot_folder(self, slot: str) -> Path:
         return workdir.work_folder(self._folder).resolve() / slot
@@ -181,7 +184,7 @@ class Leftovers:
 
     async def _load(self) -> None:
         async with self._loading:
-            if not self._is_loaded and self._folder.is_dir():
+            if not self._is_loaded and presence.is_dir(self._folder):
                 for name in await Bulkhead("", claims=["leftovers"]).call(
                     "reading records", self._read_records
                 ):
@@ -195,7 +198,7 @@ class Leftovers:
 
         On first use, create them for what an old release left.
         """
-        if not self._records.is_dir():
+        if not presence.is_dir(self._records):
             from zlayer_native.replicas.compat import find_leftovers
 
             lanes, folders = find_leftovers(self._folder)
@@ -272,7 +275,7 @@ class Leftovers:
         if not await self._host.release_log(f"{slot}.{fence}", fence) or slot in self._removing:
             return
         self._host.drop_files(f"{slot}.{fence}")
-        if self._fences.get(slot) == [fence] and self._record(slot, _FOLDER).exists():
+        if self._fences.get(slot) == [fence] and presence.exists(self._record(slot, _FOLDER)):
             if self._host.is_in_use(slot):
                 return
             self._removing.add(slot)

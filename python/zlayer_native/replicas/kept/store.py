@@ -27,6 +27,7 @@ from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.record import Outcome, Record
 from zlayer_native.replicas.kept.scans import FileStats
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Folder, LinkRefused
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
@@ -115,7 +116,7 @@ class Store:
             self._register(record)
             if record.state == "kept":
                 self._add_to_eviction_queue(record)
-        if (self._data / ".trash").is_dir():
+        if presence.is_dir(self._data / ".trash"):
             for path in (self._data / ".trash").iterdir():
                 self._in_background(self._delete(path.name))
         return [record for record in records if record.state == "used"]
@@ -204,7 +205,7 @@ class Store:
 
     async def _settle(self, record: Record) -> None:
         def reduce(root: Folder) -> tuple[FileStats, int | None]:
-            if record.manifest(self.records).exists():
+            if presence.exists(record.manifest(self.records)):
                 scans.prune(root, record.is_new(self.records))
             figures = record.figures
             if not record.is_counted:

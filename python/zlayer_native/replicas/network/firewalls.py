@@ -26,6 +26,7 @@ from zlayer_native.replicas.network.firewall_chains import (
 from zlayer_native.replicas.network.kernel import load_rules
 from zlayer_native.replicas.network.places import PREFIX
 from zlayer_native.replicas.network.support import find_program, run
+from zlayer_native.system.files import presence
 
 #: What to accept at each hook, in nftables and iptables syntax; `{}` stands for the name of our
 #: network interface. Only our own NAT sends packets from that interface to the loopback.
@@ -80,7 +81,7 @@ def nftables_chains() -> Iterator[Chain]:
 def legacy_chains() -> Iterator[Chain]:
     """Yield the chains of iptables-legacy, if the host uses it."""
     tables = Path("/proc/thread-self/net/ip_tables_names")
-    if find_program(_LEGACY) and tables.exists() and "filter" in tables.read_text().split():
+    if find_program(_LEGACY) and presence.exists(tables) and "filter" in tables.read_text().split():
         listing = run(_LEGACY, "-w", "-S")
         table = read_iptables(listing)
         for hook in _ACCEPTED:

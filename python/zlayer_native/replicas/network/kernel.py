@@ -10,6 +10,7 @@ from pathlib import Path
 from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.network import netlink
 from zlayer_native.replicas.network.support import run
+from zlayer_native.system.files import presence
 
 _OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
 #: From linux/netfilter/nf_tables.h.
@@ -30,7 +31,7 @@ def inside(namespace: Path) -> Iterator[None]:
 
 def is_namespace(path: Path) -> bool:
     """Return whether a path is a mounted namespace, and not just its leftover mount point."""
-    return path.exists() and path.stat().st_dev == _OWN_NAMESPACE.stat().st_dev
+    return presence.exists(path) and path.stat().st_dev == _OWN_NAMESPACE.stat().st_dev
 
 
 def make_namespace(path: Path) -> None:
@@ -52,7 +53,7 @@ def prepare_namespace(path: Path, pid: int | None = None) -> list[str]:
 
 def remove_namespace(path: Path) -> None:
     """Remove a namespace's name. The namespace itself ends with its last process."""
-    if path.exists():
+    if presence.exists(path):
         ip(f"netns delete {path.name}")
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from zlayer_native.replicas.network import name_files, resolver
 from zlayer_native.replicas.network.name_files import NameFiles
 from zlayer_native.replicas.network.places import Places
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.log import get_logger
 
@@ -48,7 +49,7 @@ class Names:
         """Stop a replica's resolver, and delete its files."""
         self._replicas.pop(fence, None)
         self._places.hosts_file(fence).unlink(missing_ok=True)
-        if (folder := self._places.names_folder(fence)).exists():
+        if presence.exists(folder := self._places.names_folder(fence)):
             resolver.stop(folder)
             delete_tree(folder)
 
@@ -61,15 +62,15 @@ class _ReplicaNames:
         self._folder, self._namespace = folder, places.namespace(fence)
         self._hosts, self._resolv_conf = places.hosts_file(fence), etc / "resolv.conf"
         self._names, self._upstreams = folder / "names", folder / "upstreams"
-        if not (etc / "hosts").exists():
+        if not presence.exists(etc / "hosts"):
             for path in (folder, etc):
                 path.mkdir(exist_ok=True)
                 path.chmod(0o755)
-            if self._hosts.exists():
+            if presence.exists(self._hosts):
                 (folder / _LEGACY).touch()
             name_files.rewrite(etc / "hostname", f"{hostname}\n")
             (etc / "hosts").touch()  # A mount point.
-        self._is_legacy = (folder / _LEGACY).exists()
+        self._is_legacy = presence.exists(folder / _LEGACY)
         self._first_hostname = (etc / "hostname").read_text().strip()
         #: The hash of each file's text. Every start on the node waits for all replicas' updates.
         self._written: dict[Path, int] = {}

@@ -12,6 +12,7 @@ from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.network import kernel
 from zlayer_native.replicas.network.places import RESOLVER_ADDRESS
 from zlayer_native.replicas.network.support import run
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import temporary_folder
 
 #: The port that the resolver really listens on, so that the replica can bind port 53. IANA
@@ -48,7 +49,7 @@ def keep_running(folder: Path, namespace: Path) -> None:
         with kernel.inside(namespace):
             udp = opened.enter_context(socket.socket(type=socket.SOCK_DGRAM))
             tcp = opened.enter_context(socket.socket())
-            if not pipe.exists():
+            if not presence.exists(pipe):
                 kernel.load_rules(_RULES)
                 os.mkfifo(pipe, 0o600)
         tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

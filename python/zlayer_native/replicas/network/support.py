@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from zlayer_native.replicas.isolation.bulkhead import LOOK_UP_SECS, Bulkhead
 from zlayer_native.replicas.network.places import PREFIX, Places
 from zlayer_native.replicas.settings import NetworkSettings
+from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 
 if TYPE_CHECKING:
@@ -123,7 +124,7 @@ def _offer(guard_folder: Path, node_id: int, settings: NetworkSettings) -> Netwo
     support = support_of(settings)
     # A route that has appeared since the hub was made must not cut off running replicas after a
     # restart.
-    if support == "range_overlaps" and Places(guard_folder).hub.exists():
+    if support == "range_overlaps" and presence.exists(Places(guard_folder).hub):
         support = "ready"
     has_tunnel = support == "ready" and find_program("wg")
     private, public = (

@@ -19,6 +19,7 @@ from zlayer_native.replicas.network.pings import MISSES_MAX, Pings
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.network.support import find_program, run
 from zlayer_native.replicas.settings import NetworkSettings
+from zlayer_native.system.files import presence
 
 if TYPE_CHECKING:
     from zlayer_native.model.generated.network_map import TunnelPeer
@@ -109,7 +110,7 @@ class Tunnel:
             kernel.ip(f"link delete {self._link}")
         control = Path(f"/run/wireguard/{self._link}.sock")
         deadline = time.monotonic() + _END_SECS
-        while control.exists() and time.monotonic() < deadline:
+        while presence.exists(control) and time.monotonic() < deadline:
             time.sleep(0.02)
         control.unlink(missing_ok=True)  # This also makes it exit.
 

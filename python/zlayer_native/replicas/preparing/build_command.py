@@ -18,6 +18,7 @@ from zlayer_native.replicas.account import Ids, Root
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.system.files import presence
 
 _LINE_CHARACTERS_MAX = 8192
 #: Seconds to wait for the last output: a process in the background may keep the pipe open.
@@ -75,7 +76,7 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
     if code:
         how = f"exited with code {code}" if code > 0 else f"was killed by signal {-code}"
         raise Failure(f"the build {how}; its output is in the logs", "version")
-    if source.is_symlink():
+    if presence.is_symlink(source):
         raise Failure("the build has replaced its folder with a link", "version")
     return trees.size_of(target)
 

@@ -23,6 +23,7 @@ from typing import Any, NotRequired, TypedDict
 
 from zlayer_native.replicas.deferred_deletions import defer
 from zlayer_native.replicas.workdir import has_mount
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.state_files import read_state
 
 #: Minimum and maximum seconds that an entry is kept after its last use.
@@ -119,7 +120,7 @@ class Cache:
     def new_copy(self, fence: int) -> Path:
         """Return an empty folder that belongs to a replica for as long as that exists."""
         for former in self._replicas.glob(f"{fence}.*/"):
-            if former.is_dir():
+            if presence.is_dir(former):
                 self.discard(former)
         folder = self._replicas / f"{fence}.{os.urandom(8).hex()}"
         folder.mkdir(0o700)
@@ -240,7 +241,7 @@ class Cache:
         if record is None:
             return None
         is_intact = record["boot"] in (None, self._boot)
-        return record if is_intact and (self._entries / record["folder"]).is_dir() else None
+        return record if is_intact and presence.is_dir(self._entries / record["folder"]) else None
 
     def _write(self, key: str, record: _Record) -> None:
         new = self._entries / f"{key}.new"

@@ -15,6 +15,7 @@ from typing import Any
 from zlayer_native.replicas.preparing.installation import Installation, Order
 from zlayer_native.replicas.preparing.pip_options import find_links
 from zlayer_native.replicas.preparing.recipe import Recipe, hash_of
+from zlayer_native.system.files import presence
 
 #: Matches a project or lock file whose dependencies aren't determined by the file alone.
 _NOT_SELF_CONTAINED = re.compile(
@@ -47,8 +48,8 @@ def install(order: Order, recipe: Recipe, output: Callable[[str], None]) -> None
         order, recipe, Path(order["target" if _builds(recipe) else "scratch"]), output
     )
     variables = installation.settings.variables
-    has_config = (
-        ".config/uv/uv.toml" in installation.settings.files or Path("/etc/uv/uv.toml").exists()
+    has_config = ".config/uv/uv.toml" in installation.settings.files or presence.exists(
+        Path("/etc/uv/uv.toml")
     )
     if not has_config and _INDEX_VARIABLES.isdisjoint(variables):
         pip = {

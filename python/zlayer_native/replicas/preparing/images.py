@@ -30,6 +30,7 @@ from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.podman import health_check_of, prepare_store
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.state_files import read_state
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
@@ -65,7 +66,7 @@ class Images:
         self._pulls = 0
         #: `_has_rubbish`: Podman's store may hold data that has no record. `_is_full`: the disk was
         #: found full since the last eviction.
-        self._has_rubbish, self._is_full = self._folder.exists(), False
+        self._has_rubbish, self._is_full = presence.exists(self._folder), False
         self._changed = asyncio.Event()
         self._collector = spawn(self._collect(), "zlayer-images")
 
@@ -124,12 +125,12 @@ class Images:
         """Discard the image store if root filled it and this worker is not root, or vice versa."""
         marker, store = self._folder / "puller", self._folder / "store"
         current = "root" if os.geteuid() == 0 else "user"
-        puller = marker.read_text(errors="replace") if marker.exists() else ""
+        puller = marker.read_text(errors="replace") if presence.exists(marker) else ""
         if puller == current:
             return
         if puller not in ("root", "user"):  # 0.2.0 wrote no marker.
-            puller = "user" if store.exists() and store.stat().st_uid != 0 else "root"
-        if puller != current and store.exists():
+            puller = "user" if presence.exists(store) and store.stat().st_uid != 0 else "root"
+        if puller != current and presence.exists(store):
             for record in self._records.iterdir():
                 record.unlink()
             (self._folder / "former").mkdir(0o700, exist_ok=True)
@@ -145,7 +146,7 @@ class Images:
         if not (record := read_state(self._records / key, _Record)) or not record["layers"]:
             return None
         located = self._with_absolute_layers(record)
-        return located if Path(located["layers"][0]).is_dir() else None
+        return located if presence.is_dir(Path(located["layers"][0])) else None
 
     async def _pull(self, key: str, image: str, login: str | None, progress: Progress) -> Any:
         logged_at = began = time.monotonic()
@@ -177,7 +178,7 @@ class Images:
         finally:
             self._pulls -= 1
             self._changed.set()
-            self._has_rubbish |= not (self._records / key).exists()
+            self._has_rubbish |= not presence.exists(self._records / key)
         await progress.note(
             f"pulled {record['size'] >> 20} MiB in {time.monotonic() - began:.1f} s"
         )

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.replicas.preparing.recipe import table_of
+from zlayer_native.system.files import presence
 
 #: Variables of the worker that uv, git and compilers get.
 _PASSED = re.compile(
@@ -73,7 +74,9 @@ class IndexSettings:
         self.problem = ""
         named = environ.get("PIP_CONFIG_FILE", "")
         user_files = (
-            [] if Path(named).is_file() else [home / ".pip/pip.conf", config / "pip/pip.conf"]
+            []
+            if presence.is_file(Path(named))
+            else [home / ".pip/pip.conf", config / "pip/pip.conf"]
         )
         if named != os.devnull:
             system = [*(folder / "pip/pip.conf" for folder in shared), Path("/etc/pip.conf")]
@@ -88,7 +91,7 @@ class IndexSettings:
         files = [Path(path).expanduser() for path in (self.pip.get("cert"), *given) if path]
         if not (system or files) and (certifi := importlib.util.find_spec("certifi")):
             files.append(Path(str(certifi.origin)).with_name("cacert.pem"))
-        files += [inner for path in files if path.is_dir() for inner in path.iterdir()]
+        files += [inner for path in files if presence.is_dir(path) for inner in path.iterdir()]
         return b"\n".join(dict.fromkeys(filter(None, (system_cas, *map(_read, files)))))
 
     def described(self) -> str:

@@ -24,6 +24,7 @@ from zlayer_native.replicas.preparing.projects import open_pipfile, open_project
 from zlayer_native.replicas.preparing.recipe import PACKAGES, Recipe, file_hash, hash_of
 from zlayer_native.replicas.preparing.resolution import Unlocked
 from zlayer_native.replicas.preparing.uv_errors import MissingTool
+from zlayer_native.system.files import presence
 
 _PTH = (
     "import os, site; (folder := os.environ.get('REPLICA_PACKAGES'))"
@@ -134,7 +135,9 @@ def _install_layers(
     )
     walked = os.walk(tree) if (tree := installation.order["tree"]) else ()
     files = [Path(folder, item) for folder, _, names in walked for item in names]
-    archives = sorted(item for item in files if item.name.endswith(PACKAGES) and item.is_file())
+    archives = sorted(
+        item for item in files if item.name.endswith(PACKAGES) and presence.is_file(item)
+    )
 
     def digest(pins: list[str]) -> str:
         text = re.sub(installation.source_pattern, "", without_credentials("\n".join(pins)))

@@ -16,6 +16,7 @@ from urllib.parse import unquote
 from zlayer_native.model.workload.python_files import PythonWish, python_wish
 from zlayer_native.model.workload.requirements_file import FILE_BYTES_MAX, lines_of, text_of
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.system.files import presence
 
 PACKAGES = (".whl", ".tar.gz", ".zip")
 #: Names of files that stand for the project in their folder.
@@ -90,11 +91,11 @@ class Recipe:
 
     def has(self, name: str | Path) -> bool:
         """Return whether the artifact has this file."""
-        return (path := self._find_in_tree(name)) is not None and path.is_file()
+        return (path := self._find_in_tree(name)) is not None and presence.is_file(path)
 
     def read(self, name: str | Path) -> bytes:
         """Return a file of the artifact."""
-        if (path := self._find_in_tree(name)) is None or not path.is_file():
+        if (path := self._find_in_tree(name)) is None or not presence.is_file(path):
             raise Failure(f"requirements: there is no file {name} in the artifact", "version")
         if path.stat().st_size > FILE_BYTES_MAX:
             raise Failure(f"requirements: {name} has more than {FILE_BYTES_MAX} bytes", "version")
@@ -197,12 +198,12 @@ class Recipe:
     def _add_path(self, name: str | Path, *, is_links: bool = False) -> None:
         if (path := self._find_in_tree(name)) is None:
             return
-        if path.is_file():
+        if presence.is_file(path):
             self.hashes[os.path.normpath(name)] = file_hash(path)
         elif is_links:
-            for entry in path.iterdir():
-                if entry.name.endswith(PACKAGES) and entry.is_file():
-                    self._add_path(f"{name}/{entry.name}")
+            for file in path.iterdir():
+                if file.name.endswith(PACKAGES) and presence.is_file(file):
+                    self._add_path(f"{name}/{file.name}")
         else:
             self.has_code = True
 

@@ -16,6 +16,7 @@ from zlayer_native.model.workload.inputs import BYTES_MAX, INPUTS_MAX
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.trees import size_of
 from zlayer_native.system.archives import unpacking as archives
+from zlayer_native.system.files import presence
 
 
 def lay_out(target: str, files: Mapping[str, str]) -> int:
@@ -31,7 +32,7 @@ def lay_out(target: str, files: Mapping[str, str]) -> int:
     for parent, _, names in os.walk(target):
         Path(parent).chmod(0o755)
         for path in (Path(parent, name) for name in names):
-            if not path.is_symlink():
+            if not presence.is_symlink(path):
                 path.chmod(0o555 if path.stat().st_mode & 0o100 else 0o444)
     return size_of(Path(target))
 

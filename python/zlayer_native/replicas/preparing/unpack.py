@@ -21,6 +21,7 @@ from typing import IO, Any, Self, cast
 from zlayer_native.replicas.preparing import formats
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.archives.member_paths import follow_link, safe_parts
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
 
 _CHUNK_BYTES = 1 << 20
@@ -211,7 +212,7 @@ class _Tree:
         if parts in self._links:
             self.add_link(name, self._links[parts])
             return
-        if not source.is_file():
+        if not presence.is_file(source):
             raise self.failure(
                 f"{name!r} is a hard link to {target!r}, which is not a file in the archive"
             )

@@ -28,6 +28,7 @@ from zlayer_native._bridge import syscalls
 from zlayer_native.model.generated.session import DiskVolume
 from zlayer_native.replicas.deferred_deletions import delete_or_defer
 from zlayer_native.replicas.workdir import has_mount, volumes_folder
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.state_files import read_state
 
 _SLOT = r"(\w[\w.-]*)\.(\d{1,10})"
@@ -108,15 +109,15 @@ class StoredVolume:
 
     def loss(self) -> str | None:
         """Return what a volume that was once used here has lost: its `folder` or its `disk`."""
-        if not self._record.exists():
+        if not presence.exists(self._record):
             return None
         kind = "folder" if self._record.read_bytes() in (b"folder", b"") else "disk"
-        if not self.path.is_dir():
+        if not presence.is_dir(self.path):
             return kind
         # A folder with files may be a copy that an administrator has put there.
         if not self._is_empty():
             return None
-        is_replaced = self._tagged.exists() and _TAG not in syscalls.listxattr(self.path)
+        is_replaced = presence.exists(self._tagged) and _TAG not in syscalls.listxattr(self.path)
         return kind if is_replaced or (kind == "disk" and not self.is_mounted()) else None
 
     def is_mounted(self) -> bool:
@@ -130,13 +131,13 @@ class StoredVolume:
     def identity(self) -> Identity | None:
         """Return the identity of the volume's data, creating one if needed; None without data."""
         with self.changing:
-            if not self.path.is_dir() or self.loss():
+            if not presence.is_dir(self.path) or self.loss():
                 return None
             if stored := read_state(self._id_file, _StoredIdentity):
                 identity = Identity(stored["id"], stored["superseded_at"])
                 if 0 <= identity.id < 1 << 64 and 0 <= (identity.superseded_at or 0) < 1 << 32:
                     return identity
-            if not self._record.exists() and self._is_empty():
+            if not presence.exists(self._record) and self._is_empty():
                 return None  # An administrator has created the empty folder in advance.
             new = Identity(int.from_bytes(os.urandom(6)) + 1)
             self.mark(new)
@@ -159,7 +160,9 @@ class StoredVolume:
                 new.replace(self._id_file)
             except OSError as error:
                 new.unlink(missing_ok=True)
-                if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not self._id_file.exists():
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not presence.exists(
+                    self._id_file
+                ):
                     raise
                 self._overwrite(identity)
             sync_folder(self.path.parent)
@@ -177,7 +180,7 @@ class StoredVolume:
         """Create the parent folders. The slot's folder is closed to other accounts at first."""
         self.path.parents[2].mkdir(0o700, parents=True, exist_ok=True)
         for parent in (self.path.parents[1], self.path.parent):
-            if not parent.is_dir():
+            if not presence.is_dir(parent):
                 parent.mkdir(0o700, exist_ok=True)
                 sync_folder(parent.parent)
         self.path.parents[1].chmod(0o711)
@@ -193,7 +196,7 @@ class StoredVolume:
 
     def is_in_image(self) -> bool:
         """Return whether the volume still has the permissions that a replica in an image left."""
-        return self._in_image.exists()
+        return presence.exists(self._in_image)
 
     def open_parent(self) -> None:
         """Let other accounts pass through the slot's folder.
@@ -223,7 +226,7 @@ class StoredVolume:
 
     def accepts_first_files(self) -> bool:
         """Return whether the volume is an empty, ordinary folder that only containers can reach."""
-        if self.path.is_symlink() or not self.path.is_dir() or not self._is_empty():
+        if presence.is_symlink(self.path) or not presence.is_dir(self.path) or not self._is_empty():
             return False
         return not (self.path.parent.stat().st_mode & 0o077 or self.is_mounted())
 
@@ -234,7 +237,7 @@ class StoredVolume:
         link that they may put there.
         """
         with self.changing:
-            entries = [*copy.iterdir()] if copy.is_dir() else []
+            entries = [*copy.iterdir()] if presence.is_dir(copy) else []
             if not (entries and self.accepts_first_files()):
                 return
             if self.path.stat().st_uid == 0:  # Never take it from the user of another image.
@@ -252,7 +255,7 @@ class StoredVolume:
         This way, a bare mount point or a new disk isn't mistaken for the volume later.
         """
         kind = "disk" if self.is_mounted() else "folder"
-        if not self._record.exists() or self._record.read_bytes() != kind.encode():
+        if not presence.exists(self._record) or self._record.read_bytes() != kind.encode():
             self._record.parent.mkdir(0o700, exist_ok=True)
             self._record.write_text(kind)
         try:
@@ -265,7 +268,7 @@ class StoredVolume:
     def activate(self, number: int) -> None:
         """Replace the data with the staged copy that has this id, if there is one."""
         with self.changing:
-            if (staged := self.copy("staged", number)).is_dir():
+            if presence.is_dir(staged := self.copy("staged", number)):
                 self.set_aside()
                 self.mark(Identity(number))
                 staged.rename(self.path)

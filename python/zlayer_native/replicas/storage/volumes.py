@@ -19,6 +19,7 @@ from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume, scan, slot_folders
 from zlayer_native.replicas.workdir import give_tree
+from zlayer_native.system.files import presence
 
 
 class Mount(NamedTuple):
@@ -63,7 +64,7 @@ def prepare_volumes(
     for mount in mounts:
         if mount.is_named:
             continue
-        if not mount.source.exists():
+        if not presence.exists(mount.source):
             # Never create it: it may be on a disk that is not mounted.
             raise Unsupported(f"the volume's host path {mount.source} is not on this machine")
     _claim_named(replica, folder, additions.account or Account({}, ids), additions.first_data)
@@ -117,7 +118,7 @@ def _from_image(
                 volume, "has seed, which fills no folder that exists: remove the key, or"
             )
         return None
-    if copy is None or not copy.is_dir():
+    if copy is None or not presence.is_dir(copy):
         copy = volume.new_copy()
         fill_from_image(replica, account, name, volume, copy)
     return copy

@@ -20,6 +20,7 @@ from zlayer_native.replicas.streams.commands import run
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder
 from zlayer_native.system.archives.listing import Excludes
+from zlayer_native.system.files import presence
 from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import first_of, start, start_process
@@ -87,7 +88,7 @@ async def serve(stream: Stream, call: Call) -> None:
 
 async def _copy_in_container(stream: Stream, call: Call, arguments: list[str]) -> None:
     folder = container_folder(call.processes.folder, call.replica)
-    while not (folder / "started").is_symlink():
+    while not presence.is_symlink(folder / "started"):
         if call.fence not in call.processes.main_pids():
             raise Refused(f"{call.label}: its program is not running", code="not_running")
         await asyncio.sleep(0.01)

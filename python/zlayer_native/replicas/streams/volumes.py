@@ -27,6 +27,7 @@ from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.storage import volume_archive, volume_store
 from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume
 from zlayer_native.replicas.streams.call import Call
+from zlayer_native.system.files import presence
 from zlayer_native.system.supervision import start
 
 #: Seconds allowed for an import, whose speed depends on its caller. An idle stream ends sooner.
@@ -274,7 +275,7 @@ async def _receive(stream: Stream, call: Call, volume: StoredVolume, request: He
 def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None:
     """Refuse a copy that wouldn't fit, or would replace unexpected data. Return its owner."""
     _check_unmounted(volume)
-    if volume.path.is_symlink():
+    if presence.is_symlink(volume.path):
         raise Refused(f"{volume.path} is a link, which a copy would replace", code="refused")
     # An earlier import may have been interrupted after the cluster switched to its staged copy.
     # Activate that copy now, so that restoring a backup of the cluster can't bring the copy into
@@ -284,7 +285,7 @@ def _check_target(volume: StoredVolume, request: Head) -> tuple[int, int] | None
     if existing and existing.superseded_at is None and request["replaces"] not in (0, existing.id):
         reason = f"{volume.path} has other data of that name: adopt or remove it"
         raise Refused(f"{reason}, see `zlayerd volume ls`", code="refused")
-    disk = os.statvfs(next(parent for parent in volume.path.parents if parent.exists()))
+    disk = os.statvfs(next(parent for parent in volume.path.parents if presence.exists(parent)))
     if (free := disk.f_bavail * disk.f_frsize) < request["bytes"]:
         needed = f"it needs {-(-request['bytes'] // 2**20)} MiB, and {free >> 20} MiB are free"
         raise _no_room(volume, needed)

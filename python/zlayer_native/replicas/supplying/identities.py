@@ -20,6 +20,7 @@ from zlayer_native.replicas.isolation.faults import text_of
 from zlayer_native.replicas.network.loopback import on_loopback
 from zlayer_native.replicas.network.places import NODE_NAME, Places
 from zlayer_native.replicas.workdir import private_link
+from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
@@ -104,7 +105,7 @@ class IdentityProvider:
     def _adopt(self, fences: Set[int]) -> None:
         """Renew the identities of an earlier process at once: the CA or a port may have changed."""
         # Check the link first, so that an idle worker needn't import `PrivateFolders`.
-        if private_link(self._folder, _KIND).is_symlink():
+        if presence.is_symlink(private_link(self._folder, _KIND)):
             for fence in self._open_folders().fences() & fences:
                 self._schedule(fence, 0.0)
 

@@ -27,6 +27,7 @@ from zlayer_native.replicas.storage.host_paths import HostPaths, host_paths_of
 from zlayer_native.replicas.storage.volumes import fill_from_image, to_seed
 from zlayer_native.replicas.supplying.needs import reads_stored_files
 from zlayer_native.replicas.workdir import cache_folder
+from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import start
 
@@ -105,7 +106,7 @@ class Preparer:
     ) -> None:
         self._driver = driver
         self._programs = functools.cache(programs)
-        self._has_cache = cache_folder(folder).is_dir()
+        self._has_cache = presence.is_dir(cache_folder(folder))
         self._knows_replicas = asyncio.Event()
         self._providers, self._check_successor = providers, check_successor
         self._user, self._roots, self._host_paths = user, roots, host_paths

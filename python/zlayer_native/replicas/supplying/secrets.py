@@ -19,6 +19,7 @@ from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.supplying.cluster_ca import CA_FILE, ClusterCaFiles
 from zlayer_native.replicas.workdir import private_link
+from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 
 if TYPE_CHECKING:
@@ -47,7 +48,9 @@ class SecretsProvider:
         self._session = session
         self._folder, self._data_dir = folder, data_dir
         self._requests = asyncio.Semaphore(_REQUESTS_MAX)
-        self._folders = self._open_folders() if private_link(folder, _KIND).is_symlink() else None
+        self._folders = (
+            self._open_folders() if presence.is_symlink(private_link(folder, _KIND)) else None
+        )
         self._ca_files = ClusterCaFiles(session)
         self._has_earlier_files = self._folders is not None
 

@@ -21,6 +21,7 @@ from zlayer_native.system.archives.left_out import LeftOut, outward_links, skip_
 from zlayer_native.system.archives.listing import ENTRIES_MAX, NO_EXCLUDES, Excludes
 from zlayer_native.system.archives.member_paths import safe_parts
 from zlayer_native.system.archives.packing import CHUNK_BYTES, LEFT_OUT_MARK, UNCHANGED
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.open_flags import BINARY
 from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.windows.names import why_not_here
@@ -188,7 +189,7 @@ class _Writer:
         elif (
             original not in self.left_out
             and not why_not_here(original)
-            and (self._folder / original).is_file()
+            and presence.is_file(self._folder / original)
         ):
             (self._folder / name).hardlink_to(self._folder / original)
         elif original not in self._special:
@@ -215,7 +216,7 @@ class _Writer:
         """
         for name in self._links.keys() - self.left_out.keys():
             link, top = self._folder / name, self._folder.joinpath(*name.split("/")[: self._depth])
-            if not link.is_symlink():
+            if not presence.is_symlink(link):
                 self.left_out[name] = _NO_LINKS
             elif not Path(os.path.realpath(link)).is_relative_to(os.path.realpath(top)):
                 link.unlink()
@@ -279,7 +280,7 @@ def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
     spellings = functools.cache(_spellings)
     while waiting:
         old, new = waiting.pop()
-        is_folder = [path.is_dir() and not path.is_symlink() for path in (old, new)]
+        is_folder = [presence.is_dir(path) and not presence.is_symlink(path) for path in (old, new)]
         if os.path.lexists(new) and is_folder[0] != is_folder[1]:
             what = "is a folder" if is_folder[1] else "is a file or a link"
             raise _refused(f"{new} {what}, and is in the way: choose another destination")

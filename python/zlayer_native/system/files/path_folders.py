@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Entry, Folder, LinkRefused, MountInside, parts_of
 from zlayer_native.system.windows.names import why_not_here
 
@@ -114,7 +115,7 @@ class PathFolder(Folder):
     def _without_links(self, parts: list[str]) -> Path:
         path = self.path
         for part in parts:
-            if (path := path / _check_name(part)).is_symlink():
+            if presence.is_symlink(path := path / _check_name(part)):
                 raise LinkRefused(path)
         return path
 

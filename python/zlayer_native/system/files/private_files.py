@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from pathlib import Path
 
 from zlayer_native.errors import IdentityError
-from zlayer_native.system.files import modes
+from zlayer_native.system.files import modes, presence
 
 _PRIVATE_DIR = 0o700
 _PRIVATE_FILE = 0o600
@@ -72,7 +72,7 @@ def check_usable_dir(path: Path) -> None:
         with accepting_repairable_modes():
             check_private_dir(path)
         above = path
-    elif not above.is_dir():
+    elif not presence.is_dir(above):
         raise IdentityError(f"{path}: can't be created: {os.strerror(errno.ENOTDIR)}")
     if not os.access(above, os.W_OK | os.X_OK, effective_ids=True):
         verb = "used" if above is path else "made"
@@ -82,7 +82,11 @@ def check_usable_dir(path: Path) -> None:
 def resolve_trusted_link(path: Path) -> Path:
     """Resolve a link to a directory if this user or root owns it; otherwise return `path`."""
     with contextlib.suppress(PermissionError):  # The code that uses the path reports this error.
-        if path.is_symlink() and path.is_dir() and path.lstat().st_uid in (0, os.geteuid()):
+        if (
+            presence.is_symlink(path)
+            and presence.is_dir(path)
+            and path.lstat().st_uid in (0, os.geteuid())
+        ):
             return path.resolve()
     return path
 
@@ -106,7 +110,7 @@ def check_private_dir(path: Path) -> None:
     except OSError as error:
         raise IdentityError(f"{path}: {error.strerror}") from error
     if stat.S_ISLNK(status.st_mode):
-        if path.exists():
+        if presence.exists(path):
             raise IdentityError(f"{path} is a symbolic link: use {path.resolve()} instead")
         raise IdentityError(f"{path} is a symbolic link to {path.readlink()}, which does not exist")
     if not stat.S_ISDIR(status.st_mode):
@@ -142,7 +146,7 @@ def _read(path: Path, *, forbidden: int, wanted: str) -> bytes:
     try:
         descriptor = os.open(path, flags)
     except OSError as error:
-        if exists(path) and path.is_symlink():
+        if exists(path) and presence.is_symlink(path):
             raise IdentityError(f"{path} is a symbolic link") from error
         raise IdentityError(f"{path}: {error.strerror}") from error
     try:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.new_file import create_private
 
 
@@ -17,7 +18,7 @@ def whole_file(path: Path) -> Iterator[BinaryIO]:
 
     If `path` is a device or a pipe, it is opened and written directly.
     """
-    if path.exists() and not path.is_file():
+    if presence.exists(path) and not presence.is_file(path):
         with path.open("wb") as file:
             yield file
         return

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from zlayer_native.system.files import presence
 from zlayer_native.system.machine.mounts import Mount, read_mounts
 
 FSTAB, UNITS = Path("/etc/fstab"), Path("/etc/systemd/system")
@@ -63,7 +64,7 @@ def _is_bound_to_itself(mount: Mount, others: Sequence[Mount]) -> bool:
 
 
 def _has_unit(point: Path) -> bool:
-    return point != point.parent and (UNITS / _unit_name(point)).is_file()
+    return point != point.parent and presence.is_file(UNITS / _unit_name(point))
 
 
 def late_mount_units(folders: Iterable[Path]) -> list[str]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from zlayer_native.errors import ZLayerError
+from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
@@ -102,7 +103,7 @@ def _has_extra() -> bool:
     """Whether the `gpu` extra is installed. Warns if it is missing although a driver is loaded."""
     if importlib.util.find_spec("pynvml") is not None:
         return True
-    if CONTROL_DEVICE.exists():
+    if presence.exists(CONTROL_DEVICE):
         _log.warning(
             "this machine has GPUs that services can't use: run `pip install nvidia-ml-py` in the"
             " daemon's environment, and restart the daemon"

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.saved_artifacts import ARTIFACT_NAMES, verify_artifact
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.new_file import NewFile
 
 
@@ -15,7 +16,7 @@ def verified(folder: Path | None) -> list[Path]:
     """Return the artifacts in a folder, after checking their hashes."""
     if folder is None:
         return []
-    if not folder.is_dir():
+    if not presence.is_dir(folder):
         raise ConfigError(f"--artifacts {folder} is not a folder")
     files = sorted(folder.glob(ARTIFACT_NAMES))
     for file in files:
@@ -28,7 +29,7 @@ def restore(files: Sequence[Path], data_dir: Path) -> None:
     store = data_dir / "artifacts"
     for file in files:
         store.mkdir(0o700, exist_ok=True)
-        if (store / file.name).exists():
+        if presence.exists(store / file.name):
             continue
         with file.open("rb") as content, NewFile(store / file.name) as copy:
             shutil.copyfileobj(content, copy)

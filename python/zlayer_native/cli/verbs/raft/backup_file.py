@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model import backup_frame
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import temporary_folder
 from zlayer_native.system.files.limited_input import opened
 
@@ -21,7 +22,7 @@ _PIECE_BYTES, _STREAM_BYTES_MAX = 1 << 20, 16 << 30
 
 def is_stream(file: Path) -> bool:
     """Whether a name leads to a pipe or the like, as `>(gzip > FILE)` does."""
-    return file.exists() and not (file.is_file() or file.is_dir())
+    return presence.exists(file) and not (presence.is_file(file) or presence.is_dir(file))
 
 
 @contextlib.contextmanager

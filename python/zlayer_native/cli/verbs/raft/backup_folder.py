@@ -15,6 +15,7 @@ from zlayer_native.errors import ConfigError, CoreError
 from zlayer_native.model import backup_frame
 from zlayer_native.model.generated.admin import BackupHeader
 from zlayer_native.model.saved_artifacts import verify_artifact
+from zlayer_native.system.files import presence
 
 #: Levels of subfolders that are searched, and the maximum number of backups.
 _DEPTH_MAX, _BACKUPS_MAX = 3, 100_000
@@ -84,7 +85,7 @@ class BackupFolder:
     def _add(self, file: Path) -> None:
         if len(self._candidates) == _BACKUPS_MAX:
             raise ConfigError(f"{self.path} has over {_BACKUPS_MAX:,} backups: name a subfolder")
-        if not file.is_file():
+        if not presence.is_file(file):
             self._candidates.append(Candidate(file, None, f"{file}: not a regular file"))
             return
         try:
@@ -108,7 +109,7 @@ class BackupFolder:
         clusters = self._clusters()
         newest = self.intact_backups(*clusters)[:1] if len(clusters) == 1 else []
         places = [*(candidate.file.parent for candidate in newest), self.path]
-        return next((place / name for place in places if (place / name).exists()), None)
+        return next((place / name for place in places if presence.exists(place / name)), None)
 
     def _clusters(self) -> set[str]:
         return {c.header["cluster_id"] for c in self._candidates if c.header and not c.damage}
@@ -154,7 +155,7 @@ class BackupFolder:
         """Return an intact copy of an artifact from any backup; warn if all copies are damaged."""
         damage = None
         for file in (folder / sha256 for folder in reversed(self._artifact_folders)):
-            if file.is_file():
+            if presence.is_file(file):
                 try:
                     verify_artifact(file)
                 except ConfigError as error:

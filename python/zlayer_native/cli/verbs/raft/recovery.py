@@ -17,6 +17,7 @@ from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, spli
 from zlayer_native.node.enroll.joined_server import JoinedServer
 from zlayer_native.node.identity.authority_files import CA_PEM, has_authority, read_cluster_id
 from zlayer_native.node.identity.certificate import parse_pem
+from zlayer_native.system.files import presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.network.address_race import first_of, ips_of
 from zlayer_native.system.time_limits import time_limit
@@ -94,7 +95,7 @@ def check_resumable(file: Path, server: StoppedServer, keys: SavedKeys, *, insis
     header = inspect_backup(file)
     trust = read_trust(file)
     data_dir, control = server.data_dir, server.data_dir / "control"
-    if control.exists() and any(control.iterdir()):
+    if presence.exists(control) and any(control.iterdir()):
         raise ConfigError(
             f"{control} is not empty; a restore overwrites nothing. If the log is intact, keep "
             f"it: `zlayerd raft recover --data-dir {data_dir}`; otherwise move it away"

@@ -13,6 +13,7 @@ from zlayer_native.errors import ConfigError
 from zlayer_native.node.setup import links
 from zlayer_native.node.setup.daemon import account, installed
 from zlayer_native.node.setup.folders import data_dir_of
+from zlayer_native.system.files import presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.folders import Folder
 
@@ -55,14 +56,14 @@ def writing_for(server: StoppedServer, owner: Owner | None) -> Iterator[None]:
     is_root = os.geteuid() == 0
     resolve = links.without_links if is_root else Path.resolve
     data_dir = resolve(server.data_dir)
-    is_new_folder = not data_dir.exists()
+    is_new_folder = not presence.exists(data_dir)
     if is_root and not is_new_folder:
         os.chown(data_dir, 0, -1, follow_symlinks=False)
     paths: list[Path] = []
     new_paths: list[Path] = []
     try:
         paths = [resolve(server.ca_dir), *(resolve(data_dir / name) for name in _ENTRIES)]
-        new_paths = [path for path in paths if not path.exists()]
+        new_paths = [path for path in paths if not presence.exists(path)]
         if is_root:
             _give(paths, Owner(0, 0))
             if owner is not None and owner.uid:
@@ -77,15 +78,15 @@ def writing_for(server: StoppedServer, owner: Owner | None) -> Iterator[None]:
                 data_dir.rmdir()
         raise
     finally:
-        if is_root and owner is not None and data_dir.exists():
+        if is_root and owner is not None and presence.exists(data_dir):
             _give(paths, owner)
             os.chown(data_dir, *owner, follow_symlinks=False)
 
 
 def _give(paths: list[Path], owner: Owner) -> None:
     for path in paths:
-        if path.is_dir():
+        if presence.is_dir(path):
             with Folder(path) as folder:
                 folder.give(*owner)
-        elif path.exists():
+        elif presence.exists(path):
             os.chown(path, *owner, follow_symlinks=False)

@@ -21,6 +21,7 @@ from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.server_addresses import host_of
 from zlayer_native.node.setup.target import CONFIGS, SERVER_USER
 from zlayer_native.node.setup.units import runs_replicas
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.limited_input import read_limited
 from zlayer_native.system.machine.fstab import missing_mount
 from zlayer_native.system.network.own_addresses import is_own
@@ -59,7 +60,7 @@ class RestoredMachine:
         daemon = unit or Daemon(role="server")
         if systemctl.state_of(daemon.unit).state not in ("inactive", "failed"):
             raise ConfigError(f"a server runs on this machine: run `systemctl stop {daemon.unit}`")
-        file = config or daemon.config_file or (_CONFIG if _CONFIG.exists() else None)
+        file = config or daemon.config_file or (_CONFIG if presence.exists(_CONFIG) else None)
         self._saved_config = saved_config if file is None and unit is None else None
         if file := file or self._saved_config:
             daemon = replace(daemon, options=[*daemon.options, ("--config", str(file.absolute()))])

@@ -28,6 +28,7 @@ from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.identity.authority_files import has_authority
 from zlayer_native.node.identity.names import new_cluster_id
 from zlayer_native.node.serving.admin_token import api_tokens
+from zlayer_native.system.files import presence
 
 if TYPE_CHECKING:
     from zlayer_native.cli.verbs.raft.restored_machine import RestoredMachine
@@ -222,10 +223,12 @@ def _contents(folder: Path) -> str:
 
     The `lost+found` of a fresh file system does not count.
     """
-    if not folder.exists():
+    if not presence.exists(folder):
         return ""
     names = sorted(
-        path.name for path in folder.iterdir() if path.name != "lost+found" or not path.is_dir()
+        path.name
+        for path in folder.iterdir()
+        if path.name != "lost+found" or not presence.is_dir(path)
     )
     more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return ", ".join(names[:_NAMED_MAX]) + more

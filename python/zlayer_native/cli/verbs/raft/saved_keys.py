@@ -28,6 +28,7 @@ from zlayer_native.node.identity.key_file import KEY_FILE_BYTES_MAX
 from zlayer_native.node.identity.keys import is_sealed
 from zlayer_native.node.identity.next_ca import CROSS_PEM
 from zlayer_native.node.identity.passphrase import read_passphrase
+from zlayer_native.system.files import presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.limited_input import read_limited
 
@@ -51,8 +52,11 @@ class SavedKeys:
             IdentityError: the file is not a keys file.
         """
         try:
-            if path.is_dir():
-                names = [*FILES, *(name for name in _OPTIONAL_FILES if (path / name).exists())]
+            if presence.is_dir(path):
+                names = [
+                    *FILES,
+                    *(name for name in _OPTIONAL_FILES if presence.exists(path / name)),
+                ]
                 return cls(path, {n: read_limited(path / n, files.FILE_BYTES_MAX) for n in names})
             return cls(path, exported_contents(read_limited(path, KEY_FILE_BYTES_MAX)))
         except OSError as error:

@@ -22,6 +22,7 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ConfigError
 from zlayer_native.model import backup_frame, optional_core
 from zlayer_native.model.text import text
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import temporary_folder
 
 app = options.new_app("Save, inspect and restore backups.", group=True)
@@ -239,7 +240,7 @@ def restore(
             raise ConfigError(f"{option} requires --same-cluster")
     if set_up and output_format is not Format.TABLE:
         raise typer.BadParameter("--set-up prints its steps as text", param_hint="--output")
-    folder = BackupFolder(file) if str(file) != "-" and file.is_dir() else None
+    folder = BackupFolder(file) if str(file) != "-" and presence.is_dir(file) else None
     machine = None
     if set_up:
         from zlayer_native.cli.verbs.raft.restored_machine import RestoredMachine
