@@ -25,7 +25,7 @@ _FOLDERS = (
 _FILES = (
     *(".gitignore", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "Cargo.lock"),
     *("Cargo.toml", "LICENSE", "Makefile", "README.md", "SECURITY.md", "buf.yaml", "deny.toml"),
-    *("clippy.toml", "pyproject.toml", "rustfmt.toml"),
+    *(".python-version", "clippy.toml", "pyproject.toml", "rustfmt.toml"),
 )
 #: Names that builds, tests and editors leave in those folders.
 _JUNK = (
