@@ -8,6 +8,7 @@ import importlib.util
 import json
 import os
 import signal
+import ssl
 import sys
 import time
 from pathlib import Path
@@ -26,6 +27,25 @@ def _inherit_settings() -> None:
     """Make Dask read the caller's settings on import. The job's own variables take precedence."""
     secret = Path(os.environ["REPLICA_FILES"], KEY_FILE).read_text("ascii")
     os.environ.setdefault("DASK_INTERNAL_INHERIT_CONFIG", secret.partition("\n")[0])
+
+
+def _isolate_tls_errors() -> None:
+    """Keep the error of a broken TLS connection from ending a healthy one.
+
+    CPython leaves a failed system call in OpenSSL's error queue, and reports that error for the
+    thread's next read on any connection (python/cpython#148594).
+    """
+    from tornado.iostream import SSLIOStream
+
+    close_fd = SSLIOStream.close_fd
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+    def close_and_clear_errors(stream: SSLIOStream) -> None:
+        with contextlib.suppress(ssl.SSLError):
+            context.set_ciphers("none")  # Python empties the queue when this call fails.
+        close_fd(stream)
+
+    SSLIOStream.close_fd = close_and_clear_errors  # type: ignore[method-assign, assignment]
 
 
 def _common_options() -> dict[str, Any]:
@@ -80,6 +100,10 @@ async def _worker(scheduler: str, **options: Any) -> None:
             with contextlib.suppress(OSError):
                 await nanny.scheduler.retire_workers(names=[nanny.name])
 
+
+# The second name is that in the worker's process, which the nanny starts.
+if __name__ in ("__main__", "__mp_main__"):
+    _isolate_tls_errors()
 
 if __name__ == "__main__":
     sys.path[0] = str(Path.cwd())  # The caller's folder.
