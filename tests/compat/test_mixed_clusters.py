@@ -257,12 +257,13 @@ def test_a_follower_of_a_released_leader_says_that_jobs_need_the_next_level(tmp_
         follower = next(server for server in running.all if server is not running.leader())
         assert follower.process.terminate() == 0
         running.restart(follower)
-        running.lead(next(server for server in running.all if server is not follower))
-        eventually(
-            lambda: "needs feature level" in follower.client.get("/api/v1/jobs").text,
-            within=PATIENCE,
-            what="the refusal",
-        )
+
+        def is_refused() -> bool:
+            # On a busy machine, an election can make the upgraded server the leader again.
+            running.lead(running.others(follower)[0])
+            return "needs feature level" in follower.client.get("/api/v1/jobs").text
+
+        eventually(is_refused, within=PATIENCE, what="the refusal")
         # It does not ask that leader for jobs, and does not wait for a leader that is gone.
         check_monitoring(follower)
         assert follower.client.get("/api/v1/dashboard/jobs").json()["items"] == []
