@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import ast
 import asyncio
+import contextlib
 import logging
+import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 import zlayer_native
 from zlayer_native.errors import CoreStopped, IdentityError
+from zlayer_native.system import supervision
 from zlayer_native.system.supervision import background_tasks, restarted, spawn
 
 PACKAGE = Path(zlayer_native.__file__).parent
@@ -165,3 +169,24 @@ def test_a_program_that_ends_before_its_child_prints_no_error(tmp_path: Path) ->
     command = [sys.executable, "-c", _ENDS_BEFORE_ITS_CHILD, str(tmp_path / "begun")]
     ended = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
     assert ended.stderr == ""
+
+
+@pytest.mark.parametrize("turns", range(1, 8))
+async def test_a_start_that_is_cancelled_leaves_no_pipe_open(turns):
+    def pipes():
+        links = [os.path.realpath(link) for link in Path("/proc/self/fd").iterdir()]
+        return {link for link in links if "pipe:" in link}
+
+    before = pipes()
+    options = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    command = ("sh", "-c", "sleep 1 & exec sleep 60")  # As the guard does, a child keeps the pipes.
+    starting = asyncio.ensure_future(supervision.start_process(*command, **options))
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    time.sleep(0.05)  # noqa: ASYNC251 - the shell runs, but the loop must not
+    starting.cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await supervision.end_process(await starting)
+    for _ in range(2):  # A transport closes its file in the next turn of the loop.
+        await asyncio.sleep(0)
+    assert pipes() <= before
