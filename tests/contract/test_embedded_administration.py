@@ -141,9 +141,9 @@ async def test_a_backup_of_many_chunks_is_whole_and_a_failed_one_leaves_nothing(
 async def test_closing_ends_a_call_that_waits_for_a_leader(tmp_path):
     tasks = asyncio.all_tasks()
     async with zl.Cluster.open(configs("raft", tmp_path)[0]) as cluster:
-        await cluster.raft.feature_level()
+        await cluster.ca.certificates()  # This read needs no leader.
         call = asyncio.create_task(cluster.raft.add(4, raft_addr="127.0.0.1:1", api_addr="a:1"))
-        await cluster.raft.feature_level()  # Its request starts after that of the call.
+        await cluster.ca.certificates()  # Its request starts after that of the call.
     with pytest.raises(zl.Closed):
         await call
     assert asyncio.all_tasks() == tasks
