@@ -101,7 +101,7 @@ async def _worker(scheduler: str, **options: Any) -> None:
                 await nanny.scheduler.retire_workers(names=[nanny.name])
 
 
-# The second name is that in the worker's process, which the nanny starts.
+# Dask starts each worker with multiprocessing, which imports this file as `__mp_main__`.
 if __name__ in ("__main__", "__mp_main__"):
     _isolate_tls_errors()
 

@@ -147,7 +147,7 @@ async def start_process(*command: str | PathLike[str], **options: Any) -> Proces
         return await asyncio.shield(starting)
     except asyncio.CancelledError:
         if not starting.done():
-            # Not at once: asyncio leaves open the pipes that it connects after a cancellation.
+            # Let the start finish first: asyncio leaks pipes that it connects after a cancellation.
             _cancel_until_done(starting)
             await asyncio.wait([starting])
         if not starting.cancelled() and starting.exception() is None:
