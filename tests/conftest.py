@@ -12,6 +12,7 @@ import signal
 import sys
 from pathlib import Path
 
+import hypothesis
 import pytest
 
 from tests import tiers
@@ -86,6 +87,8 @@ def pytest_configure(config: pytest.Config) -> None:
     if folder := config.getoption("--costs"):
         config.pluginmanager.register(tiers.Costs(folder))
     reset_process()
+    if not config.getoption("--hypothesis-profile"):
+        hypothesis.settings.load_profile("ci")  # Seeded, also where CI is not set.
     # Earlier tests leave objects of libraries that can't be collected in a forked child.
     os.register_at_fork(after_in_child=gc.freeze)
 
@@ -110,6 +113,9 @@ def reset_process() -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
     """Keeps the garbage collector off the test modules: they stay, and each pass is a pause."""
+    # Hypothesis asks the collector who refers to its random generator, and warns if the answer is
+    # frozen. It does so at its first search, so that search runs now.
+    hypothesis.find(hypothesis.strategies.none(), lambda _: True)
     gc.disable()
     try:
         return (yield)
