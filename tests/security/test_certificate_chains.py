@@ -6,6 +6,7 @@ They are signed with the cluster's own CA key, so that nothing else is wrong wit
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ssl
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -107,7 +108,9 @@ async def greeting(core: RealCore, role: Role, context: ssl.SSLContext) -> bytes
             writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
             return await reader.readexactly(9)
         finally:
-            writer.close()
+            writer.transport.abort()
+            with contextlib.suppress(OSError):
+                await writer.wait_closed()
 
 
 @pytest.mark.parametrize("role", ROLES)

@@ -77,6 +77,7 @@ async def test_the_socket_of_a_killed_process_is_replaced(tmp_path: Path) -> Non
     server = await serve(path, service_of(authority), lambda: pair)
     reader, writer = await asyncio.open_unix_connection(path)
     writer.close()
+    await writer.wait_closed()
     assert reader
     await server.stop()
     assert not path.exists()
@@ -136,7 +137,8 @@ async def served_certificate(path: Path, authority: Authority) -> x509.Certifica
     name = join_name(authority.cluster_id)
     _, writer = await asyncio.open_unix_connection(path, ssl=context, server_hostname=name)
     der = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
-    writer.close()
+    writer.transport.abort()  # `close` would wait for the server, possibly beyond the test's end.
+    await writer.wait_closed()
     return x509.load_der_x509_certificate(der)
 
 

@@ -185,7 +185,9 @@ async def test_openssl_verifies_server_and_worker_in_strict_mode(tmp_path: Path)
     assert await reader.read() == b"x"
     assert await seen == (("URI", "spiffe://c1/worker/1000"),)
     writer.close()
+    await writer.wait_closed()
     running.close()
+    await running.wait_closed()
 
 
 def test_serials_have_up_to_159_bits_and_do_not_repeat() -> None:
