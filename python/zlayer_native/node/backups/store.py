@@ -173,8 +173,9 @@ def _delete(backup: Backup) -> None:
     if mounts := mounts_within(backup.path.resolve()):
         raise OSError(errno.EBUSY, f"unmount {mounts[0]} first")
     artifacts = backup.path / _ARTIFACTS
-    for file in () if presence.is_symlink(artifacts) else artifacts.glob(ARTIFACT_NAMES):
-        file.unlink()
+    if not presence.is_symlink(artifacts):
+        for file in presence.matching(artifacts, ARTIFACT_NAMES):
+            file.unlink()
     backup.state.unlink()  # Last, so that the next rotation finishes an interrupted one.
     with contextlib.suppress(OSError):
         artifacts.rmdir()

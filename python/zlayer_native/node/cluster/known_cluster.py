@@ -8,6 +8,7 @@ from zlayer_native.errors import IdentityError
 from zlayer_native.node.config import Config, WorkerTierWorker
 from zlayer_native.node.identity.authority_files import has_authority, read_cluster_id
 from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.system.files import presence
 from zlayer_native.system.files import private_files as files
 
 
@@ -33,7 +34,7 @@ def _check_server(cluster_id: str, ca_dir: Path, data_dir: Path) -> None:
         raise _missing_data_error(ca_dir, cluster_id)
     _check_same_cluster(ca_dir, read_cluster_id(ca_dir), cluster_id)
     log = data_dir / "control"  # It may be on another disk than the CA.
-    if not files.exists(log) or not any(log.glob("*")):
+    if not presence.matching(log, "*"):
         raise _missing_data_error(log, cluster_id)
 
 

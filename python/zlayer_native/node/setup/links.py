@@ -12,6 +12,7 @@ import stat
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import LINKS_MAX, Folder
 
 
@@ -60,7 +61,7 @@ def make_public_folder(folder: Path) -> None:
     """Make a folder and those above it so that every account can enter, whatever the umask."""
     folder = without_links(folder)
     for path in reversed([folder, *folder.parents]):
-        if not os.path.lexists(path):
+        if not presence.lexists(path):
             ensure_folder(path, 0o755)
 
 

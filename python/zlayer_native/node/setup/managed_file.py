@@ -101,7 +101,7 @@ class ManagedFile:
             suffix = ".dpkg-old" if self.path.parent.name == "apparmor.d" else ".old"
             numbers = (f".{number}" if number else "" for number in itertools.count())
             copies = (self.path.with_name(self.path.name + number + suffix) for number in numbers)
-            free = next(copy for copy in copies if not os.path.lexists(copy))
+            free = next(copy for copy in copies if not presence.lexists(copy))
             _replace(free, self.text, like=self.path)
 
 

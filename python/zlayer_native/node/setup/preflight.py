@@ -88,7 +88,7 @@ def check(request: Request, target: Target, *, is_running: bool) -> str | None:
 def _check_folder(target: Target) -> None:
     folder = target.config.data_dir
     if not presence.is_dir(
-        next(parent for parent in (folder, *folder.parents) if os.path.lexists(parent))
+        next(parent for parent in (folder, *folder.parents) if presence.lexists(parent))
     ):
         raise ConfigError(f"{folder} can't be the data folder: a file is in the way")
     is_new = not (target.state.is_member or target.rejoin)

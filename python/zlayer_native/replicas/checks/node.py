@@ -69,9 +69,9 @@ def useradd(name: str) -> list[str]:
 
 def _check_data_folder(subject: Subject) -> Check:
     folder = files.resolve_trusted_link(Path(subject.data_dir))
-    if not files.exists(folder) and subject.unit:
-        return failed("data-folder", f"{folder} is missing")
     try:
+        if subject.unit and not files.exists(folder):
+            return failed("data-folder", f"{folder} is missing")
         files.check_usable_dir(folder)
     except IdentityError as error:
         return failed("data-folder", str(error), _folder_fix(subject, folder))

@@ -20,6 +20,7 @@ if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parents[3]))
 
 from zlayer_native.system.archives import listing, packing
+from zlayer_native.system.archives.bounded_member import BoundedMember
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.files.folders import Folder
@@ -78,7 +79,9 @@ def _receive(path: str, name: str) -> None:
     except OSError as error:
         sys.exit(f"cannot write in {folder}: {error.strerror}")
     try:
-        with tarfile.open(fileobj=sys.stdin.buffer, mode="r|", bufsize=_BUFFER_BYTES) as archive:
+        with tarfile.open(
+            fileobj=sys.stdin.buffer, mode="r|", bufsize=_BUFFER_BYTES, tarinfo=BoundedMember
+        ) as archive:
             # The caller may write wherever the replica may, and the files become the replica's.
             vars(archive).update(
                 extraction_filter=lambda member, _: member, chown=lambda *_, **__: None

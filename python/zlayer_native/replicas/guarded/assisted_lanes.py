@@ -29,6 +29,7 @@ from zlayer_native.replicas.guarded.lane_resume_file import LaneFacts, has_fresh
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
 from zlayer_native.replicas.isolation.faults import NODE, Faults, log_if_unexpected, text_of
 from zlayer_native.replicas.lanes import keeps_changes
+from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.supervision import first_of, spawn
 
@@ -114,7 +115,7 @@ class AttendedLanes:
         self._lanes: dict[int, _Lane] = {}
         self._faults = faults
         self.damaged: set[int] = set()
-        for file in self._files.glob("*.json"):
+        for file in presence.matching(self._files, "*.json"):
             if not file.stem.isdecimal():
                 continue
             if (facts := read_facts(file)) is None:

@@ -208,7 +208,8 @@ class Leftovers:
             for name in (*lanes, *(f"{slot}.{_FOLDER}" for slot in folders)):
                 (new / name).touch(0o600)
             new.rename(self._records)
-        kept = (path.name.partition("@")[0] for path in self._folder.glob("kept/*.json"))
+        kept_records = presence.matching(self._folder / "kept", "*.json")
+        kept = (path.name.partition("@")[0] for path in kept_records)
         return [*(path.name for path in self._records.iterdir()), *kept]
 
     @restarted("deleting what ended jobs have left")

@@ -122,7 +122,7 @@ class Store:
         return [record for record in records if record.state == "used"]
 
     def _read(self) -> list[Record]:
-        return [*filter(None, map(Record.read, self.records.glob("*.json")))]
+        return [*filter(None, map(Record.read, presence.matching(self.records, "*.json")))]
 
     def close(self) -> None:
         """Cancel the background work. The next process redoes it."""
@@ -193,7 +193,7 @@ class Store:
             self._settling[record] = self._in_background(self._settle(record))
 
     def _move(self, path: str, target: Path) -> None:
-        if os.path.lexists(target):  # An earlier process has already moved it.
+        if presence.lexists(target):  # An earlier process has already moved it.
             return
         parent_path, name = os.path.split(path)
         with Folder.own(parent_path) as parent:

@@ -94,7 +94,7 @@ class Cache:
 
     def with_prefix(self, prefix: str) -> dict[str, Path]:
         """Return the folders of the entries with this key prefix, most recently used first."""
-        files = sorted(self._entries.glob(f"{prefix}*.json"), key=os.path.getmtime, reverse=True)
+        files = sorted(self._record_files(prefix), key=os.path.getmtime, reverse=True)
         return {path.stem: folder for path in files if (folder := self.find(path.stem))}
 
     @contextlib.contextmanager
@@ -165,7 +165,7 @@ class Cache:
         claimed = self._release(fences)
         now = time.time()
         is_over_limit = False
-        ages = {path: now - path.stat().st_mtime for path in self._entries.glob("*.json")}
+        ages = {path: now - path.stat().st_mtime for path in self._record_files()}
         reserved = min(sum(self.uv_bytes.values()), int(self._bytes_max * _UV_SHARE))
         room = self._bytes_max - reserved
         kept = set(self._busy)
@@ -210,7 +210,7 @@ class Cache:
 
     def unsynced(self) -> dict[str, str]:
         """Return the names of the folders that may not be synced yet, by key."""
-        records = {path.stem: self._record(path.stem) for path in self._entries.glob("*.json")}
+        records = {path.stem: self._record(path.stem) for path in self._record_files()}
         return {
             key: record["folder"] for key, record in records.items() if record and record["boot"]
         }
@@ -235,6 +235,9 @@ class Cache:
                     os.utime(self._entries / f"{key}.json")
             self.discard(path)
         return claimed
+
+    def _record_files(self, key_prefix: str = "") -> list[Path]:
+        return presence.matching(self._entries, f"{key_prefix}*.json")
 
     def _record(self, key: str) -> _Record | None:
         record: _Record | None = read_state(self._entries / f"{key}.json", _Record)

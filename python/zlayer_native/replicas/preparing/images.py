@@ -57,7 +57,7 @@ class Images:
     def __init__(self, folder: Path, max_bytes: int) -> None:
         self._folder, self._max_bytes = folder.absolute(), max_bytes
         self._records, self._uses = self._folder / "records", self._folder / "users"
-        uses = (file for file in self._uses.glob("*.*") if file.stem.isdecimal())
+        uses = (file for file in presence.matching(self._uses, "*.*") if file.stem.isdecimal())
         self._users = {(int(file.stem), file.suffix[1:]) for file in uses}
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         #: Held while images are removed. No pull may run meanwhile, since a pull may reuse their
@@ -210,7 +210,7 @@ class Images:
         sizes: dict[str, int] = {}
         room = 0 if self._is_full else self._max_bytes
         self._is_full = False
-        times = {file.name: file.stat().st_mtime for file in self._records.glob("*")}
+        times = {file.name: file.stat().st_mtime for file in presence.matching(self._records, "*")}
         for key in sorted(times, key=lambda key: (key not in used, -times[key])):
             if record := self._read(key):
                 with_image = sizes | {record["id"]: record["size"]}

@@ -63,7 +63,7 @@ def unpack(
         Path(target).mkdir(0o700)
         tree = _Tree(Path(target), name, max_bytes, max_files)
         tree.notes.append(f"{refusal}; the folder has only the file itself")
-    if is_kept and not os.path.lexists(kept := Path(target, name)):
+    if is_kept and not presence.lexists(kept := Path(target, name)):
         kept.hardlink_to(file)
         kept.chmod(0o755)
     return tree.bytes + archive_bytes, tree.notes

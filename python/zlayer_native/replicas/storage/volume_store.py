@@ -203,7 +203,7 @@ class StoredVolume:
 
         Volumes that an image has used are made private first, since their modes may be open.
         """
-        for note in self.path.parent.glob(f".*{_IN_IMAGE}"):
+        for note in presence.matching(self.path.parent, f".*{_IN_IMAGE}"):
             with contextlib.suppress(FileNotFoundError):
                 note.with_name(note.stem[1:]).chmod(0o700)
             note.unlink()
@@ -245,7 +245,7 @@ class StoredVolume:
                 os.chown(self.path, status.st_uid, status.st_gid)
                 self.path.chmod(stat.S_IMODE(status.st_mode))
             for entry in entries:
-                if not os.path.lexists(self.path / entry.name):
+                if not presence.lexists(self.path / entry.name):
                     entry.rename(self.path / entry.name)
             sync_folder(self.path)
 
@@ -312,7 +312,7 @@ def slot_folders(folder: Path) -> list[Path]:
     """Return the folders of the slots that have volumes, without opening any of them."""
     return [
         slot
-        for slot in sorted(volumes_folder(folder).glob("*"))
+        for slot in sorted(presence.matching(volumes_folder(folder), "*"))
         if re.fullmatch(_SLOT, slot.name, re.ASCII) and int(slot.suffix[1:]) < 1 << 32
     ]
 

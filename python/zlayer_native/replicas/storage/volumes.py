@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import os
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
@@ -85,7 +84,7 @@ def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolu
         assigned = replica.get("volumes", {}).get(name)
         if declared.get("seed"):
             volume = _stored_volume(replica, folder, name)
-            is_new = not ((assigned and assigned["made"]) or os.path.lexists(volume.path))
+            is_new = not ((assigned and assigned["made"]) or presence.lexists(volume.path))
             if is_new or (declared.get("shared") and volume.accepts_first_files()):
                 yield name, volume
 
@@ -112,7 +111,7 @@ def _from_image(
     replica: NewReplica, account: Account, name: str, volume: StoredVolume, copy: Path | None
 ) -> Path | None:
     """Return the copy that becomes a new volume; None if the volume's folder exists already."""
-    if os.path.lexists(volume.path):
+    if presence.lexists(volume.path):
         if replica["spec"]["volumes"][name].get("seed"):
             raise _volume_error(
                 volume, "has seed, which fills no folder that exists: remove the key, or"

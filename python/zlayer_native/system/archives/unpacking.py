@@ -226,7 +226,7 @@ class _Writer:
 def _has_name_collision(folder: Path, name: str) -> bool:
     """Whether the file system confuses a component of this name with an existing one."""
     for part in name.split("/"):
-        if not os.path.lexists(folder / part):
+        if not presence.lexists(folder / part):
             break
         if _normalize_name(part) not in _spellings(folder):
             return True
@@ -281,13 +281,13 @@ def _moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
     while waiting:
         old, new = waiting.pop()
         is_folder = [presence.is_dir(path) and not presence.is_symlink(path) for path in (old, new)]
-        if os.path.lexists(new) and is_folder[0] != is_folder[1]:
+        if presence.lexists(new) and is_folder[0] != is_folder[1]:
             what = "is a folder" if is_folder[1] else "is a file or a link"
             raise _refused(f"{new} {what}, and is in the way: choose another destination")
         if all(is_folder):
             waiting += ((inner, new / inner.name) for inner in old.iterdir())
             continue
-        may_have_twin = sys.platform != "linux" and os.path.lexists(new)
+        may_have_twin = sys.platform != "linux" and presence.lexists(new)
         if may_have_twin and _normalize_name(new.name) not in spellings(new.parent):
             reason = "would replace a file whose name differs only in case"
             raise _refused(f"{new} {reason}: choose another destination")

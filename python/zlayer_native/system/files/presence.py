@@ -1,13 +1,15 @@
 """Checks whether a path exists, and raises `OSError` if that can't be determined.
 
-From Python 3.14, `Path.exists` and the like return False after any error. A file behind a failing
-disk or a closed folder then looks absent, and the caller may replace it or start afresh.
+After any error, `os.path.lexists` returns False, as does `Path.exists` from Python 3.14, and
+`Path.glob` finds nothing. A file behind a failing disk or a closed folder then looks absent, and
+the caller may replace it or start afresh.
 """
 
 from __future__ import annotations
 
 import errno
 import stat
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 _ABSENT = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
@@ -16,6 +18,11 @@ _ABSENT = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 def exists(path: Path) -> bool:
     """Whether the path exists. A link counts only if its target does."""
     return _mode(path) is not None
+
+
+def lexists(path: Path) -> bool:
+    """Whether the path exists. A link counts even if its target does not exist."""
+    return _mode(path, follow_symlinks=False) is not None
 
 
 def is_dir(path: Path) -> bool:
@@ -31,6 +38,16 @@ def is_file(path: Path) -> bool:
 def is_symlink(path: Path) -> bool:
     """Whether the path is a symbolic link."""
     return stat.S_ISLNK(_mode(path, follow_symlinks=False) or 0)
+
+
+def matching(folder: Path, pattern: str) -> list[Path]:
+    """Return the folder's entries whose names match a glob pattern; none if there is no folder."""
+    try:
+        return [path for path in folder.iterdir() if fnmatchcase(path.name, pattern)]
+    except OSError as error:
+        if error.errno in _ABSENT:
+            return []
+        raise
 
 
 def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:

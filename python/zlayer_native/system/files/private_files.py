@@ -67,7 +67,7 @@ def check_usable_dir(path: Path) -> None:
     """
     path = resolve_trusted_link(path)
     above = _missing_directories(path)[-1].parent
-    if exists(path):
+    if os.access(above, os.X_OK, effective_ids=True) and exists(path):
         modes.survey(path).check()
         with accepting_repairable_modes():
             check_private_dir(path)
@@ -92,9 +92,12 @@ def resolve_trusted_link(path: Path) -> Path:
 
 
 def _missing_directories(path: Path) -> list[Path]:
-    """Return the directories to create, innermost first: `path` and its missing parents."""
+    """Return the directories to create, innermost first: `path` and its missing parents.
+
+    A parent that can't be examined counts as missing, and creating it reports the error.
+    """
     missing = [path]
-    while not exists(missing[-1].parent):
+    while not os.access(missing[-1].parent, os.F_OK, effective_ids=True, follow_symlinks=False):
         missing.append(missing[-1].parent)
     return missing
 
@@ -146,7 +149,7 @@ def _read(path: Path, *, forbidden: int, wanted: str) -> bytes:
     try:
         descriptor = os.open(path, flags)
     except OSError as error:
-        if exists(path) and presence.is_symlink(path):
+        if error.errno == errno.ELOOP and presence.is_symlink(path):
             raise IdentityError(f"{path} is a symbolic link") from error
         raise IdentityError(f"{path}: {error.strerror}") from error
     try:
@@ -264,8 +267,17 @@ def remove(path: Path) -> None:
 
 
 def exists(path: Path) -> bool:
-    """Whether the path exists, counting a dangling link."""
-    return os.path.lexists(path)
+    """Whether the path exists, counting a dangling link.
+
+    Raises:
+        IdentityError: that can't be determined, as on a failing disk or in a closed folder.
+    """
+    try:
+        return presence.lexists(path)
+    except OSError as error:
+        is_closed = isinstance(error, PermissionError)
+        advice = "run this as the owner of its folder" if is_closed else "check its disk"
+        raise IdentityError(f"{path}: can't be examined: {error.strerror}: {advice}") from error
 
 
 def sync_dir(path: Path) -> None:

@@ -18,7 +18,7 @@ def verified(folder: Path | None) -> list[Path]:
         return []
     if not presence.is_dir(folder):
         raise ConfigError(f"--artifacts {folder} is not a folder")
-    files = sorted(folder.glob(ARTIFACT_NAMES))
+    files = sorted(presence.matching(folder, ARTIFACT_NAMES))
     for file in files:
         verify_artifact(file)
     return files
