@@ -200,6 +200,7 @@ def test_pipenv_reads_a_pipfile_and_its_lock(tmp_path: Path) -> None:
     (tmp_path / "Pipfile").write_text('[packages]\nsix = "<1.17"\n')
     (tmp_path / "tools.txt").write_text("pipenv\n")
     lock = ["--requirements", "tools.txt", "--fetch", "Pipfile.lock", "--", "pipenv", "lock"]
+    lock.append("--backend=pip")  # The default backend ignores pip's settings, such as its CAs.
     zlayerd("run", "--artifact", ".", *lock, folder=tmp_path)
     assert zlayerd(*run, folder=tmp_path).stdout == "1.16.0\n"
     job = (

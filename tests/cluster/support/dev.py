@@ -9,6 +9,10 @@ from pathlib import Path
 
 from tests.harness import ZLAYERD, Process, eventually
 
+#: `dev` deletes its workers' environments before it exits. On a file system that is mounted with
+#: `discard`, those of a few frameworks take minutes.
+_END_SECS = 300
+
 
 @contextlib.contextmanager
 def running_dev(log: Path, *options: str, workers: int = 1) -> Iterator[Process]:
@@ -22,7 +26,7 @@ def running_dev(log: Path, *options: str, workers: int = 1) -> Iterator[Process]
         )
         assert process.popen.poll() is None, process.text()
         yield process
-        process.terminate()
+        process.terminate(_END_SECS)
     finally:
         process.close()
 
