@@ -55,6 +55,9 @@ from zlayer_native.system.supervision import first_of, spawn, start
 #: Seconds between steps while something needs a retry, or the driver needs lease updates. A tenth
 #: of the shortest default TTL.
 _RETRY_SECS = 1.0
+#: Seconds of pause after a step for each operation in progress, and the longest pause. A step
+#: handles all replicas, so a step for each finished start would delay the remaining starts.
+_PAUSE_SECS, _PAUSE_MAX_SECS = 0.001, 0.5
 #: Seconds between checks while a stop waits for replicas to move.
 _POLL_SECS = 0.2
 #: `_ANNOUNCE_SECS` is the timeout for telling the servers about a restart, and `_ACK_POLL_SECS` the
@@ -162,6 +165,8 @@ class ServiceRunner:
             must_retry = await self._try_step()
             with contextlib.suppress(TimeoutError):
                 async with time_limit(_RETRY_SECS if must_retry else None):
+                    if in_progress := len(self._operations.fences):
+                        await asyncio.sleep(min(in_progress * _PAUSE_SECS, _PAUSE_MAX_SECS))
                     await self._driver.changed.wait()
 
     def take(self, request: SessionEvent) -> None:

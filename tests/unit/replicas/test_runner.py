@@ -23,7 +23,7 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import LogsAsked
 from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.replicas import guard_health
-from zlayer_native.replicas.driver import boot_ms
+from zlayer_native.replicas.driver import CannotStart, boot_ms
 from zlayer_native.replicas.guard import GuardClient
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.guarded.guard_spec import guard_spec
@@ -79,6 +79,28 @@ async def test_two_assigned_runs_of_a_slot_run_side_by_side(runs: Run) -> None:
     session.assign(replica(1, "exec sleep 1000"), replica(2, "exec sleep 1000"))
     runs(session)
     await session.until(lambda states: states == {1: "healthy", 2: "healthy"})
+
+
+async def test_a_burst_of_slow_starts_does_not_take_a_step_for_each(
+    runs: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    count, may_end, turn = 300, asyncio.Event(), asyncio.Lock()
+
+    async def start(*_: object) -> None:
+        await may_end.wait()
+        async with turn:
+            for _ in range(10):  # A real start also takes several turns of the event loop.
+                await asyncio.sleep(0)
+        raise CannotStart("no such program")
+
+    monkeypatch.setattr(GuardDriver, "start", start)
+    session = Session()
+    session.assign(*(replica(fence, "true") for fence in range(1, count + 1)))
+    runs(session)
+    await session.until(lambda states: [*states.values()] == ["starting"] * count)
+    may_end.set()
+    await session.until(lambda states: [*states.values()] == ["ended"] * count)
+    assert len(session.reports) < count / 3
 
 
 async def test_the_next_process_adopts_what_runs_before_it_reports(
