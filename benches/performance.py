@@ -245,7 +245,7 @@ def headline(_: Charts) -> str:
             f"{cpu} of a server core, and {probes} for the kernel's keepalive probes;"
             f" {wrongly_lost} wrongly marked as down"
         ),
-        "server memory for each worker": f"{memory} KiB; a lock and a watch add about 2 KiB",
+        "server memory for each worker": f"{memory} KiB",
         "heartbeats per server CPU-second": f"{beats_ratio:.1f} times etcd 3.7's lease keepalives",
         "durable puts by a client, 64 in flight, over TLS": f"{puts_ratio:.1f} times etcd 3.7's",
         f"leader killed under load, {took['rounds']} times": (
