@@ -113,8 +113,8 @@ def reset_process() -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
     """Keeps the garbage collector off the test modules: they stay, and each pass is a pause."""
-    # Hypothesis asks the collector who refers to its random generator, and warns if the answer is
-    # frozen. It does so at its first search, so that search runs now.
+    # In its first search, Hypothesis warns unless the collector finds a reference to its random
+    # generator. The collector ignores frozen objects, so that search runs before the freeze.
     hypothesis.find(hypothesis.strategies.none(), lambda _: True)
     gc.disable()
     try:

@@ -134,12 +134,8 @@ class PrivateFolders:
     def replace_all(self, name: str, content: bytes) -> int:
         """Replace a file for each replica that has it, and return how many do. Blocks."""
         root = self._root()
-        # `access` never raises, so a replica that has closed its folder does not affect the others.
-        fences = [
-            fence
-            for fence in self.fences()
-            if os.access(f"{root}/{fence}/{name}", os.F_OK, follow_symlinks=False)
-        ]
+        # This check never raises, so a replica that has closed its folder affects no others.
+        fences = [fence for fence in self.fences() if os.path.lexists(f"{root}/{fence}/{name}")]
         for fence in fences:
             try:
                 self.replace(fence, name, content)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import itertools
 import os
 import shlex
 import stat
@@ -96,10 +97,7 @@ def _missing_directories(path: Path) -> list[Path]:
 
     A parent that can't be examined counts as missing, and creating it reports the error.
     """
-    missing = [path]
-    while not os.access(missing[-1].parent, os.F_OK, effective_ids=True, follow_symlinks=False):
-        missing.append(missing[-1].parent)
-    return missing
+    return [path, *itertools.takewhile(lambda parent: not os.path.lexists(parent), path.parents)]
 
 
 def check_private_dir(path: Path) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import errno
 import os
+from pathlib import Path
 
 import pytest
 
@@ -15,11 +16,13 @@ from zlayer_native.node.identity.authority_files import has_authority
 from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.serving.admin_token import api_tokens
 from zlayer_native.replicas.storage import volume_store
-from zlayer_native.system.files import presence
+from zlayer_native.system.files import presence, private_files
 
 CHECKS = ("exists", "is_dir", "is_file", "is_symlink")
 #: The folders of the package that write, move or delete stored data.
 KEEPERS = ("node", "replicas", "system", "cli/verbs/raft", "client/admin", "client/inside")
+#: These files use `os.path.lexists` on purpose, and say why.
+TOLERANT = ("private_files.py", "private_folders.py")
 
 
 def fail_for(monkeypatch, path, number, *calls):
@@ -89,12 +92,22 @@ def test_a_folder_that_can_not_be_listed_is_not_taken_as_empty(tmp_path, monkeyp
         backup_artifacts.verified(volumes)
 
 
-def hides_errors(call):
+@pytest.mark.timeout(10)
+def test_the_search_for_a_parent_ends_in_a_closed_working_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with monkeypatch.context() as patch:
+        fail_for(patch, ".", errno.EACCES, "lstat")
+        patch.setattr(os, "access", lambda *_, **__: False)
+        with pytest.raises(IdentityError, match="can't be made: Permission denied"):
+            private_files.check_usable_dir(Path("data"))
+
+
+def hides_errors(call, file):
     name = call.func.attr
     # By convention `entry` is an `os.DirEntry`, whose methods do raise.
     owner = ast.unparse(call.func.value)
     is_of_pathlib = name in CHECKS and not (call.args or call.keywords) and owner != "entry"
-    return is_of_pathlib or (owner, name) == ("os.path", "lexists")
+    return is_of_pathlib or ((owner, name) == ("os.path", "lexists") and file.name not in TOLERANT)
 
 
 def test_code_that_keeps_data_does_not_use_checks_that_hide_errors():
@@ -106,6 +119,6 @@ def test_code_that_keeps_data_does_not_use_checks_that_hide_errors():
         for node in ast.walk(ast.parse(file.read_text()))
         if isinstance(node, ast.Call)
         and isinstance(node.func, ast.Attribute)
-        and hides_errors(node)
+        and hides_errors(node, file)
     ]
     assert not calls, "use zlayer_native.system.files.presence"
