@@ -13,6 +13,7 @@ import pytest
 
 from tests.folders import names_in, tree, write_tree
 from zlayer_native.errors import InvalidRequest, Refused
+from zlayer_native.replicas.containers import copy_program
 from zlayer_native.system.archives import listing, packing
 from zlayer_native.system.archives import unpacking as archives
 from zlayer_native.system.archives.left_out import SHRANK
@@ -199,8 +200,21 @@ def test_nothing_is_moved_if_one_name_is_in_the_way(folder: Path, tmp_path: Path
     assert names_in(folder) == ["b"]
 
 
-def test_a_huge_header_is_refused_before_it_is_read(folder: Path) -> None:
+def archive_with_huge_header() -> io.BytesIO:
     member = tarfile.TarInfo("a")
     member.pax_headers = {"comment": "x" * (2 << 20)}
+    return io.BytesIO(member.tobuf() + packing.END)
+
+
+def test_a_huge_header_is_refused_before_it_is_read(folder: Path) -> None:
     with pytest.raises(Refused, match="a header of more than"):
-        archives.unpack(io.BytesIO(member.tobuf() + packing.END), folder)
+        archives.unpack(archive_with_huge_header(), folder)
+
+
+def test_a_huge_header_is_refused_in_a_container_too(
+    folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(archive_with_huge_header()))
+    with pytest.raises(tarfile.TarError, match="a header of more than"):
+        copy_program._receive(str(folder), "a")
+    assert names_in(folder) == []
