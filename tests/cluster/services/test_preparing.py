@@ -229,7 +229,9 @@ def test_poetry_from_the_package_index_reads_its_lock_file(tmp_path):
         file.write_text(project)
         uv = [sys.executable, "-m", "uv", "tool", "run", f"--cache-dir={tmp_path}/uv"]
         own = {"POETRY_VIRTUALENVS_CREATE": "false", "POETRY_CACHE_DIR": f"{tmp_path}/poetry"}
-        own |= translate(IndexSettings(os.environ), {}, (), ()).variables | {"UV_NATIVE_TLS": "1"}
+        settings, cas = IndexSettings(os.environ), tmp_path / "trusted.pem"
+        cas.write_bytes(settings.trusted())
+        own |= translate(settings, {}, (), ()).variables | {"SSL_CERT_FILE": str(cas)}
         subprocess.run([*uv, "poetry", "lock"], cwd=file.parent, env=os.environ | own, check=True)
         index.add("own", "inhouse", "1.1")
         running.start_worker("a", running.token())
