@@ -4,6 +4,18 @@
   <groupId>zlayer</groupId>
   <artifactId>nextflow-for-tests</artifactId>
   <version>0</version>
+  <!-- The Groovy that this Nextflow names can't read the classes of Java 25. -->
+  <dependencyManagement>
+    <dependencies>
+      <dependency>
+        <groupId>org.apache.groovy</groupId>
+        <artifactId>groovy-bom</artifactId>
+        <version>4.0.32</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
+    </dependencies>
+  </dependencyManagement>
   <dependencies>
     <dependency>
       <groupId>io.nextflow</groupId>
