@@ -19,8 +19,11 @@ from pathlib import Path
 _ROOT = Path(__file__).resolve().parent.parent
 #: Without the clusters of many processes: what depends on a library's version shows in the rest.
 _TESTS = ["-n", "2", "--benchmark-disable", "--ignore=tests/cluster", "--ignore=tests/programs"]
-#: An old typer imports names that a new click deprecates; Python shows that to no user.
-_WARNINGS = ["-W", "ignore::DeprecationWarning:typer"]
+#: Old libraries use names that were deprecated since; Python shows that to no user.
+_WARNINGS = [
+    "-Wignore::DeprecationWarning:typer",
+    "-Wignore:'asyncio.iscoroutinefunction':DeprecationWarning",  # Called by uvloop 0.22.
+]
 #: Tests run these, and a developer's environment has them from elsewhere than the group `test`.
 _PROGRAMS = ["mypy", "pip"]
 
@@ -44,6 +47,8 @@ def main(resolution: str, *arguments: str) -> int:
     shutil.copytree(metadata, packages / metadata.name)
     pins = folder / "pins.txt"
     resolve = ["uv", "pip", "compile", "--quiet", "--python", folder, "--resolution", resolution]
+    # Versions that are older than this Python have no wheel for it, and some can't be built for it.
+    resolve.append("--only-binary=:all:")
     return (
         run(*install, *_PROGRAMS, "--group", "test", "--group", "build", "--group", "protos")
         # Resolved alone and installed last: the tools' own requirements must not move a bound.
