@@ -19,7 +19,7 @@ mkdir -p "$folder"
 for pair in wine:wine64 wineserver:wineserver64; do
   cat >"$folder/${pair%:*}" <<END
 #!/bin/sh
-export WINEPREFIX="$folder/prefix" WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml,winemenubuilder.exe,winebus.sys,wineusb.sys='
+export WINEPREFIX="$folder/prefix" WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml,winedbg.exe,winemenubuilder.exe,winebus.sys,wineusb.sys='
 export WINEPATH="Z:$folder/python;Z:$folder/python/Library/bin" PYTHONPATH="Z:$folder/packages"
 exec $programs/${pair#*:} "\$@"
 END
@@ -46,6 +46,10 @@ fi
 # This one has no code: it forwards its one function to an older one with the same arguments.
 printf 'LIBRARY bcryptprimitives.dll\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n' >"$folder/random.def"
 ld -m i386pep --shared --entry 0 "$folder/random.def" -o "$folder/python/bcryptprimitives.dll"
+
+# Debian 12's Wine crashes in WMI queries and in CopyFile2. Without these, the standard library uses other calls.
+echo 'import sys, _winapi; sys.modules["_wmi"] = None; vars(_winapi).pop("CopyFile2", None)' \
+  >"$folder/python/Lib/site-packages/wine.pth"
 
 "$folder/wine" winecfg -v win10
 touch "$folder/python/.installed-$version"
