@@ -22,7 +22,7 @@ _TESTS = ["-n", "2", "--benchmark-disable", "--ignore=tests/cluster", "--ignore=
 #: Old libraries use names that were deprecated since; Python shows that to no user.
 _WARNINGS = [
     "-Wignore::DeprecationWarning:typer",
-    "-Wignore:'asyncio.iscoroutinefunction':DeprecationWarning",  # Called by uvloop 0.22.
+    "-Wignore:'asyncio.iscoroutinefunction':DeprecationWarning",  # In uvloop and starlette.
 ]
 #: Tests run these, and a developer's environment has them from elsewhere than the group `test`.
 _PROGRAMS = ["mypy", "pip"]
