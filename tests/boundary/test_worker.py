@@ -21,6 +21,7 @@ from tests.boundary.live_server import LiveServer, live_server
 from tests.boundary.scripts import run_script
 from tests.harness import eventually
 from tests.patience import PATIENCE
+from zlayer_native._bridge.session import Session
 from zlayer_native.errors import EnrollmentError, IdentityError, WorkerRemoved, ZLayerError
 from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.worker.state import Phase
@@ -70,15 +71,21 @@ def test_a_worker_enrols_stays_connected_and_leaves(server: LiveServer, options:
     assert worker.state().phase is Phase.STOPPED
 
 
-def test_a_worker_reports_resource_usage(
+def test_the_first_report_has_the_resource_usage(
     server: LiveServer, options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr("zlayer_native.node.worker.resources._FIRST_SECS", PATIENCE)
+    wrap, first = Session.__init__, {}
+
+    def wrap_late(*arguments):  # As if the session's thread had connected before Python went on.
+        first.update(server.wait_state("w1", "Ready"))
+        wrap(*arguments)
+
+    monkeypatch.setattr(Session, "__init__", wrap_late)
     with zl.Worker(**options) as worker:
         worker.wait_ready(READY_SECS)
-        node = server.nodes()["w1"]  # Its first report has them.
-        assert node["resources"]["memory_bytes"] > 0
-        assert node["resources"]["disk_bytes"] > 0
+    assert first["resources"]["memory_bytes"] > 0
+    assert first["resources"]["disk_bytes"] > 0
 
 
 def test_a_restart_keeps_the_id_and_needs_no_token(server: LiveServer, options: dict[str, Any]):

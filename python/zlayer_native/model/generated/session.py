@@ -43,6 +43,19 @@ class MachineOptions(TypedDict):
     """Differs between the identity's folder and a copy of it in the same boot."""
 
 
+class UsageOptions(TypedDict):
+    """The resource usage of a worker's machine."""
+
+    cpu_millicores: int
+    """CPU in use, in thousandths of a core."""
+    memory_bytes: int
+    """Memory in use."""
+    disk_bytes: int
+    """Space in use on the data folder's disk."""
+    disk_free_bytes: int
+    """Free space on that disk; 0 if it is not known."""
+
+
 class SessionTiming(TypedDict):
     """Waits and time limits of a session, in milliseconds."""
 
@@ -432,6 +445,8 @@ class SessionOptions(TypedDict):
     """The resources that this worker offers to replicas; none if it runs no replicas."""
     machine: NotRequired[MachineOptions | None]
     """Where this worker runs; without it, its session takes over from any other."""
+    usage: NotRequired[UsageOptions | None]
+    """The resource usage for the first report, which may be sent before `start` returns."""
     timing: NotRequired[SessionTiming]
     """Waits and time limits."""
 

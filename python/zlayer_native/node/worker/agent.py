@@ -15,10 +15,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from random import SystemRandom
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, cast
 
 from zlayer_native._bridge.session import Session
 from zlayer_native._bridge.version import BUILD
@@ -36,6 +36,7 @@ from zlayer_native.model.generated.session import (
     SessionOptions,
     SessionState,
     StreamAsked,
+    UsageOptions,
 )
 from zlayer_native.node.enroll import profile as machine
 from zlayer_native.node.identity.store import Identity, IdentityStore
@@ -45,7 +46,7 @@ from zlayer_native.node.worker.guard_folder import GuardFolder
 from zlayer_native.node.worker.instance_lock import InstanceLock
 from zlayer_native.node.worker.registrar import Registrar, SubprocessRegistrar
 from zlayer_native.node.worker.renewal import CertificateRenewer, Timing
-from zlayer_native.node.worker.resources import ResourceSampler, set_resources
+from zlayer_native.node.worker.resources import ResourceSampler, ResourceUsage
 from zlayer_native.node.worker.server_list import ServerList
 from zlayer_native.node.worker.session_monitor import SessionMonitor
 from zlayer_native.node.worker.state import Phase, WorkerState
@@ -233,9 +234,8 @@ class Agent:
             if self._settings.services is not None:
                 self._gpus = await find_gpus()
                 await self._find_network(identity.node_id, self._settings.services)
-            session = self._session = self._start_session(self._options(identity))
+            session = self._session = self._start_session(self._options(identity, usage))
             exits.callback(session.stop)
-            set_resources(session, usage)  # Before connecting, so that the first report has them.
             try:
                 self.enrolled.set()
                 self._on_change()
@@ -343,7 +343,7 @@ class Agent:
         finally:
             await self._runner.close()
 
-    def _options(self, identity: Identity) -> SessionOptions:
+    def _options(self, identity: Identity, usage: ResourceUsage) -> SessionOptions:
         services = self._settings.services
         return {
             "cluster_id": identity.cluster_id,
@@ -356,6 +356,7 @@ class Agent:
             "incarnation": SystemRandom().getrandbits(63) | 1,
             "version": BUILD,
             "machine": machine.machine_fingerprint(self._settings.identity_dir),
+            "usage": cast("UsageOptions", asdict(usage)),
             "inventory": None
             if services is None
             else machine.inventory(

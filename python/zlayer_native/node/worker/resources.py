@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Protocol
 
@@ -117,15 +117,8 @@ class ResourceSampler:
         await sleep(_SECOND_SAMPLE_SECS)
         while True:
             with contextlib.suppress(OSError):  # Out of descriptors: keep the last sample.
-                set_resources(sink, self.sample())
+                sink.set_resources(*astuple(self.sample()))
             await sleep(_PERIOD_SECS)
-
-
-def set_resources(sink: ResourceSink, usage: ResourceUsage) -> None:
-    """Pass a sample to `sink`."""
-    sink.set_resources(
-        usage.cpu_millicores, usage.memory_bytes, usage.disk_bytes, usage.disk_free_bytes
-    )
 
 
 def _cpu_reader() -> Callable[[], tuple[float, float]]:

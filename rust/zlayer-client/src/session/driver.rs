@@ -138,7 +138,7 @@ pub async fn run(
     while !driver.protocol.is_over() {
         let wakeup = driver.protocol.next_wakeup();
         tokio::select! {
-            biased;
+            biased; // A request that precedes the start takes effect before the first hello.
             requests = control.next() => driver.requested(requests).await,
             (link, update) = poll_fn(|cx| driver.poll_links(cx)) => driver.updated(link, update).await,
             () = sleep_to(clock, wakeup) => driver.input(Input::Tick).await,

@@ -51,7 +51,7 @@ pub use identity::{Identity, Trust};
 pub use link::Link;
 pub use link_event::LinkEvent;
 pub use logs_answer::LogsAnswer;
-pub use options::{MachineOptions, SessionOptions, Timing, parse_server};
+pub use options::{MachineOptions, SessionOptions, Timing, UsageOptions, parse_server};
 pub use protocol::SessionConfig;
 pub(crate) use servers::Servers;
 pub use whole_requests::WholeRequests;

@@ -39,6 +39,9 @@ pub struct SessionOptions {
     /// Where this worker runs; without it, its session takes over from any other.
     #[serde(default)]
     pub machine: Option<MachineOptions>,
+    /// The resource usage for the first report, which may be sent before `start` returns.
+    #[serde(default)]
+    pub usage: Option<UsageOptions>,
     /// Waits and time limits.
     #[serde(default)]
     pub timing: Timing,
@@ -60,6 +63,28 @@ pub struct MachineOptions {
 impl From<MachineOptions> for zlayer_wire::v1::Machine {
     fn from(MachineOptions { machine_id, boot_id, data_folder }: MachineOptions) -> Self {
         Self { machine_id, boot_id, data_folder }
+    }
+}
+
+/// The resource usage of a worker's machine.
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct UsageOptions {
+    /// CPU in use, in thousandths of a core.
+    pub cpu_millicores: u32,
+    /// Memory in use.
+    pub memory_bytes: u64,
+    /// Space in use on the data folder's disk.
+    pub disk_bytes: u64,
+    /// Free space on that disk; 0 if it is not known.
+    pub disk_free_bytes: u64,
+}
+
+impl From<UsageOptions> for zlayer_wire::v1::Resources {
+    fn from(usage: UsageOptions) -> Self {
+        let UsageOptions { cpu_millicores, memory_bytes, disk_bytes, disk_free_bytes } = usage;
+        Self { cpu_millicores, memory_bytes, disk_bytes, disk_free_bytes }
     }
 }
 

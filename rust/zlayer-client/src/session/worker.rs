@@ -147,6 +147,9 @@ impl WorkerSession {
         let (slot, channel) = channel_slot();
         let handle = runtime.handle().clone();
         let control = Control::default();
+        if let Some(usage) = options.usage {
+            control.set_resources(usage.into());
+        }
         let advertised = options.inventory.as_ref().map(|inventory| inventory.address.clone());
         let assignments = Assignments::advertising(advertised.unwrap_or_default());
         let shared = Arc::new(ThreadState {

@@ -460,6 +460,7 @@ impl Fleet {
             version: "0".into(),
             inventory,
             machine: None,
+            usage: None,
             // Use a long timeout, so that a late ack on a busy machine does not count as a lost
             // connection.
             timing: Timing { ack_timeout_ms: 8_000, ..Timing::default() },

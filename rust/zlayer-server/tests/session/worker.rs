@@ -36,6 +36,7 @@ pub(crate) fn options(servers: &[String], ca: &Ca, leaf: &Leaf) -> SessionOption
         version: "0.1.0".into(),
         inventory: None,
         machine: None,
+        usage: None,
         timing: timing(),
     }
 }

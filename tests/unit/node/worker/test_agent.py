@@ -112,7 +112,7 @@ async def test_the_agent_enrols_starts_a_session_and_reports(running: Running):
     assert session.options["certificate_pem"] == member.identity.cert_pem
     assert 0 < session.options["incarnation"] < 2**63
     assert member.labels == {"zone": "a"}
-    assert session.resources[0][1] > 0  # Before it can have dialled.
+    assert session.options["usage"]["memory_bytes"] > 0
     assert running.changes == [Phase.CONNECTING, Phase.CONNECTED]
 
 
