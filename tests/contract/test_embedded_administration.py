@@ -155,7 +155,9 @@ async def test_the_served_api_takes_the_admin_secret_and_ends_with_the_cluster(m
     secret = config.data_dir / "admin.token"
     async with zl.Cluster.open(config, serve_api=True) as cluster:
         async with zl.connect(config.http.bind, token_file=secret) as remote:
-            assert await remote.raft.feature_level() == await cluster.raft.feature_level()
+            # The level of a new cluster may rise between two reads.
+            reads = [await way.raft.feature_level() for way in (cluster, remote, cluster)]
+            assert reads[0].level <= reads[1].level <= reads[2].level
         with pytest.raises(zl.ApiError, match="valid bearer token"):
             await zl.connect(config.http.bind, token="zlat_wrong")
     assert listening_ports() == ports
