@@ -134,3 +134,16 @@ fn check_server_name(chain: &[CertificateDer<'static>], cluster_id: &str) -> Res
     let parsed = ParsedCertificate::try_from(leaf).map_err(|error| fail(error.to_string()))?;
     verify_server_name(&parsed, &expected).map_err(|_| fail(format!("is not for {name}")))
 }
+
+#[cfg(test)]
+mod tests {
+    use rustls::NamedGroup;
+
+    use super::provider;
+
+    #[test]
+    fn the_cheapest_key_exchange_comes_first() {
+        let groups: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
+        assert_eq!(groups, [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1]);
+    }
+}
