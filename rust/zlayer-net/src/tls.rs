@@ -42,8 +42,10 @@ pub fn join_name(cluster_id: &str) -> String {
 /// Return the ring provider, named explicitly so that another crate's default can't change it.
 ///
 /// AES-128-GCM comes first: its key schedule is the smallest and a heartbeat is one short record
-/// each way. X25519 comes first: with P-384, which rustls prefers, a handshake takes three times
-/// the CPU time, and a fleet three times as long to reconnect.
+/// each way.
+///
+/// P-384 is left out, because a rustls server chooses it whenever the client has it, whatever the
+/// order. It triples the CPU time of a handshake, and the certificates have P-256 keys anyway.
 #[expect(deprecated, reason = "ring has no post-quantum algorithms, but is far quicker to build")]
 pub fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
@@ -52,8 +54,7 @@ pub fn provider() -> Arc<CryptoProvider> {
         ring::cipher_suite::TLS13_AES_256_GCM_SHA384,
         ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
     ];
-    provider.kx_groups =
-        vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
+    provider.kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     Arc::new(provider)
 }
 
@@ -142,8 +143,8 @@ mod tests {
     use super::provider;
 
     #[test]
-    fn the_cheapest_key_exchange_comes_first() {
+    fn only_cheap_key_exchanges_are_offered() {
         let groups: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
-        assert_eq!(groups, [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1]);
+        assert_eq!(groups, [NamedGroup::X25519, NamedGroup::secp256r1]);
     }
 }
