@@ -155,9 +155,12 @@ async def test_the_served_api_takes_the_admin_secret_and_ends_with_the_cluster(m
     secret = config.data_dir / "admin.token"
     async with zl.Cluster.open(config, serve_api=True) as cluster:
         async with zl.connect(config.http.bind, token_file=secret) as remote:
-            # The level of a new cluster may rise between two reads.
-            reads = [await way.raft.feature_level() for way in (cluster, remote, cluster)]
-            assert reads[0].level <= reads[1].level <= reads[2].level
+            while True:  # Read again if the new cluster's level has risen in between.
+                before = await cluster.raft.feature_level()
+                over_http = await remote.raft.feature_level()
+                if await cluster.raft.feature_level() == before:
+                    break
+            assert over_http == before
         with pytest.raises(zl.ApiError, match="valid bearer token"):
             await zl.connect(config.http.bind, token="zlat_wrong")
     assert listening_ports() == ports
