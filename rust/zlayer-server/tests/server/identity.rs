@@ -7,8 +7,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose as Usage, IsCa, KeyPair, SanType,
     date_time_ymd,
 };
-use rustls::HandshakeKind;
 use rustls::client::Resumption;
+use rustls::{HandshakeKind, NamedGroup};
 use zlayer_net::clock::Clock;
 use zlayer_net::refusal::SessionRefusal;
 
@@ -199,6 +199,17 @@ fn s13_tls_session_tickets_are_neither_issued_nor_accepted() {
         through.read_exact(&mut [0; 9]).unwrap();
         assert_eq!(through.conn.tls13_tickets_received(), 0);
     }
+}
+
+/// P-384 would triple the CPU time of a handshake, and cost a second `ClientHello`.
+#[test]
+fn a_client_that_also_offers_p384_gets_x25519_at_its_first_hello() {
+    let cluster = Cluster::start();
+    let (_, leaf) = cluster.enrol();
+    let mut client = client(&cluster.ca.pem, Some(&leaf), &server_name());
+    finish_handshake(&mut client, &mut connect(cluster.address())).unwrap();
+    assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519);
+    assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
 }
 
 async fn s12_a_stream_ends_when_its_certificate_expires() {
