@@ -53,5 +53,7 @@ def _python(wheels: Path, home: Path) -> Files:
     program = Path(sys.executable).resolve()
     imports = "import gunicorn.app.wsgiapp, gunicorn.workers.gthread, psycopg, runpy"
     subprocess.run([program, "-c", imports], env={"PYTHONHOME": str(home)}, check=True)
-    libraries = libraries_of(program, *copy.glob("lib-dynload/*.so"), *copy.glob("psycopg*/*.so"))
+    # Not the copies: an extension module may find its libraries relative to its own path.
+    extensions = [*library.glob("lib-dynload/*.so"), *copy.glob("psycopg*/*.so")]
+    libraries = libraries_of(program, *extensions)
     return {"/python": home, "/bin/python": program, **libraries}
