@@ -111,6 +111,9 @@ def run_rounds(operator: Operator, folder: Path, rounds: int, seed: int) -> Coun
         assert now in ([new] if has_succeeded else [old, new]), (number, victim, words)
         assert not ledger.with_suffix(".wrong").exists(), ledger.with_suffix(".wrong").read_text()
         outcomes["switched" if now == new else "kept"] += 1
+        if victim == "caller":
+            # Keep the kills on both sides of the switch, also when the machine's load changes.
+            secs *= 0.9 if now == new else 1.1
     return outcomes
 
 
