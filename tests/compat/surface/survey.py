@@ -117,6 +117,8 @@ class _Visit:
             "ZLAYER_ADDR": self._cluster.url,
             "ZLAYER_TOKEN_FILE": str(self._cluster.data / "admin.token"),
             "XDG_CONFIG_HOME": str(self._cluster.root / "config"),
+            # `debug bundle` was recorded without a data folder, and this machine may have one.
+            "ZLAYER_DATA_DIR": str(self._cluster.root / "missing"),
         }
         code, out, err = self._inside("zlayerd", [*self._words(step), "-o", "json"], env)
         if code != 0:  # The build does not offer it.
