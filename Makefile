@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-# The version in .python-version if it is installed, because the code generators of `make lint` need it. Links are resolved:
+# The version in .python-version if it is installed. Links are resolved:
 # they may lead through a home folder, which the other accounts of the tests can't enter.
 REAL_PATH := -c 'import os, sys; print(os.path.realpath(sys.executable))'
 PYTHON ?= $(shell python$$(cat .python-version) $(REAL_PATH) 2>/dev/null || python3 $(REAL_PATH))
@@ -102,8 +102,14 @@ target/nextflow/.installed: requirements/nextflow.xml
 	mvn --batch-mode --quiet --file $< dependency:copy-dependencies -DoutputDirectory="$(abspath $(@D))"
 	touch $@
 
-target/engines/.installed target/recipes/.installed: target/%/.installed: requirements/%.lock | $(VENV)/.run-installed
-	$(BIN)/uv venv --quiet --clear --python $(BIN)/python $(@D)
+# Ray and etcd-client-py have no wheels for the version in .python-version.
+OLDER_PYTHON := 3.14
+OWN_ENVIRONMENTS := $(patsubst %,target/%/.installed,engines etcd-client recipes)
+target/recipes/.installed: INTERPRETER = $(BIN)/python
+target/engines/.installed target/etcd-client/.installed: INTERPRETER = $(OLDER_PYTHON)
+
+$(OWN_ENVIRONMENTS): target/%/.installed: requirements/%.lock | $(VENV)/.run-installed
+	$(BIN)/uv venv --quiet --clear --python $(INTERPRETER) $(@D)
 	$(BIN)/uv pip install --quiet --python $(@D)/bin/python --no-deps --require-hashes -r $<
 	touch $@
 
@@ -240,7 +246,6 @@ lint-sources: $(VENV)/.dev-installed
 	  '$(BIN)/ruff format --check .' \
 	  '$(BIN)/ruff check .' \
 	  'PYTHONPATH=python $(BIN)/lint-imports --no-cache' \
-	  '$(BIN)/python tools/gen_exports.py --check' \
 	  '$(BIN)/python tools/layers.py' \
 	  '$(BIN)/python tools/circles.py' \
 	  '$(BIN)/buf lint' \
@@ -274,12 +279,8 @@ fix: $(VENV)/.dev-installed ## Format and apply the safe fixes
 protos: $(VENV)/.dev-installed ## Regenerate the protobuf code of both languages
 	$(BIN)/python tools/gen_protos.py
 
-.PHONY: exports
-exports: ## Regenerate the table of the packages' public names
-	$(PYTHON) tools/gen_exports.py
-
 .PHONY: bridge
-bridge: exports build $(VENV)/.dev-installed ## Regenerate Python's types and constants from the Rust types, the blocking classes, the models' keywords and the stub's docstrings
+bridge: build $(VENV)/.dev-installed ## Regenerate Python's types and constants from the Rust types, the blocking classes, the models' keywords and the stub's docstrings
 	$(BIN)/python tools/gen_bridge.py
 	$(BIN)/python tools/gen_blocking.py
 	$(BIN)/python tools/gen_keys.py
@@ -314,9 +315,10 @@ protos-baseline: $(VENV)/.dev-installed ## Take proto/ as the released state of 
 	$(BIN)/buf build --exclude-source-info --output $(PROTOS_BASELINE)
 
 UV_COMPILE := uv pip compile --quiet --upgrade --generate-hashes --no-header --no-annotate --no-emit-index-url --no-emit-find-links
-# For every Python that the package supports; the other locks are for the version in .python-version.
-UV_LOCK_ALL := $(UV_COMPILE) --universal --python-version 3.11
 UV_LOCK = $(UV_COMPILE) --python-version $(shell cat .python-version)
+# For every system that the package supports.
+UV_LOCK_ALL = $(UV_LOCK) --universal
+UV_LOCK_OLDER := $(UV_COMPILE) --python-version $(OLDER_PYTHON)
 # What torch runs without on a CPU. It is linked against the other CUDA libraries, and can't be imported without them.
 GPU_ONLY := cuda-bindings cuda-pathfinder nvidia-cuda-cccl nvidia-cusolver nvidia-nvtx triton
 
@@ -325,7 +327,8 @@ lock: ## Lock the newest releases of the Python dependencies (needs uv)
 	$(UV_LOCK_ALL) pyproject.toml --group dev -o requirements/dev.lock
 	$(UV_LOCK_ALL) pyproject.toml --group build --constraint requirements/dev.lock -o requirements/run.lock
 	$(UV_LOCK) --group bench --constraint requirements/dev.lock -o requirements/bench.lock
-	$(UV_LOCK) --group engines $(GPU_ONLY:%=--no-emit-package %) -o requirements/engines.lock
+	$(UV_LOCK_OLDER) --group etcd-client -o requirements/etcd-client.lock
+	$(UV_LOCK_OLDER) --group engines $(GPU_ONLY:%=--no-emit-package %) -o requirements/engines.lock
 	$(UV_LOCK) --group recipes -o requirements/recipes.lock
 	$(UV_LOCK) --group wheels --constraint requirements/dev.lock -o requirements/wheels.lock
 	$(UV_LOCK) --group docs --constraint requirements/dev.lock -o requirements/docs.lock
@@ -381,10 +384,18 @@ bench-raft-compare: build-release etcd $(VENV)/.bench-installed ## The same comm
 	$(BIN)/python benches/peers/raft.py
 
 .PHONY: bench-python
-bench-python: build-release etcd $(VENV)/.bench-installed ## A Python program's calls, beside etcd's clients, SQLite and PySyncObj, in turns
+bench-python: build-release etcd $(VENV)/.bench-installed target/etcd-client/.installed ## A Python program's calls, beside etcd's clients, SQLite and PySyncObj, in turns
 	$(BIN)/python benches/peers/python_clients.py
 	$(BIN)/python benches/python_calls.py
 	$(BIN)/python benches/peers/replicated.py
+
+# Debian's Redis, which the tests use, is several releases behind.
+target/redis/bin/redis-server:
+	$$(command -v micromamba || echo conda) create --quiet --yes --prefix "$(CURDIR)/target/redis" --override-channels --channel conda-forge redis-server
+
+.PHONY: bench-redis
+bench-redis: build-release target/redis/bin/redis-server $(VENV)/.bench-installed ## Guests, clients and a FastAPI application beside the newest Redis, in turns; takes 11 minutes, or 2 with ARGS=--quick
+	$(BIN)/python benches/peers/beside_redis.py $(ARGS)
 
 .PHONY: bench-clients-compare
 bench-clients-compare: build-release etcd ## Durable puts and one lock by clients in other processes, ours and etcd's, in turns

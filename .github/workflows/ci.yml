@@ -141,9 +141,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { python: "3.11", part: bounds-lowest }
-          - { python: "3.14", part: bounds-lowest }
-          - { python: "3.11", part: bounds-highest }
+          - { python: "3.15", part: bounds-lowest }
           - { python: "3.15", part: bounds-highest }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

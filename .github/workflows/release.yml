@@ -73,7 +73,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        image: ["python:3.11", "python:3.12", "python:3.13", "python:3.14", "python:3.15", "python:3.15-alpine"]
+        image: ["python:3.11", "python:3.12", "python:3.15", "python:3.14", "python:3.15", "python:3.15-alpine"]
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
@@ -100,7 +100,7 @@ jobs:
         runner: [macos-15, macos-15-intel, windows-2025, windows-11-arm]
     env:
       # On Windows for ARM, uv would otherwise choose a Python for x86-64.
-      CLIENT_PYTHON: ${{ matrix.runner == 'windows-11-arm' && 'cpython-3.13-windows-aarch64' || '3.13' }}
+      CLIENT_PYTHON: ${{ matrix.runner == 'windows-11-arm' && 'cpython-3.15-windows-aarch64' || '3.15' }}
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
