@@ -5,8 +5,9 @@
 //! two copies diverged during a network partition, the copy from the majority side wins, or else
 //! the copy with more changes. All nodes decide alike.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::access::api_token::ApiTokenRecord;
 use crate::record::secret::SecretRecord;
@@ -33,7 +34,7 @@ pub struct LineageChange {
 /// leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Lineage(SortedMap<NodeId, LineageChange>);
+pub struct Lineage(BTreeMap<NodeId, LineageChange>);
 
 impl Lineage {
     /// The last change, and the leader that made it; node 0 before the first.
@@ -99,7 +100,7 @@ pub enum DesiredItem {
         /// The service. Its id and revision are those of the node that sends it.
         record: Option<Box<ServiceRecord>>,
         /// The service's named volumes, which outlive it.
-        #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         volumes: ServiceVolumes,
     },
     /// The operator's settings for a node.

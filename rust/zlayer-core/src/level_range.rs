@@ -5,18 +5,17 @@ use serde::{Deserialize, Serialize};
 /// Number of a feature level: a version of the data that the cluster stores and exchanges.
 pub type FeatureLevel = u32;
 
-/// Lowest level that this version supports, and the level of a new cluster.
+/// Lowest level whose data this version opens, and the level of a new log.
 pub const MIN: FeatureLevel = 1;
 
+/// Lowest level at which this version serves. Servers first raise a lower level.
+pub const MIN_RUNNING: FeatureLevel = 9;
+
 /// Highest level that this version supports.
-pub const MAX: FeatureLevel = 9;
+pub const MAX: FeatureLevel = 10;
 
 /// Feature level that is assumed for a worker that does not announce one.
 pub const UNANNOUNCED_WORKER: FeatureLevel = 3;
-
-/// The cluster's feature level from which all servers read the level that a worker announces, and
-/// the failure causes in its reports.
-pub const ANNOUNCED_FROM: FeatureLevel = 4;
 
 /// The feature levels that a server supports, both ends included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -30,7 +29,7 @@ pub struct LevelRange {
 }
 
 impl LevelRange {
-    /// Levels that this version supports.
+    /// Levels whose data this version opens.
     pub const OWN: Self = Self { min: MIN, max: MAX };
 
     /// Levels of a server that has not announced any: the first one.

@@ -8,6 +8,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::level_range::{FeatureLevel, MIN};
+use crate::names::keys::{STORE_LEVEL, is_ascii_key_text, is_key_text};
+use crate::names::work_queues::queue_of_lock;
+
 /// Maximum number of grants per identity.
 pub const GRANTS_MAX: usize = 32;
 
@@ -50,6 +54,9 @@ pub struct GrantError(String);
 impl Grant {
     /// Return the grant needed to acquire the lock with this name.
     pub fn for_lock(name: &str) -> Self {
+        if let Some(queue) = queue_of_lock(name) {
+            return Self::WriteValues(queue.to_owned());
+        }
         match name.strip_prefix(ELECTION_PREFIX) {
             Some(election) => Self::Elect(election.to_owned()),
             None => Self::Lock(name.to_owned()),
@@ -69,6 +76,12 @@ impl Grant {
             _ => false,
         }
     }
+}
+
+/// Return the lowest feature level at which the log may hold these grants.
+pub fn min_level(grants: &[Grant]) -> FeatureLevel {
+    let is_ascii = grants.iter().all(|grant| is_ascii_key_text(&grant.to_string()));
+    if is_ascii { MIN } else { STORE_LEVEL }
 }
 
 /// Return whether one of the grants covers what an operation needs.
@@ -103,7 +116,7 @@ impl FromStr for Grant {
         for (tag, constructor) in prefixed {
             if let Some(prefix) = text.strip_prefix(tag)
                 && prefix.len() <= PREFIX_BYTES_MAX
-                && prefix.bytes().all(|byte| byte.is_ascii_graphic())
+                && is_key_text(prefix)
             {
                 return Ok(constructor(prefix.to_owned()));
             }
@@ -139,13 +152,13 @@ mod tests {
 
     #[test]
     fn grants_round_trip_as_text_and_invalid_ones_are_rejected() {
-        let forms = ["kv:r:", "kv:rw:app/", "lock:a", "elect:jobs/"];
+        let forms = ["kv:r:", "kv:rw:app/", "lock:a", "elect:jobs/", "kv:rw:café au lait/"];
         for text in forms.into_iter().chain(["nodes:read", "services:read", "events:read"]) {
             assert_eq!(text.parse::<Grant>().unwrap().to_string(), text);
         }
         let too_long = format!("lock:{}", "x".repeat(PREFIX_BYTES_MAX + 1));
         for text in
-            ["", "kv", "kv:x:a", "kv:rw", "lock: a", "nodes:write", "nodes:read ", &too_long]
+            ["", "kv", "kv:x:a", "kv:rw", "lock:\ta", "nodes:write", "nodes:read ", &too_long]
         {
             assert!(text.parse::<Grant>().unwrap_err().to_string().contains("lock:PREFIX"));
         }

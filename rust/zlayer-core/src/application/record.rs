@@ -1,9 +1,9 @@
 //! An application with its members and releases.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::names::qualified::local_name;
@@ -46,15 +46,15 @@ pub struct ApplicationRecord {
     pub revision: u64,
     /// Its services and jobs, by name. The id distinguishes a removed service from a later one with
     /// the same name.
-    pub members: SortedMap<String, ServiceId>,
+    pub members: BTreeMap<String, ServiceId>,
     /// The kept releases, oldest first. There is at least one.
     pub releases: Vec<Arc<Release>>,
     /// The previous state of each member that the release in progress has changed. Changes by
     /// unfinished releases that it superseded are included. `None` marks a member that one of those
     /// releases created.
-    pub before: SortedMap<String, Option<Before>>,
+    pub before: BTreeMap<String, Option<Before>>,
     /// Highest release number that may have been used before a restore from a backup; 0 if there
-    /// was no restore. Requires feature level 7.
+    /// was no restore.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lost_up_to: u64,
 }
@@ -147,7 +147,7 @@ pub struct Failure {
     /// The release that the services were rolled back to; none if none had succeeded.
     pub returned_to: Option<u64>,
     /// The members that were not rolled back, each with the reason.
-    pub stayed: SortedMap<String, String>,
+    pub stayed: BTreeMap<String, String>,
 }
 
 impl Failure {

@@ -1,6 +1,6 @@
 //! Assignments of one node, as its worker keeps them.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::resources::DeviceGrant;
 
@@ -10,7 +10,7 @@ use super::update::{Update, UpdateError};
 /// The replicas that a worker has to run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Desired {
-    items: SortedMap<u64, Assignment>,
+    items: BTreeMap<u64, Assignment>,
     revision: u64,
 }
 
@@ -54,7 +54,7 @@ impl Desired {
 
     /// Return what to stop and start. `running` identifies the replicas that still have a process,
     /// by their fences.
-    pub fn plan(&self, running: &SortedSet<u64>) -> Plan {
+    pub fn plan(&self, running: &BTreeSet<u64>) -> Plan {
         let runs = |fence: &u64| self.items.get(fence).is_some_and(|item| !item.stopping);
         let stop = running.iter().copied().filter(|fence| !runs(fence)).collect();
         let missing = |item: &&Assignment| !item.stopping && !running.contains(&item.fence);
@@ -74,7 +74,7 @@ impl Desired {
             (other_gang == gang && rank != own_rank && !item.stopping)
                 .then_some((rank, &item.grant.devices))
         });
-        others.collect::<SortedMap<_, _>>().into_values().flatten().collect()
+        others.collect::<BTreeMap<_, _>>().into_values().flatten().collect()
     }
 
     /// Return the current revision.

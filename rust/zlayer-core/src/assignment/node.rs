@@ -1,8 +1,6 @@
 //! Assignments of one node, as the servers keep them.
 
-use std::collections::VecDeque;
-
-use zlayer_collections::SortedSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::item::Assignment;
 use super::update::Update;
@@ -68,7 +66,7 @@ impl NodeAssignments {
     }
 
     /// Unassign these replicas in a single pass.
-    pub fn remove(&mut self, revision: u64, fences: &SortedSet<u64>) {
+    pub fn remove(&mut self, revision: u64, fences: &BTreeSet<u64>) {
         for fence in fences {
             if let Some(item) = self.get(*fence) {
                 self.lanes -= usize::from(item.lane.is_some());
@@ -104,7 +102,7 @@ impl NodeAssignments {
             return Some(self.snapshot());
         }
         let first_unseen = self.history.partition_point(|(changed, _)| *changed <= revision);
-        let changed: SortedSet<u64> =
+        let changed: BTreeSet<u64> =
             self.history.range(first_unseen..).map(|(_, fence)| *fence).collect();
         let (set, removed): (Vec<u64>, Vec<u64>) =
             changed.into_iter().partition(|fence| self.get(*fence).is_some());

@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
+use std::collections::BTreeSet;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
-use zlayer_collections::SortedSet;
 
 use super::{Assignment, Desired, HISTORY_MAX, NodeAssignments, Update, UpdateError};
 use crate::resources::Allocation;
@@ -34,9 +35,9 @@ fn a_resuming_worker_gets_a_delta() {
     let mut worker = Desired::default();
     worker.apply(node.since(0).unwrap()).unwrap();
     assert_eq!(node.since(7), None);
-    node.remove(8, &SortedSet::from([5]));
+    node.remove(8, &BTreeSet::from([5]));
     node.set(9, item(9));
-    node.remove(10, &SortedSet::from([9]));
+    node.remove(10, &BTreeSet::from([9]));
     let from = 7;
     let to = 10;
     let removed = vec![5, 9];
@@ -63,10 +64,10 @@ fn the_plan_stops_unassigned_replicas_and_starts_missing_ones() {
     let mut worker = Desired::default();
     let stopping = Assignment { stopping: true, ..item(3) };
     worker.apply(Update::Snapshot { to: 9, set: vec![item(1), item(2), stopping] }).unwrap();
-    let plan = worker.plan(&SortedSet::from([1, 3, 8]));
+    let plan = worker.plan(&BTreeSet::from([1, 3, 8]));
     assert_eq!(plan.stop, [3, 8]);
     assert_eq!(fences(plan.start.iter()), [2]);
-    assert_eq!(worker.plan(&SortedSet::from([1, 2])), super::Plan::default());
+    assert_eq!(worker.plan(&BTreeSet::from([1, 2])), super::Plan::default());
 }
 
 #[test]
@@ -74,7 +75,7 @@ fn restored_assignments_have_no_earlier_history() {
     let mut node = NodeAssignments::restored(7, [item(3)]);
     assert_eq!(node.since(7), None);
     assert_eq!(node.since(6), Some(Update::Snapshot { to: 7, set: vec![item(3)] }));
-    node.remove(9, &SortedSet::from([3]));
+    node.remove(9, &BTreeSet::from([3]));
     let removed = Update::Delta { from: 7, to: 9, set: vec![], removed: vec![3] };
     assert_eq!(node.since(7), Some(removed));
 }
@@ -94,7 +95,7 @@ proptest! {
             if is_set {
                 node.set(revision, item(fence));
             } else {
-                node.remove(revision, &SortedSet::from([fence]));
+                node.remove(revision, &BTreeSet::from([fence]));
             }
             prop_assert!(node.items().count().abs_diff(before) <= 1);
             match delivery {

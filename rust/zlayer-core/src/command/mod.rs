@@ -7,9 +7,9 @@ mod coordination;
 mod nodes;
 mod outcome;
 mod refusal;
+mod value_update;
 
 use serde::{Deserialize, Serialize};
-use zlayer_serde::erased;
 
 use crate::access::api_token::{ApiScope, ApiSecret};
 use crate::access::grant::Grant;
@@ -21,7 +21,9 @@ use crate::node::machine::{Machine, MachineChoice};
 use crate::project::ProjectRecord;
 use crate::record::ca_rotation::CaStage;
 use crate::record::secret::SealedSecret;
-use crate::record::{CertificateRecord, Inventory, Labels, NodeId, Profile, TokenRole, Value};
+use crate::record::{
+    CertificateRecord, Inventory, Labels, LockMode, NodeId, Profile, TokenRole, Value,
+};
 use crate::service::{DiskNote, ServiceStep, ServiceVerb, SlotCopies, VolumeChange};
 use crate::time::UnixMs;
 
@@ -29,6 +31,7 @@ pub use coordination::{Condition, HeldLock, Write};
 pub use nodes::{DeclaredNode, Transition};
 pub use outcome::Outcome;
 pub use refusal::Refusal;
+pub use value_update::{Touched, ValueUpdate};
 
 /// An entry of the log: a command with the leader's stamp.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +70,7 @@ pub enum Command {
         /// Label keys that a worker may set; see [`crate::record::TokenRecord::labels_allowed`].
         #[serde(default)]
         labels_allowed: Vec<String>,
-        /// Grants of every identity of this token. Requires feature level 3.
+        /// Grants of every identity of this token.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
     },
@@ -88,10 +91,9 @@ pub enum Command {
         #[serde(default)]
         labels: Labels,
         /// The machine's description of itself.
-        #[serde(default, deserialize_with = "erased")]
+        #[serde(default)]
         profile: Profile,
         /// The certificate that will be signed once this is committed.
-        #[serde(deserialize_with = "erased")]
         certificate: CertificateRecord,
     },
     /// Records a renewed certificate. Returns `Done`, or `IdentityCopied` if the old certificate
@@ -102,7 +104,6 @@ pub enum Command {
         /// Hash of the key that signed the renewal request; must be one of the node's keys.
         old_key_hash: String,
         /// The certificate that will be signed once this is committed.
-        #[serde(deserialize_with = "erased")]
         certificate: CertificateRecord,
     },
     /// Records a certificate that a node or client holds but that is missing from its record,
@@ -111,13 +112,11 @@ pub enum Command {
         /// Id of the node or client.
         node_id: NodeId,
         /// The certificate. It has to expire later than those that are recorded.
-        #[serde(deserialize_with = "erased")]
         certificate: CertificateRecord,
     },
     /// Applies liveness changes that the leader has decided, in order. Returns `Transitioned`.
     Transition {
         /// The changes. Each is applied only if its node still has the given `epoch`.
-        #[serde(deserialize_with = "erased")]
         items: Vec<Transition>,
     },
     /// Starts or stops draining a node. Returns `Done`.
@@ -126,15 +125,13 @@ pub enum Command {
         node_id: NodeId,
         /// Whether the node is to drain.
         draining: bool,
-        /// Stop the node's replicas immediately, before their successors run elsewhere. Requires
-        /// feature level 2.
+        /// Stop the node's replicas immediately, before their successors run elsewhere.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
-        /// Wait for replicas that have no other place, instead of stopping them. Requires feature
-        /// level 7.
+        /// Wait for replicas that have no other place, instead of stopping them.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keep_serving: bool,
-        /// Human-readable reason; may be empty. Requires feature level 2.
+        /// Human-readable reason; may be empty.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         reason: String,
     },
@@ -144,7 +141,6 @@ pub enum Command {
         /// Id of the node.
         node_id: NodeId,
         /// Remove the node even if it has named volumes, or has a lease and runs a singleton.
-        /// Requires feature level 4.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
     },
@@ -157,7 +153,6 @@ pub enum Command {
         leases: u64,
     },
     /// Records that the nodes of a cluster in mode `static` follow several leaders. Returns `Done`.
-    /// Requires feature level 2.
     NoteLeaders {
         /// Ids of the leaders, the lowest first.
         leaders: Vec<NodeId>,
@@ -177,7 +172,6 @@ pub enum Command {
         /// `host:port` of its HTTP API.
         api_addr: String,
         /// The certificate that will be signed once this is committed.
-        #[serde(deserialize_with = "erased")]
         certificate: CertificateRecord,
         /// Feature levels that the server supports; `None`: it announces them once it is a member.
         #[serde(default)]
@@ -196,14 +190,14 @@ pub enum Command {
         #[serde(default)]
         levels: Option<LevelRange>,
     },
-    /// Changes the name of a server. Returns `Done`. Requires feature level 5.
+    /// Changes the name of a server. Returns `Done`.
     NameServer {
         /// Id of the server.
         id: NodeId,
         /// The new display name.
         name: String,
     },
-    /// Records which software a worker runs now. Returns `Done`. Requires feature level 5.
+    /// Records which software a worker runs now. Returns `Done`.
     NoteSoftware {
         /// Id of the worker.
         node_id: NodeId,
@@ -242,7 +236,6 @@ pub enum Command {
     /// `Done`.
     DeclareNodes {
         /// The nodes, each once.
-        #[serde(deserialize_with = "erased")]
         nodes: Vec<DeclaredNode>,
     },
     /// Applies a command from a leader in mode `static`, which is not elected by vote. Returns the
@@ -258,7 +251,6 @@ pub enum Command {
     /// Merges another node's desired state, where that is newer. Returns `Done`.
     Adopt {
         /// The items.
-        #[serde(deserialize_with = "erased")]
         items: Vec<DesiredState>,
     },
     /// Puts a value. Returns `Written`.
@@ -288,24 +280,48 @@ pub enum Command {
         /// The writes; at most one for each key.
         writes: Vec<Write>,
     },
-    /// Deletes all keys that begin with a prefix. Returns `Deleted`. Requires feature level 9.
+    /// Deletes all keys that begin with a prefix. Returns `Deleted`.
     DeletePrefix {
         /// The prefix; not empty.
         prefix: String,
     },
-    /// Applies a write of values only while a lock is held. Returns the write's outcome. Requires
-    /// feature level 9.
+    /// Applies a write of values only while locks are held. Returns the write's outcome.
     IfHeld {
         /// The lock, and the fence with which it must be held.
         lock: HeldLock,
+        /// Further locks that must be held. Requires feature level 10.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        also_held: Vec<HeldLock>,
         /// `Put`, `Delete`, `Transact` or `DeletePrefix`.
         write: Box<Command>,
     },
+    /// Applies a write that involves expiry or a counter. Returns `Updated`. Requires feature level
+    /// 10.
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    UpdateValues {
+        /// The expiry time, which the leader fills in.
+        now_ms: u64,
+        /// Locks that must be held.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        if_held: Vec<HeldLock>,
+        /// The write.
+        update: ValueUpdate,
+    },
+    /// Advances the expiry time, which ends the keys that are due. Returns `Done`. Requires feature
+    /// level 10.
+    ExpireValues {
+        /// The expiry time, which the leader fills in.
+        #[serde(default)]
+        now_ms: u64,
+        /// The cluster's time minus the expiry time, which the leader fills in.
+        #[serde(default)]
+        skew_ms: i64,
+    },
     /// Applies writes of values in order, each as if it had an entry of its own: with its own index
-    /// and outcome. Returns `Batch`. Requires feature level 4.
+    /// and outcome. Returns `Batch`.
     #[cfg_attr(feature = "schema", schemars(skip))]
     Batch {
-        /// `Put`, `Delete` and `Transact`; 1 to [`crate::command::batch::BATCH_WRITES_MAX`].
+        /// `Put`, `Delete`, `Transact` and `UpdateValues`; 1 to [`crate::command::batch::BATCH_WRITES_MAX`].
         writes: Vec<Command>,
     },
     /// Acquires a lock that is free, or waits in its queue. Returns `Locked` or `Queued`;
@@ -320,9 +336,25 @@ pub enum Command {
         owner: String,
         /// Time without a renewal after which the lock is released, milliseconds.
         ttl_ms: u64,
-        /// Wait in the queue while another holder has the lock. Requires feature level 3.
+        /// Wait in the queue while another holder has the lock.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         queue: bool,
+    },
+    /// As `AcquireLock`, for a lock that can have several holders. A claim that had to wait accepts
+    /// its item by repeating the command. Requires feature level 10.
+    AcquireInMode {
+        /// Name of the lock.
+        name: String,
+        /// Random id of this acquisition, 32 lower-case hex digits.
+        holder: String,
+        /// Human-readable description of the holder.
+        owner: String,
+        /// Time without a renewal after which the lock is released, milliseconds.
+        ttl_ms: u64,
+        /// Wait in the queue while there is no room.
+        queue: bool,
+        /// How the holder shares the lock.
+        mode: LockMode,
     },
     /// Releases locks, or gives up places in their queues. Each item affects only the holder or
     /// waiter that has its fencing token. Returns `Released`.
@@ -397,7 +429,6 @@ pub enum Command {
     /// Creates a project, or replaces its settings. Returns `Done`.
     PutProject {
         /// The settings.
-        #[serde(deserialize_with = "erased")]
         project: Box<ProjectRecord>,
         /// Only if the project has this revision; 0: only if there is no such project.
         #[serde(default)]
@@ -424,15 +455,13 @@ pub enum Command {
         /// Additional permissions.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
-        /// The project that the token is limited to. Requires feature level 5.
+        /// The project that the token is limited to.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<String>,
         /// The account that the token's workloads run as, instead of the project's account.
-        /// Requires feature level 6.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         user: Option<String>,
         /// Hash and expiry time of the token's secret.
-        #[serde(deserialize_with = "erased")]
         secret: ApiSecret,
     },
     /// Gives an API token another secret. Returns `Done`, also for a retry.
@@ -440,7 +469,6 @@ pub enum Command {
         /// Name of the token.
         name: String,
         /// Hash and expiry time of the new secret.
-        #[serde(deserialize_with = "erased")]
         secret: ApiSecret,
         /// Time until which the previous secret remains valid.
         keep_until_ms: UnixMs,
@@ -457,23 +485,20 @@ pub enum Command {
         /// Name of the secret.
         name: String,
         /// Its value, encrypted.
-        #[serde(deserialize_with = "erased")]
         value: SealedSecret,
     },
     /// Sets several secrets of one project atomically. Each service that uses a changed secret gets
-    /// one new version. Returns `SecretsWritten`. Requires feature level 6.
+    /// one new version. Returns `SecretsWritten`.
     PutSecrets {
         /// The encrypted values, by name of the secret.
-        #[serde(deserialize_with = "erased")]
-        values: zlayer_collections::SortedMap<String, SealedSecret>,
+        values: std::collections::BTreeMap<String, SealedSecret>,
     },
     /// Atomically switches the volumes of several slots, which are kept stopped for the move, to
-    /// their copies on one node. Returns `Done`, also for a retry. Requires feature level 6.
+    /// their copies on one node. Returns `Done`, also for a retry.
     SwitchVolumes {
         /// The node that has the copies.
         node_id: NodeId,
         /// The copies of each slot.
-        #[serde(deserialize_with = "erased")]
         slots: Vec<SlotCopies>,
     },
     /// Removes the record of a named volume that no replica uses. The caller deletes its directory.
@@ -487,7 +512,7 @@ pub enum Command {
         name: String,
     },
     /// Takes a step of a move, an import or an adoption of a slot's volumes. Returns `Done`, also
-    /// for a retry. Requires feature level 6.
+    /// for a retry.
     ChangeVolumes {
         /// Qualified name of the volumes' service.
         service: String,
@@ -496,14 +521,11 @@ pub enum Command {
         /// Random number of the operation; 0 to switch a slot that has no volumes yet.
         token: u64,
         /// The step.
-        #[serde(deserialize_with = "erased")]
         change: VolumeChange,
     },
-    /// Records the data on workers' disks that belongs to no volume. Returns `Done`. Requires
-    /// feature level 7.
+    /// Records the data on workers' disks that belongs to no volume. Returns `Done`.
     NoteDisks {
         /// The data that was found on each node.
-        #[serde(deserialize_with = "erased")]
         disks: Vec<DiskNote>,
     },
     /// Removes a secret that no service uses. Returns `Done`.
@@ -524,7 +546,6 @@ pub enum Command {
         /// Id of the worker's node.
         node_id: NodeId,
         /// What has happened.
-        #[serde(deserialize_with = "erased")]
         incident: Incident,
     },
     /// Records the machine that holds a node's identity, unless the node has changed since the
@@ -535,10 +556,9 @@ pub enum Command {
         /// The node's epoch at the time of the decision.
         epoch: u64,
         /// The node's machine at the time of the decision.
-        #[serde(default, deserialize_with = "erased")]
+        #[serde(default)]
         holder: Option<Machine>,
         /// The node's new machine.
-        #[serde(deserialize_with = "erased")]
         machine: Machine,
     },
     /// Records that a second machine claimed a node and was rejected. Returns `Done`.
@@ -546,7 +566,6 @@ pub enum Command {
         /// Id of the node.
         node_id: NodeId,
         /// The second machine.
-        #[serde(deserialize_with = "erased")]
         machine: Machine,
         /// Its IP address.
         address: String,
@@ -568,7 +587,6 @@ pub enum Command {
         /// Hash of the expired certificate's key.
         old_key_hash: String,
         /// The new certificate.
-        #[serde(deserialize_with = "erased")]
         certificate: CertificateRecord,
     },
     /// Records the admin secret of a server's machine, which every server accepts. Returns `Done`.
@@ -615,11 +633,10 @@ pub enum Command {
         /// Id of the node.
         node_id: NodeId,
         /// The worker's resources; none for a worker that runs no services.
-        #[serde(default, deserialize_with = "erased")]
+        #[serde(default)]
         inventory: Option<Inventory>,
     },
-    /// Begins or ends a release of an application, or removes it. Returns `Written`. Requires
-    /// feature level 6.
+    /// Begins or ends a release of an application, or removes it. Returns `Written`.
     #[cfg_attr(feature = "schema", schemars(skip))]
     ChangeApplication {
         /// Qualified name of the application.
@@ -628,7 +645,6 @@ pub enum Command {
         /// application.
         if_revision: u64,
         /// The change.
-        #[serde(deserialize_with = "erased")]
         change: Box<ApplicationChange>,
     },
     /// Changes a service: a user's request, and the resulting replica changes. Returns `Written`
@@ -639,10 +655,10 @@ pub enum Command {
         /// Revision of the service on which the change was decided; 0: there is no such service.
         if_revision: u64,
         /// The user's request; none for a change that the cluster makes automatically.
-        #[serde(default, deserialize_with = "erased")]
+        #[serde(default)]
         verb: Option<ServiceVerb>,
         /// The resulting replica changes.
-        #[serde(default, deserialize_with = "erased")]
+        #[serde(default)]
         step: Box<ServiceStep>,
     },
 }

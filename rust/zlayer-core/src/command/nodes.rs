@@ -41,7 +41,7 @@ pub struct Transition {
     /// too fast.
     #[serde(default)]
     pub folded: u32,
-    /// Whether the node closed or reset the connection. Requires feature level 6.
+    /// Whether the node closed or reset the connection.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed_by_peer: bool,
 }

@@ -1,10 +1,12 @@
 //! The results of applying commands.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::Refusal;
 use crate::record::{Labels, NodeId};
+use crate::time::UnixMs;
 
 /// Outcome of applying a command. JSON form: `{"type": "redeemed", …}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +40,16 @@ pub enum Outcome {
         /// Revision of the key, or of the service.
         revision: u64,
     },
+    /// Outcome of `UpdateValues`.
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    Updated {
+        /// Revision of the write; 0 if there was no key to write.
+        revision: u64,
+        /// The counter's new value, after an increment.
+        counter: i64,
+        /// When the key expires, after a write of one key.
+        expires_ms: Option<UnixMs>,
+    },
     /// Outcome of `DeletePrefix`.
     Deleted {
         /// Number of keys that were deleted.
@@ -65,7 +77,7 @@ pub enum Outcome {
     /// Outcome of `PutSecrets`.
     SecretsWritten {
         /// Number of values that each secret has had, by name.
-        versions: SortedMap<String, u64>,
+        versions: BTreeMap<String, u64>,
         /// Names of the secrets that had another value, or none.
         changed: Vec<String>,
         /// Names of the services that got a new version.

@@ -96,6 +96,26 @@ pub enum Refusal {
         /// The key's current revision; 0 if there is no such key.
         revision: u64,
     },
+    /// The TTL of a key is out of range.
+    #[error("the TTL of {key} must be from 1 ms to 100 years")]
+    InvalidTtl {
+        /// The key.
+        key: String,
+    },
+    /// The value that was to be incremented is not a counter.
+    #[error(
+        "the value of {key} is not a decimal integer of 64 bits: delete it, or use another key"
+    )]
+    NotACounter {
+        /// The key.
+        key: String,
+    },
+    /// The counter would leave its range.
+    #[error("the counter {key} would leave the range of a signed 64-bit integer")]
+    CounterOverflow {
+        /// The key.
+        key: String,
+    },
     /// The identity lacks a grant.
     #[error(
         "node {node_id} lacks the grant {grant}: give it with {}, or one for a shorter prefix",

@@ -6,15 +6,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::events::record::EventKind;
-use crate::level_range::FeatureLevel;
-
-/// Level from which a leader reads workers' reports about their guards, and the log records
-/// incidents.
-pub const INCIDENTS_LEVEL: FeatureLevel = 7;
-
-/// Feature level from which a leader reads two more facts in workers' reports: that the daemon's
-/// event loop is stalled, and which deletions the daemon has deferred.
-pub const DAEMON_REPORTS_LEVEL: FeatureLevel = 8;
 
 /// Maximum number of deferred deletions per report. Tasks that each leave a mount must not
 /// displace all other events.
@@ -84,14 +75,6 @@ pub enum Incident {
 }
 
 impl Incident {
-    /// Return the feature level from which the log records the incident.
-    pub fn level(&self) -> FeatureLevel {
-        match self {
-            Self::Stalled(_) | Self::StallEnded | Self::GuardDied(_) => INCIDENTS_LEVEL,
-            Self::DeletionDeferred(_) => DAEMON_REPORTS_LEVEL,
-        }
-    }
-
     /// Return the kind of the incident's event.
     pub fn kind(&self) -> EventKind {
         match self {

@@ -2,4 +2,3 @@
 
 pub mod incident;
 pub mod record;
-pub mod released_texts;

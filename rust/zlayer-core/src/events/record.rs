@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::events::released_texts;
 use crate::names::qualified::project_of;
 use crate::record::{NodeId, Reason};
 use crate::time::UnixMs;
@@ -271,7 +270,7 @@ pub struct EventRecord {
     /// events.
     #[serde(default)]
     pub folded: u32,
-    /// The second word of `detail` is the qualified name of a secret. Requires feature level 6.
+    /// The second word of `detail` is the qualified name of a secret.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub names_secret: bool,
 }
@@ -303,7 +302,7 @@ impl EventRecord {
             }
             EventKind::ReplicaEntered => 1,
             EventKind::ServiceChanged | EventKind::Conflict
-                if self.names_secret || released_texts::names_secret(&self.detail) =>
+                if self.names_secret || self.detail.starts_with("secret ") =>
             {
                 1
             }

@@ -14,7 +14,7 @@
 //! 3. This file stops compiling, because its patterns have no `..` and its matches no `_`. Bind the
 //!    field, and add `if volumes.is_empty() { FIRST } else { 4 }` to the levels of its type. The
 //!    condition is that of step 2.
-//! 4. Add a line to `golden/specs-level-9.jsonl`: a spec that uses this key and no other new one.
+//! 4. Add a line to `golden/specs-level-10.jsonl`: a spec that uses this key and no other new one.
 //!    The tests of this module name each key and value that no line has.
 //!
 //! A value that [`Spec::check`] starts to accept needs a level too, since every server checks when
@@ -27,25 +27,25 @@
 
 use crate::desired::{DesiredItem, DesiredState};
 use crate::job::{
-    HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, NeededEnd, QUEUE_RULES_LEVEL, RESULTS_LEVEL,
-    TASKS_LEVEL,
+    JobSpec, JobVerb, NeededEnd, QUEUE_RULES_LEVEL, REOPENED_LEVEL, RESULTS_LEVEL, TASKS_LEVEL,
 };
 use crate::level_range::FeatureLevel;
 use crate::node::network_support::NETWORKS_LEVEL;
-use crate::record::KEEP_SERVING_LEVEL;
 use crate::resources::{Affinity, Demand, DeviceDemand, PortDemand};
 use crate::rollout::{OnFailure, Order, UpdatePolicy};
 use crate::selector::ValueRule;
 use crate::service::{
-    Artifact, ArtifactMount, Disconnect, HOSTNAME_LEVEL, Health, Kind, Limit, Logs,
-    MIDDLEWARES_LEVEL, Network, Probe, REPLACEMENTS_LEVEL, ReplicaFile, Requirements, Restart,
-    RestartOn, Route, Run, Scheme, ServiceVerb, Spec, VERSION_HISTORY_LEVEL, Volume,
+    Artifact, ArtifactMount, Disconnect, HOSTNAME_LEVEL, Health, KEPT_PATHS_LEVEL, Keep, Kind,
+    Limit, Logs, MIDDLEWARES_LEVEL, Network, Probe, REPAIRS_LEVEL, Replacement, ReplicaFile,
+    Requirements, Restart, RestartOn, Route, Run, Scheme, ServiceVerb, Spec, Volume,
 };
-use crate::workload::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
-use crate::workload::stop_cause::STOP_CAUSES_LEVEL;
+use crate::workload::needs::{NEEDS_LEVEL, NEEDS_MAX};
 
 /// Feature level that introduced services.
 pub(super) const FIRST: FeatureLevel = 2;
+
+/// Feature level that introduced [`Spec::strict`].
+pub const STRICT_LEVEL: FeatureLevel = 10;
 
 /// Return the highest of these feature levels, and at least [`FIRST`].
 pub(super) fn highest(levels: impl IntoIterator<Item = FeatureLevel>) -> FeatureLevel {
@@ -58,6 +58,11 @@ impl Spec {
         highest([
             self.worker_level(),
             if self.note.as_ref().is_some_and(|note| note.has_request_keys()) { 6 } else { FIRST },
+            if self.note.as_ref().is_none_or(|note| note.accept_volumes.is_empty()) {
+                FIRST
+            } else {
+                10
+            },
             if self.keeps_results() { RESULTS_LEVEL } else { FIRST },
             if self.place.affinity == Affinity::Auto { 6 } else { FIRST },
             if self.has_middlewares() { MIDDLEWARES_LEVEL } else { FIRST },
@@ -127,9 +132,12 @@ impl Spec {
             mounts,
             build,
             volumes,
+            keep,
+            disposable,
             route,
             certificates,
             reachable_route,
+            strict,
             allow,
             job,
         } = self;
@@ -161,7 +169,6 @@ impl Spec {
             if *init && files_at.is_empty() && !reachable_route { FIRST } else { 6 },
             if files_mode.is_empty() { FIRST } else { 9 },
             highest(mounts.values().map(|ArtifactMount { path: _, writable: _ }| 9)),
-            if volumes.values().any(|volume| volume.seed) { 6 } else { FIRST },
             health.as_ref().map_or(FIRST, health_level),
             artifact.as_ref().map_or(FIRST, |Artifact { sha256: _, size: _, name: _, url: _ }| 4),
             if env_from_secret.is_empty() { FIRST } else { 4 },
@@ -169,25 +176,24 @@ impl Spec {
             if build.is_empty() { FIRST } else { 5 },
             if build.is_empty() || artifact.is_some() { FIRST } else { 7 },
             if self.has_shared_volumes() { 6 } else { FIRST },
-            highest(
-                volumes
-                    .values()
-                    .map(|Volume { host: _, shared: _, read_only: _, at: _, seed: _ }| 5),
-            ),
+            highest(volumes.values().map(volume_level)),
+            keep.as_deref()
+                .map_or(FIRST, |Keep { service: _, volume: _, paths: _ }| KEPT_PATHS_LEVEL),
+            if disposable.is_empty() { FIRST } else { KEPT_PATHS_LEVEL },
             // Workers do not get the middlewares: see `Spec::min_level`.
             route
                 .as_deref()
                 .map_or(FIRST, |Route { hosts: _, path: _, port: _, middlewares: _ }| 5),
             if certificates.is_empty() { FIRST } else { 6 },
-            if allow.is_empty() { FIRST } else { 4 },
+            if allow.is_empty() { FIRST } else { crate::access::grant::min_level(allow).max(4) },
             if needs.is_empty() && note.is_none() { FIRST } else { NEEDS_LEVEL },
             restart_level(restart),
             demand_level(place),
             update_level(update),
-            match requirements {
-                None => FIRST,
-                Some(Requirements::File(_) | Requirements::List(_)) => 4,
-            },
+            requirements
+                .as_ref()
+                .map_or(FIRST, |(Requirements::File(_) | Requirements::List(_))| 4),
+            if *strict { STRICT_LEVEL } else { FIRST },
             if *exact_requirements { 5 } else { FIRST },
             if extra_requirements.is_empty() && python_version.is_none() { FIRST } else { 9 },
         ])
@@ -212,6 +218,11 @@ fn health_level(health: &Health) -> FeatureLevel {
             Scheme::Tcp | Scheme::Http | Scheme::Https => 4,
         },
     }
+}
+
+fn volume_level(volume: &Volume) -> FeatureLevel {
+    let Volume { host: _, shared: _, read_only: _, at: _, seed } = volume;
+    if *seed { 6 } else { 5 }
 }
 
 fn restart_level(restart: &Restart) -> FeatureLevel {
@@ -293,17 +304,6 @@ fn update_level(update: &UpdatePolicy) -> FeatureLevel {
 }
 
 impl ServiceVerb {
-    /// Return the level that all nodes which store the record must have, if the verb uses features
-    /// that only servers act on. Any worker could still run the replicas.
-    pub fn servers_level(&self) -> Option<FeatureLevel> {
-        match self {
-            Self::Apply { spec, .. } if spec.has_queue_rules() => Some(QUEUE_RULES_LEVEL),
-            Self::Apply { spec, .. } => spec.needs_tasks_level().then_some(TASKS_LEVEL),
-            Self::Job(JobVerb::CancelTasks { .. } | JobVerb::Requeue { .. }) => Some(TASKS_LEVEL),
-            _ => None,
-        }
-    }
-
     /// Return the lowest active level at which the verb may enter the log.
     pub(super) fn min_level(&self) -> FeatureLevel {
         match self {
@@ -317,71 +317,43 @@ impl ServiceVerb {
             | Self::Resume
             | Self::RollBack { to: _ }
             | Self::Rebalance { max_moves: _ }
-            | Self::Remove => FIRST,
-            Self::Job(
+            | Self::Remove
+            | Self::Job(
                 JobVerb::Trigger
                 | JobVerb::Cancel { run: _ }
                 | JobVerb::Retry { run: _ }
-                | JobVerb::Remove,
-            ) => 4,
-            Self::Job(JobVerb::Fetched { run: _ }) => RESULTS_LEVEL,
-            Self::Job(JobVerb::Kill { run: _ }) => KILL_LEVEL,
-            Self::Job(
-                JobVerb::CancelTasks { run: _, tasks: _, now: _ }
+                | JobVerb::Remove
+                | JobVerb::Fetched { run: _ }
+                | JobVerb::Kill { run: _ }
+                | JobVerb::CancelTasks { run: _, tasks: _, now: _ }
                 | JobVerb::Requeue { run: _, tasks: _ },
-            ) => TASKS_LEVEL,
+            ) => FIRST,
         }
     }
 }
 
 impl DesiredState {
-    /// Return the highest level of the item's contents: all versions, the superseded declaration,
-    /// and the runs of a job.
+    /// Return the highest level of the item's record and of its superseded declaration.
     pub(super) fn min_level(&self) -> FeatureLevel {
         let Self { item, lineage: _, superseded } = self;
-        let (record, volumes) = match item {
-            DesiredItem::Service { name: _, record, volumes } => (record.as_deref(), Some(volumes)),
-            DesiredItem::Node { id: _, cordoned: _, drain: Some(drain) } if drain.keep_serving => {
-                return KEEP_SERVING_LEVEL;
-            }
-            DesiredItem::Node { id: _, cordoned: _, drain: _ } => (None, None),
-            DesiredItem::Secret { name: _, record: Some(secret) } if secret.value.for_job => {
-                return 6;
-            }
-            DesiredItem::ApiToken { name: _, record: _ }
-            | DesiredItem::Secret { name: _, record: _ } => return 4,
+        let record = match item {
+            DesiredItem::Service { name: _, record, volumes: _ } => record.as_deref(),
+            DesiredItem::Node { id: _, cordoned: _, drain: _ }
+            | DesiredItem::ApiToken { name: _, record: _ }
+            | DesiredItem::Secret { name: _, record: _ } => None,
         };
         let versions = record.into_iter().flat_map(|record| record.versions.values());
-        let has_addresses = record.is_some_and(|record| !record.addresses.is_empty());
-        let has_notes_or_addresses =
-            has_addresses || versions.clone().any(|version| version.note.is_some());
         let superseded = superseded.iter().filter_map(|superseded| superseded.spec.as_ref());
         let specs = versions.map(|version| &version.spec).chain(superseded);
-        let runs = record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
-        let levels = runs.filter_map(|run| match run.results {
-            _ if run.has_cancelled_or_requeued_tasks() => Some(TASKS_LEVEL),
-            _ if run.revives => Some(REVIVAL_LEVEL),
-            Some(_) => Some(RESULTS_LEVEL),
-            None => run.history.as_ref().map(|_| HISTORY_LEVEL),
+        let job = record.and_then(|record| record.job.as_ref());
+        let reopened = job.filter(|job| job.reopened > 0).map(|_| REOPENED_LEVEL);
+        let has_repairs = record.is_some_and(|record| {
+            !record.stale.is_empty()
+                || record.replacements.values().any(Replacement::is_repair)
+                || record.versions.values().any(|version| version.has_worked)
         });
-        let slots = volumes.into_iter().flat_map(|volumes| volumes.values());
-        let volume_levels = slots.map(|slot| if slot.has_identities() { 6 } else { 5 });
-        let has_history = record.is_some_and(|record| !record.history.is_empty());
-        let levels =
-            levels.chain(volume_levels).chain(has_history.then_some(VERSION_HISTORY_LEVEL));
-        let source_level = record.filter(|record| !record.source.is_empty()).map(|_| 6);
-        let kills = record.is_some_and(|record| record.lanes().any(|(_, _, lane)| lane.kill));
-        let levels = levels.chain(source_level).chain(kills.then_some(KILL_LEVEL));
-        let levels =
-            levels.chain(record.filter(|record| record.has_causes()).map(|_| STOP_CAUSES_LEVEL));
-        let has_replacements = record.is_some_and(|record| !record.replacements.is_empty());
-        let levels = levels.chain(has_replacements.then_some(REPLACEMENTS_LEVEL));
-        highest(
-            specs
-                .map(Spec::min_level)
-                .chain(levels)
-                .chain(has_notes_or_addresses.then_some(NEEDS_LEVEL)),
-        )
+        let repairs = has_repairs.then_some(REPAIRS_LEVEL);
+        highest(specs.map(Spec::min_level).chain(reopened).chain(repairs))
     }
 }
 

@@ -1,51 +1,20 @@
 //! Feature levels of workers: which services a worker is new enough to run.
 //!
 //! An older worker ignores the keys of a spec that it does not know. So a worker announces the
-//! highest level that it supports in its [`Inventory`], and placement skips it for a spec whose
-//! [`Spec::min_level`] is higher.
+//! highest level that it supports in its [`Inventory`](crate::record::Inventory), and placement
+//! skips it for a spec whose [`Spec::min_level`] is higher.
 
 use std::borrow::Cow;
-
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use crate::job::NeededEnd;
-use crate::level_range::{ANNOUNCED_FROM, FeatureLevel, UNANNOUNCED_WORKER};
+use crate::level_range::{FeatureLevel, UNANNOUNCED_WORKER};
 use crate::node::container_support::{ContainerDemand, ContainerSupport};
-use crate::node::network_support::NETWORKS_LEVEL;
-use crate::record::Inventory;
 use crate::resources::{Affinity, Allocation, Demand, NodeTraits};
-use crate::service::{Probe, Run, Spec};
+use crate::service::{Limit, Probe, Run, Spec};
 
 /// Level from which workers set `REPLICA_ADDRESS`.
 const ADDRESS_FROM: FeatureLevel = 4;
-
-/// Level from which the log records [`Inventory::address_in_doubt`].
-pub const ADDRESS_DOUBT_FROM: FeatureLevel = 5;
-
-/// Level from which the log records [`Inventory::containers`].
-pub(super) const CONTAINERS_FROM: FeatureLevel = 5;
-
-/// Level from which the log records [`Inventory::gpu_model`].
-pub(super) const GPU_MODEL_FROM: FeatureLevel = 6;
-
-impl Inventory {
-    /// Return the inventory without the fields that a log at the feature level `active` can't
-    /// record.
-    #[must_use]
-    pub fn at_level(&self, active: FeatureLevel) -> Self {
-        let address_in_doubt = self.address_in_doubt && active >= ADDRESS_DOUBT_FROM;
-        let containers =
-            if active >= CONTAINERS_FROM { self.containers } else { ContainerSupport::NoCrun };
-        let gpu_model =
-            if active >= GPU_MODEL_FROM { self.gpu_model.clone() } else { String::new() };
-        let network = self.network.clone().filter(|_| active >= NETWORKS_LEVEL);
-        let inventory = Self { address_in_doubt, containers, gpu_model, network, ..self.clone() };
-        if active >= ANNOUNCED_FROM {
-            return inventory;
-        }
-        Self { feature_level: None, address: String::new(), ..inventory }
-    }
-}
 
 impl Spec {
     /// Return what a node must have to get a new replica: [`Spec::place`], and a worker that knows
@@ -113,10 +82,10 @@ impl Spec {
             place.cpu_millicores = share.cpu_millicores;
             place.memory_bytes = share.memory_bytes;
             if self.place.exclusive {
-                set_variable(env, "TASK_CPUS", share.cpu_millicores.div_ceil(1_000).into());
+                self.set_variable(env, "TASK_CPUS", share.cpu_millicores.div_ceil(1_000).into());
             }
             if self.place.all_memory {
-                set_variable(env, "TASK_MEMORY_MIB", share.memory_bytes >> 20);
+                self.set_variable(env, "TASK_MEMORY_MIB", share.memory_bytes >> 20);
             }
         }
         spec
@@ -145,29 +114,38 @@ impl Spec {
     /// Whether the worker has to put the node's address into the command, the probe or the
     /// environment.
     fn uses_address(&self) -> bool {
+        !self.env.contains_key("REPLICA_ADDRESS") && self.has_text("${REPLICA_ADDRESS}")
+    }
+
+    /// Whether [`Spec::strict`] would have an effect.
+    pub fn has_references_or_limits(&self) -> bool {
+        self.limit == Limit::Hard || self.pids.is_some() || self.has_text("${")
+    }
+
+    /// Whether the command, the probe or a value in the environment contains this text.
+    fn has_text(&self, part: &str) -> bool {
         let words = if let Run::Exec(words) = &self.run { words.as_slice() } else { &[] };
         let probe = match self.health.as_ref().map(|health| &health.probe) {
             Some(Probe::Exec(words)) => words.as_slice(),
             _ => &[],
         };
-        let mut texts = words.iter().chain(probe).chain(self.env.values());
-        !self.env.contains_key("REPLICA_ADDRESS")
-            && texts.any(|text| text.contains("${REPLICA_ADDRESS}"))
+        words.iter().chain(probe).chain(self.env.values()).any(|text| text.contains(part))
     }
-}
 
-/// Add a variable, and substitute it in the other values as a worker does with its own variables:
-/// `${NAME}` becomes the number, and `$${NAME}` becomes `${NAME}`.
-fn set_variable(env: &mut SortedMap<String, String>, name: &str, number: u64) {
-    let number = number.to_string();
-    let reference = format!("${{{name}}}");
-    let escaped = format!("${reference}");
-    for value in env.values_mut() {
-        let parts: Vec<_> =
-            value.split(&escaped).map(|part| part.replace(&reference, &number)).collect();
-        *value = parts.join(&reference);
+    /// Add a variable, and substitute it in the other values as a worker does with its own
+    /// variables: `${NAME}` becomes the number, and `$${NAME}` becomes `${NAME}`. For a strict spec,
+    /// the worker does the substitution.
+    fn set_variable(&self, env: &mut BTreeMap<String, String>, name: &str, number: u64) {
+        let number = number.to_string();
+        let reference = format!("${{{name}}}");
+        let escaped = format!("${reference}");
+        for value in env.values_mut().filter(|_| !self.strict) {
+            let parts: Vec<_> =
+                value.split(&escaped).map(|part| part.replace(&reference, &number)).collect();
+            *value = parts.join(&reference);
+        }
+        env.insert(name.to_owned(), number);
     }
-    env.insert(name.to_owned(), number);
 }
 
 #[cfg(test)]

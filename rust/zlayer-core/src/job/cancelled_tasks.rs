@@ -25,11 +25,4 @@ impl RunRecord {
             }
         }
     }
-
-    /// Whether the run has any state left by cancelling or requeuing individual tasks.
-    pub(crate) fn has_cancelled_or_requeued_tasks(&self) -> bool {
-        !self.cancelled.is_empty()
-            || !self.requeued.is_empty()
-            || self.failures.iter().any(|group| group.first.end == TaskEnd::Cancelled)
-    }
 }

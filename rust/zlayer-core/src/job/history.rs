@@ -1,10 +1,10 @@
 //! Where the attempts of a run have failed and succeeded, and which nodes are to blame.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::index_set::IndexSet;
 use super::outcome::{Output, TaskEnd, TaskOutcome, Usage};
@@ -32,20 +32,20 @@ pub struct History {
     /// Earlier attempts of the tasks that have not succeeded.
     pub pasts: AttemptHistory,
     /// Nodes on which a task has succeeded.
-    pub succeeded_on: SortedSet<NodeId>,
+    pub succeeded_on: BTreeSet<NodeId>,
     /// Nodes on which tasks have failed and none has succeeded, or on which the latest task could
     /// not start.
-    pub troubles: SortedMap<NodeId, Trouble>,
+    pub troubles: BTreeMap<NodeId, Trouble>,
     /// Resource usage of the attempts, as reported by their workers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
     /// The outputs of each task's latest attempt that ran to completion.
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub outputs: SortedMap<u32, Arc<Output>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub outputs: BTreeMap<u32, Arc<Output>>,
     /// The latest checkpoint of each task that has stored one and has not succeeded. This field
     /// needs [`super::RESUME_LEVEL`].
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub checkpoints: SortedMap<u32, Arc<Output>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub checkpoints: BTreeMap<u32, Arc<Output>>,
 }
 
 /// The failures of a run on one node.
@@ -109,8 +109,11 @@ impl History {
 
     pub(super) fn add_success(&mut self, tasks: Tasks, node: NodeId) {
         self.pasts.set(tasks, None);
-        let saved: Vec<u32> =
-            self.checkpoints.range(tasks.first..=tasks.last()).map(|(task, _)| *task).collect();
+        let saved: Vec<u32> = self
+            .checkpoints
+            .range(tasks.first..tasks.first + tasks.count)
+            .map(|(task, _)| *task)
+            .collect();
         for index in saved {
             self.checkpoints.remove(&index);
         }
@@ -154,7 +157,7 @@ impl History {
 
     /// Return the nodes that are to blame for their failures. `runs_elsewhere` says whether a node
     /// without failures is running tasks now.
-    pub fn broken_nodes(&self, runs_elsewhere: bool) -> SortedSet<NodeId> {
+    pub fn broken_nodes(&self, runs_elsewhere: bool) -> BTreeSet<NodeId> {
         let has_succeeded = !self.succeeded_on.is_empty();
         let unstarted = self.troubles.values().filter(|trouble| trouble.is_unstarted());
         let may_search = unstarted.count() <= SEARCHED_NODES_MAX;

@@ -102,7 +102,7 @@ impl FromIterator<(u32, u32)> for IndexSet {
 
 #[cfg(test)]
 mod tests {
-    use zlayer_collections::SortedSet;
+    use std::collections::BTreeSet;
 
     use proptest::prelude::*;
 
@@ -115,7 +115,7 @@ mod tests {
             removed in prop::collection::vec((0..60u32, 0..5u32), 0..5),
         ) {
             let mut set = IndexSet::default();
-            let mut model = SortedSet::new();
+            let mut model = BTreeSet::new();
             for (first, extra) in added {
                 set.insert(first, first + extra);
                 model.extend(first..=first + extra);

@@ -26,8 +26,7 @@ pub struct Lane {
     pub recall_below: u64,
     /// The lane's position in its gang, if the job is a gang.
     pub gang: Option<GangMember>,
-    /// Whether the lane's task is killed immediately, even if it is already stopping. Requires
-    /// feature level 7.
+    /// Whether the lane's task is killed immediately, even if it is already stopping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub kill: bool,
 }
@@ -47,7 +46,6 @@ pub struct TaskRange {
     /// Number of the attempt, from 1.
     pub attempt: u32,
     /// Number of times that each task was restarted without using a retry; absent if never.
-    /// Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts: Option<u32>,
 }

@@ -43,11 +43,11 @@ pub use only::Only;
 pub use outcome::{Output, TaskEnd, TaskOutcome, Usage};
 pub use past_attempts::{AttemptHistory, Past};
 pub use pending::{Pending, Tasks};
-pub use record::{JobRecord, RunTotals, UNFINISHED_RUNS_MAX};
+pub use record::{JobRecord, REOPENED_LEVEL, RunTotals, UNFINISHED_RUNS_MAX};
 pub use restarts::REQUEUES_MAX;
 pub use results::{FileSample, LEFT_NAMES_MAX, LaneFiles, LeftFiles, RESULTS_LEVEL, Results};
 pub use retry::RetryPolicy;
-pub use run::{GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
+pub use run::{BeforeRetry, GangAttempt, Halt, LanePlace, LaneTrace, RunRecord, RunState};
 pub use spec::{
     COUNT_MAX, JobSpec, MASTER_PORT, NeededEnd, OUTPUT_TASKS_MAX, PARALLEL_MAX, QUEUE_RULES_LEVEL,
     RESUME_LEVEL, TASKS_LEVEL,

@@ -27,8 +27,7 @@ pub enum TaskEnd {
     Interrupted,
     /// The replica gave the task back without starting it.
     Returned,
-    /// Only this task was cancelled, not its run. Workers never report this. Requires feature
-    /// level 7.
+    /// Only this task was cancelled, not its run. Workers never report this.
     Cancelled,
 }
 

@@ -1,9 +1,9 @@
 //! The runs of a job, and the state of its schedule.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::history::History;
 use super::lane::Lane;
@@ -11,6 +11,7 @@ use super::retry::RetryPolicy;
 use super::run::{Halt, RunRecord, RunState};
 use super::spec::JobSpec;
 use super::step::Firing;
+use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::schedule::Overlap;
 use crate::time::UnixMs;
@@ -18,12 +19,15 @@ use crate::time::UnixMs;
 /// Maximum number of unfinished runs per job.
 pub const UNFINISHED_RUNS_MAX: usize = 100;
 
+/// Feature level of [`JobRecord::reopened`] and [`RunRecord::before_retry`].
+pub const REOPENED_LEVEL: FeatureLevel = 10;
+
 /// The job-specific part of a service record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobRecord {
     /// Runs by number. Copies of the record share the runs that neither has changed.
-    pub runs: SortedMap<u64, Arc<RunRecord>>,
+    pub runs: BTreeMap<u64, Arc<RunRecord>>,
     /// Number of the newest run; 0 before the first.
     pub last_run: u64,
     /// Highest run number that may have been used before a restore from a backup; 0 without a
@@ -36,6 +40,10 @@ pub struct JobRecord {
     pub planned_ms: Option<UnixMs>,
     /// Counts of run outcomes so far.
     pub totals: RunTotals,
+    /// Number of the failed and cancelled runs in `totals` that were reopened afterwards. The
+    /// totals themselves are counters in metrics, and so never fall.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub reopened: u64,
     /// When a scheduled run was last missed or skipped.
     pub last_missed_ms: Option<UnixMs>,
     /// When a run last succeeded.
@@ -170,6 +178,14 @@ impl JobRecord {
             RunState::Failed => self.totals.failed += 1,
             RunState::Cancelled => self.totals.cancelled += 1,
             RunState::Queued | RunState::Running | RunState::Cancelling => {}
+        }
+    }
+
+    /// Drop the fields that need [`REOPENED_LEVEL`].
+    pub(crate) fn forget_reopenings(&mut self) {
+        self.reopened = 0;
+        for run in self.runs.values_mut().filter(|run| run.before_retry.is_some()) {
+            Arc::make_mut(run).before_retry = None;
         }
     }
 

@@ -1,9 +1,9 @@
 //! The files that tasks have left on their nodes, and whether the outputs of a run were fetched.
 
+use std::collections::BTreeMap;
 use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::time::UnixMs;
@@ -67,7 +67,7 @@ pub struct FileSample {
 pub struct Results {
     /// The files that each replica has left, by the replica's fence. Only replicas in the run's
     /// `traces` are included.
-    pub lanes: SortedMap<u64, LaneFiles>,
+    pub lanes: BTreeMap<u64, LaneFiles>,
     /// Some file names, from the newest replica that reported any.
     pub sample: Option<FileSample>,
     /// When all outputs were first fetched, after the run had ended.

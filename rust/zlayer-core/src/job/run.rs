@@ -1,10 +1,10 @@
 //! A run of a job, with the state of each of its tasks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::failures::{self, FailedAttempt, FailureGroup};
 use super::history::History;
@@ -82,14 +82,14 @@ pub struct RunRecord {
     pub needs: Option<Box<Needs>>,
     /// The outputs of this run's successful dependencies, by job and task. They are kept while this
     /// run's tasks may still read them.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub needed_outputs: SortedMap<String, Arc<SortedMap<u32, Arc<Output>>>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub needed_outputs: BTreeMap<String, Arc<BTreeMap<u32, Arc<Output>>>>,
     /// The files that tasks left on their nodes, and whether the outputs were fetched; none if
     /// nothing is known, or below [`super::RESULTS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Box<Results>>,
     /// Whether the run was retried. If so, the dependants that its failure cancelled are reopened
-    /// (revived) too. This field needs [`crate::workload::needs::REVIVAL_LEVEL`].
+    /// (revived) too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revives: bool,
     /// Whether the run was reopened because a run that it depends on was retried, and has not been
@@ -105,12 +105,26 @@ pub struct RunRecord {
     pub cancelled: IndexSet,
     /// Fences (unique numbers) of the replicas that are being stopped because a user has requeued
     /// their tasks.
-    #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
-    pub requeued: SortedSet<u64>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub requeued: BTreeSet<u64>,
     /// The resources of the run's newest replica, if they depend on its node. This field needs
     /// [`super::QUEUE_RULES_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub granted: Option<Box<Amounts>>,
+    /// The times from before the run was last reopened; none if it never was. This field needs
+    /// [`super::REOPENED_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_retry: Option<BeforeRetry>,
+}
+
+/// The times of a run that reopening it would otherwise overwrite.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BeforeRetry {
+    /// When the run was created.
+    pub created_ms: UnixMs,
+    /// Sum of the times from each start of the run to its end, in milliseconds.
+    pub ran_ms: u64,
 }
 
 /// The lane that an outcome comes from. A lane is a replica of a job, which runs tasks one after
@@ -187,8 +201,7 @@ pub struct LaneTrace {
     pub node: NodeId,
     /// The lowest and the highest task index that the replica was assigned.
     pub span: (u32, u32),
-    /// Why the replica was stopped or abandoned; none if it ran out of tasks. Requires feature
-    /// level 7.
+    /// Why the replica was stopped or abandoned; none if it ran out of tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }
@@ -240,14 +253,15 @@ impl RunRecord {
             traces: Vec::new(),
             history: None,
             needs: None,
-            needed_outputs: SortedMap::new(),
+            needed_outputs: BTreeMap::new(),
             results: None,
             revives: false,
             is_revived: false,
             timeline: None,
             cancelled: IndexSet::default(),
-            requeued: SortedSet::new(),
+            requeued: BTreeSet::new(),
             granted: None,
+            before_retry: None,
         }
     }
 
@@ -547,6 +561,11 @@ impl RunRecord {
                 self.pending.put_back(Tasks { first, count: last - first + 1, attempt }, UnixMs(0));
             }
         }
+        let before =
+            self.before_retry.get_or_insert(BeforeRetry { created_ms: self.created_ms, ran_ms: 0 });
+        if let (Some(started), Some(ended)) = (self.started_ms, self.ended_ms) {
+            before.ran_ms += ended.0.saturating_sub(started.0);
+        }
         self.created_ms = at_ms;
         self.started_ms = None;
         self.ended_ms = None;
@@ -554,7 +573,7 @@ impl RunRecord {
         self.unstarted = 0;
         self.is_revived = false;
         self.cancelled = IndexSet::default();
-        self.requeued = SortedSet::new();
+        self.requeued = BTreeSet::new();
         self.timeline.iter_mut().for_each(Timeline::reset_restarts);
         self.results.iter_mut().for_each(|results| results.fetched_ms = None);
         if let Some(needs) = &mut self.needs {

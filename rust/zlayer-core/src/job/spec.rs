@@ -4,10 +4,10 @@
 //! and the worker passes the key on to the guard unless `guard_spec` says otherwise.
 //! CONTRIBUTING.md has the steps for adding a key.
 
+use std::collections::BTreeMap;
 use std::ops::{Not, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::index_set::IndexSet;
 use super::only::Only;
@@ -93,8 +93,8 @@ pub struct JobSpec {
     pub wait_for_reader: bool,
     /// Jobs in `needs` whose run does not have to succeed, each with the outcome that is required
     /// instead.
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub needs_end: SortedMap<String, NeededEnd>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub needs_end: BTreeMap<String, NeededEnd>,
     /// A stored file with one line for each task, which gets it as `TASK_INPUT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub each: Option<Output>,
@@ -119,8 +119,8 @@ pub struct JobSpec {
     pub requeue_on: Vec<i32>,
     /// Jobs in `needs` for which only some tasks are awaited, as ranges of first and last index.
     /// Not sent to workers.
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub needs_tasks: SortedMap<String, Vec<[u32; 2]>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub needs_tasks: BTreeMap<String, Vec<[u32; 2]>>,
     /// Whether an interrupted task starts again without using a retry. If false, the interruption
     /// is a failed attempt. Not sent to workers.
     #[serde(skip_serializing_if = "Clone::clone")]
@@ -160,14 +160,14 @@ impl Default for JobSpec {
             temporary: false,
             keep_results_for_ms: None,
             wait_for_reader: false,
-            needs_end: SortedMap::new(),
+            needs_end: BTreeMap::new(),
             each: None,
             interactive: false,
             outputs: Vec::new(),
             checkpoint: Vec::new(),
             only: None,
             requeue_on: Vec::new(),
-            needs_tasks: SortedMap::new(),
+            needs_tasks: BTreeMap::new(),
             requeue: true,
             serial_group: None,
         }

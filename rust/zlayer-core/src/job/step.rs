@@ -2,11 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::history::HISTORY_LEVEL;
 use super::lane::GangMember;
 use super::outcome::TaskOutcome;
-use super::results::{LeftFiles, RESULTS_LEVEL};
-use super::spec::{RESUME_LEVEL, TASKS_LEVEL};
+use super::results::LeftFiles;
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
@@ -69,32 +67,9 @@ pub struct JobStep {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
     /// Whether to start a [`super::Timeline`] for each run that this step assigns tasks of. This
-    /// field needs [`TASKS_LEVEL`].
+    /// field needs [`super::TASKS_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_times: bool,
-}
-
-impl JobStep {
-    /// Return the lowest active level at which the step may enter the log.
-    pub fn min_level(&self) -> FeatureLevel {
-        if self.keeps_times {
-            return TASKS_LEVEL;
-        }
-        if self.spares_others || !self.preempted.is_empty() {
-            return OWNERS_LEVEL;
-        }
-        if !self.left.is_empty() {
-            return RESULTS_LEVEL;
-        }
-        if self.outcomes.iter().any(|(_, outcome)| outcome.checkpoint.is_some()) {
-            return RESUME_LEVEL;
-        }
-        let predates_history =
-            !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
-        let predates_history =
-            predates_history && self.outcomes.iter().all(|(_, outcome)| outcome.usage.is_none());
-        if predates_history { 4 } else { HISTORY_LEVEL }
-    }
 }
 
 /// A lane that a step starts: a new replica of the job, which runs tasks one after another.

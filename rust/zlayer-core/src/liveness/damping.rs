@@ -5,7 +5,7 @@
 //! full again. When it is empty, a change waits. The eventual proposal carries the state at that
 //! time, and the number of changes that were skipped.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use super::limits::LivenessLimits;
 use crate::record::NodeId;
@@ -52,4 +52,4 @@ impl Damping {
 }
 
 /// Nodes whose changes wait, by the time at which they may be proposed.
-pub(super) type DampedNodes = SortedSet<(MonoMs, NodeId)>;
+pub(super) type DampedNodes = BTreeSet<(MonoMs, NodeId)>;

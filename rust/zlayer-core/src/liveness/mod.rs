@@ -51,7 +51,7 @@ mod tick;
 mod tracked_node;
 mod view;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use beat::{Ack, BeatPath, SessionLease};
@@ -64,7 +64,6 @@ pub use limits::{ExpiryHoldLimits, LivenessLimits};
 pub use planted_bug::LivenessBug;
 pub use view::{Counts, LivenessStats, NodeView};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_lease::lease::LeaseHandle;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
 
@@ -92,9 +91,9 @@ pub struct LivenessEngine {
     config: AdaptiveTtlConfig,
     limits: LivenessLimits,
     beats: Arc<BeatPath>,
-    nodes: SortedMap<NodeId, TrackedNode>,
+    nodes: BTreeMap<NodeId, TrackedNode>,
     /// Sessions that were replaced by a newer session of the same process, but have not ended.
-    replaced: SortedSet<(NodeId, SessionId)>,
+    replaced: BTreeSet<(NodeId, SessionId)>,
     /// Leases that a heartbeat can renew, and those of nodes that were loaded from the control
     /// state.
     live: NodeLeases,
@@ -152,8 +151,8 @@ impl LivenessEngine {
             config,
             limits,
             beats: Arc::clone(&beats),
-            nodes: SortedMap::new(),
-            replaced: SortedSet::new(),
+            nodes: BTreeMap::new(),
+            replaced: BTreeSet::new(),
             live,
             lost: NodeLeases::new(limits.leases_max),
             watch: TickWatch::default(),

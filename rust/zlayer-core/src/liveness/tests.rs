@@ -9,7 +9,8 @@ mod record;
 mod session;
 mod threads;
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use super::{
@@ -29,7 +30,7 @@ struct Server {
     now: MonoMs,
     commits: bool,
     next_session: u64,
-    epochs: SortedMap<NodeId, u64>,
+    epochs: BTreeMap<NodeId, u64>,
     /// Proposals: time, node, new liveness, reason.
     log: Vec<(u64, NodeId, State, Reason)>,
     /// For each proposal, the number of changes before it that had no proposal of their own.
@@ -53,7 +54,7 @@ impl Server {
             now: MonoMs(1_000_000),
             commits: true,
             next_session: 1,
-            epochs: SortedMap::new(),
+            epochs: BTreeMap::new(),
             log: Vec::new(),
             folded: Vec::new(),
             detail: String::new(),

@@ -5,11 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::level_range::FeatureLevel;
 use crate::names::hash::stable_hash;
-
-/// Level from which the log records the machines of nodes.
-pub const MACHINES_LEVEL: FeatureLevel = 7;
 
 /// Hashes that identify where a worker runs. They detect accidental copies but are not a security
 /// measure, because a copy has the node's key.

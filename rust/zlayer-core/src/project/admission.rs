@@ -59,7 +59,7 @@ impl ProjectRecord {
         if spec.user.is_none() {
             spec.user = user.map(str::to_owned);
         } else if spec.user.as_deref() != user && !is_image_user {
-            let account = user.unwrap_or("the worker's account");
+            let account = user.unwrap_or("its own account");
             let subject = match author.user {
                 Some(_) => format!("the work of token {}", author.name),
                 None => format!("project {name}"),

@@ -14,5 +14,5 @@ pub use crate::names::qualified::{
 };
 pub use admission::check_grants;
 pub use member::Member;
-pub(crate) use record::StoredProject;
 pub use record::{Defaults, ProjectRecord, Quota};
+pub(crate) use record::{PROJECT_UIDS_LEVEL, StoredProject};

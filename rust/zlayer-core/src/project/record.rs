@@ -1,12 +1,16 @@
 //! The settings of a project.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::names::labels::{NAME_RULE, is_name};
 use crate::names::qualified::{DEFAULT, PROJECT_RULE, is_project_name};
 use crate::selector::Selector;
+
+/// Level from which each project has a uid, and may be trusted.
+pub(crate) const PROJECT_UIDS_LEVEL: FeatureLevel = 10;
 
 /// Highest weight.
 const WEIGHT_MAX: u32 = 1_000;
@@ -25,7 +29,7 @@ const PATH_BYTES_MAX: usize = 1_024;
 pub struct ProjectRecord {
     /// Name of the project.
     pub name: String,
-    /// Account that the project's programs run as; none for the worker's own account.
+    /// Account that the project's programs run as; none for the project's uid.
     pub user: Option<String>,
     /// Maximum resources that the project's replicas and tasks may reserve at a time.
     pub quota: Quota,
@@ -58,6 +62,10 @@ pub struct ProjectRecord {
     /// Whether the project's jobs get `preemptible: true`, unless they are interactive.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub preemptible: bool,
+    /// Whether a worker that can't switch accounts runs the project's programs under its own.
+    /// Requires feature level 10.
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub trusted: bool,
 }
 
 fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
@@ -86,7 +94,7 @@ pub struct Quota {
     /// Bytes of memory.
     pub memory_bytes: Option<u64>,
     /// Thousandths of a device, by kind.
-    pub devices: SortedMap<String, u64>,
+    pub devices: BTreeMap<String, u64>,
 }
 
 /// A project in the control state.
@@ -98,6 +106,9 @@ pub(crate) struct StoredProject {
     pub(crate) revision: u64,
     /// Hashes of the project's latest uploads, oldest first.
     pub(crate) uploads: Vec<String>,
+    /// The uid that the project's programs run as; none below feature level 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) uid: Option<u32>,
 }
 
 impl ProjectRecord {
@@ -118,19 +129,8 @@ impl ProjectRecord {
             no_services: false,
             hard_limits: false,
             preemptible: false,
+            trusted: false,
         }
-    }
-
-    /// Return the lowest active level at which the settings may enter the log.
-    pub(crate) fn min_level(&self) -> FeatureLevel {
-        if self.hard_limits || self.preemptible {
-            return 7;
-        }
-        let has_policy = self.max_time_ms.is_some()
-            || !is_unset(&self.defaults)
-            || !is_unset(&self.owner_quota)
-            || self.no_services;
-        if has_policy || self.select.names_gpu_model() { 6 } else { 5 }
     }
 
     /// Whether the project may use this host path. Only the text is compared: links are not

@@ -1,8 +1,9 @@
 //! Rotation of the cluster's CA without re-enrolling members: first all members trust the next CA,
 //! then that CA starts signing.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedSet;
 
 use crate::record::NodeId;
 use crate::time::UnixMs;
@@ -36,14 +37,14 @@ pub struct CaRotation {
     /// Period over which members spread the renewals of their certificates, milliseconds.
     pub spread_ms: u64,
     /// Servers that have applied this stage.
-    pub servers: SortedSet<NodeId>,
+    pub servers: BTreeSet<NodeId>,
     /// When the last server applied this stage.
     pub taken_ms: Option<UnixMs>,
     /// Nodes and clients that were given a certificate since `taken_ms`.
-    pub renewed: SortedSet<NodeId>,
+    pub renewed: BTreeSet<NodeId>,
     /// Those renewed nodes and clients that have connected with the new certificate. A renewal's
     /// response may be lost.
-    pub confirmed: SortedSet<NodeId>,
+    pub confirmed: BTreeSet<NodeId>,
 }
 
 /// What blocks a CA rotation from advancing to its next stage.

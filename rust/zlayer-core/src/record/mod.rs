@@ -2,27 +2,29 @@
 //! fields are only ever added, with a default.
 
 pub mod ca_rotation;
+mod lock;
 pub mod network_report;
 pub mod node_names;
 pub mod secret;
+mod value;
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::access::grant::Grant;
-use crate::level_range::{FeatureLevel, LevelRange};
+use crate::level_range::LevelRange;
 use crate::node::container_support::ContainerSupport;
 use crate::node::machine::{Machine, OtherMachine, Standing};
 use crate::node::network_support::NodeNetwork;
 use crate::time::UnixMs;
 
+pub use lock::{LockMode, LockRecord, LockWaiter};
+pub use value::{Binding, Value, ValueMeta, ValueRecord};
+
 /// Labels of a node, or the bounds of a token. Sorted, so that equal sets are equal bytes.
-pub type Labels = SortedMap<String, String>;
+pub type Labels = BTreeMap<String, String>;
 
 /// A node's id. Allotted by the log, never reused. Servers have 1..=999, workers count from 1000.
 pub type NodeId = u64;
@@ -121,14 +123,14 @@ pub struct Inventory {
     /// the servers, from feature level 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub address_in_doubt: bool,
-    /// Which containers the worker can run; omitted for `no_crun`. From feature level 5.
+    /// Which containers the worker can run; omitted for `no_crun`.
     #[serde(default, skip_serializing_if = "ContainerSupport::is_default")]
     pub containers: ContainerSupport,
     /// Model of the worker's GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted
-    /// if unknown. From feature level 6.
+    /// if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gpu_model: String,
-    /// The worker's support for private networks; omitted if it has none. From feature level 7.
+    /// The worker's support for private networks; omitted if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Box<NodeNetwork>>,
 }
@@ -204,14 +206,14 @@ pub struct NodeRecord {
     pub liveness: Liveness,
     /// Reason of the liveness.
     pub reason: Reason,
-    /// Human-readable details of the reason; may be empty. Requires feature level 3.
+    /// Human-readable details of the reason; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
-    /// The node is suspect because its side closed or reset the connection. Requires feature
-    /// level 6.
+    /// The node is suspect because its side closed or reset the connection.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed_by_peer: bool,
-    /// Time since which the node has this liveness.
+    /// Time since which the node has this liveness. From feature level 10, it starts again when a
+    /// `Ready` node is undrained, cordoned or uncordoned.
     pub since_ms: UnixMs,
     /// When the token was redeemed.
     pub enrolled_ms: UnixMs,
@@ -250,7 +252,6 @@ pub struct NodeRecord {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
     /// The machine that holds this node's identity; none until its worker has reported one.
-    /// Requires feature level 7, as do the next two fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<Machine>,
     /// Another machine that has claimed the node.
@@ -261,7 +262,7 @@ pub struct NodeRecord {
     pub readmitted: bool,
     /// The highest fence (the rising number that each new replica gets) in the cluster when the
     /// node's worker process first connected. That process has seen the whole life of each of the
-    /// node's replicas with a higher fence. Requires feature level 8.
+    /// node's replicas with a higher fence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_at_start: Option<u64>,
 }
@@ -294,9 +295,6 @@ impl NodeRecord {
         address.filter(|address| !address.is_empty())
     }
 }
-
-/// Level of [`DrainRecord::keep_serving`].
-pub const KEEP_SERVING_LEVEL: FeatureLevel = 7;
 
 /// Why and how a node is being drained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -370,126 +368,6 @@ pub struct ServerRecord {
     pub secret_hash: String,
 }
 
-/// Bytes of a value. Base64 in human-readable formats.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Value(pub Vec<u8>);
-
-impl std::fmt::Debug for Value {
-    /// Write the length only: the value may be long, and secret.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Value({} bytes)", self.0.len())
-    }
-}
-
-impl Serialize for Value {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if serializer.is_human_readable() {
-            serializer.serialize_str(&STANDARD.encode(&self.0))
-        } else {
-            serializer.serialize_bytes(&self.0)
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Value {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reader;
-        impl serde::de::Visitor<'_> for Reader {
-            type Value = Value;
-
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("base64, or bytes")
-            }
-
-            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Value, E> {
-                STANDARD.decode(text).map(Value).map_err(E::custom)
-            }
-
-            fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Value, E> {
-                Ok(Value(bytes.to_vec()))
-            }
-        }
-        // A command is buffered as a map first, for its `type`, so the format of the value is only
-        // known here.
-        deserializer.deserialize_any(Reader)
-    }
-}
-
-/// A key and its value.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Value"))]
-#[serde(deny_unknown_fields)]
-pub struct ValueRecord {
-    /// Key: printable ASCII without spaces.
-    pub key: String,
-    /// Value that was put last.
-    pub value: Value,
-    /// Index of the log entry that put the value.
-    pub revision: u64,
-    /// Index of the log entry that created the key.
-    pub created_revision: u64,
-    /// When the value was put.
-    pub changed_ms: UnixMs,
-    /// The lease or lock whose end deletes the value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub binding: Option<Binding>,
-}
-
-/// The lease or lock that a value is bound to. The log entry that ends it also deletes the value.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Binding {
-    /// The lease of the node with this id.
-    Node(NodeId),
-    /// A lock that is held.
-    Lock {
-        /// Name of the lock.
-        name: String,
-        /// Fencing token of the holder, which identifies this acquisition of the lock.
-        fence: u64,
-    },
-}
-
-/// A lock that is held.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "LockView"))]
-#[serde(deny_unknown_fields)]
-pub struct LockRecord {
-    /// Name of the lock, in the same format as a key.
-    pub name: String,
-    /// Random id of the acquisition, 32 hex digits.
-    pub holder: String,
-    /// Human-readable description of the holder.
-    pub owner: String,
-    /// Time without a renewal after which the lock is released, milliseconds.
-    pub ttl_ms: u64,
-    /// Index of the log entry that requested the lock. It grows from holder to holder, because
-    /// requests are served in order.
-    pub fence: u64,
-    /// When the lock was granted.
-    pub since_ms: UnixMs,
-    /// The queue, next holder first; omitted if empty.
-    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
-    pub waiters: VecDeque<LockWaiter>,
-}
-
-/// A caller that is waiting for a lock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct LockWaiter {
-    /// Random id of the acquisition, 32 hex digits.
-    pub holder: String,
-    /// Human-readable description of the holder.
-    pub owner: String,
-    /// Time without a renewal after which the waiter leaves the queue, or its lock is released,
-    /// milliseconds.
-    pub ttl_ms: u64,
-    /// Fencing token with which the waiter will hold the lock.
-    pub fence: u64,
-}
-
 /// A bootstrap token. The token line itself is never stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -518,5 +396,5 @@ pub struct TokenRecord {
     /// Revoked by an operator.
     pub revoked: bool,
     /// Key hash of each use, with the id of the node or server that it admitted.
-    pub uses: SortedMap<String, NodeId>,
+    pub uses: BTreeMap<String, NodeId>,
 }

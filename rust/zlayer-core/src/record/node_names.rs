@@ -1,12 +1,12 @@
 //! The names of nodes, for messages.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use crate::record::NodeId;
 
 /// The names of nodes, by id.
 #[derive(Debug, Clone, Default)]
-pub struct NodeNames(SortedMap<NodeId, String>);
+pub struct NodeNames(BTreeMap<NodeId, String>);
 
 impl NodeNames {
     /// Set a node's name; `None` if the node was removed.

@@ -17,7 +17,7 @@ pub struct SealedSecret {
     /// Whether an environment variable can hold the value.
     pub is_text: bool,
     /// The secret holds variables for jobs. Only its author may use it, nobody can change it, and
-    /// it is removed with the last of those jobs. Requires feature level 6.
+    /// it is removed with the last of those jobs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_job: bool,
     /// Nonce, ciphertext and tag.

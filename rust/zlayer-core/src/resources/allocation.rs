@@ -15,7 +15,7 @@ pub struct Allocation {
     /// Devices in the order of the demand.
     pub devices: Vec<DeviceGrant>,
     /// The CPU and memory of a task whose size depends on its node; otherwise those of the demand
-    /// apply. Requires feature level 8.
+    /// apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share: Option<Box<NodeShare>>,
 }

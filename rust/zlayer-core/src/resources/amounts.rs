@@ -1,7 +1,8 @@
 //! Sums of CPU, memory and devices.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::allocation::Allocation;
 use super::demand::Demand;
@@ -16,7 +17,7 @@ pub struct Amounts {
     /// Bytes of memory.
     pub memory_bytes: u64,
     /// Thousandths of a device, by kind.
-    pub devices: SortedMap<String, u64>,
+    pub devices: BTreeMap<String, u64>,
 }
 
 impl Amounts {

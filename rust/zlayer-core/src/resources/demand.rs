@@ -1,10 +1,10 @@
 //! What one replica of a service needs of a node.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedSet;
 
 use super::allocation::{Allocation, NodeShare};
 use super::node_traits::NodeTraits;
@@ -74,11 +74,11 @@ pub struct Demand {
     pub node: Option<NodeId>,
     /// Ids of the only nodes that the replica may be placed on; empty for any. This field and the
     /// next are not sent to workers.
-    #[serde(skip_serializing_if = "SortedSet::is_empty")]
-    pub nodes: SortedSet<NodeId>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub nodes: BTreeSet<NodeId>,
     /// Ids of the nodes that the replica is never placed on.
-    #[serde(skip_serializing_if = "SortedSet::is_empty")]
-    pub exclude: SortedSet<NodeId>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub exclude: BTreeSet<NodeId>,
     /// Partitions, features and GPU type of the node. This field and the next two require feature
     /// level 8, and are not sent to workers.
     #[serde(skip_serializing_if = "NodeTraits::is_empty")]
@@ -247,7 +247,7 @@ impl Demand {
         if self.devices.len() > DEVICES_MAX {
             return error("devices", format!("at most {DEVICES_MAX} kinds"));
         }
-        let mut kinds = SortedSet::new();
+        let mut kinds = BTreeSet::new();
         for (index, device) in self.devices.iter().enumerate() {
             if !is_name(&device.kind) || !kinds.insert(&device.kind) {
                 let reason = format!("a kind that is given once, {NAME_RULE}");
@@ -271,8 +271,8 @@ impl Demand {
         if self.ports.len() > PORTS_MAX {
             return error("ports", format!("at most {PORTS_MAX}"));
         }
-        let mut names = SortedSet::new();
-        let mut numbers = SortedSet::new();
+        let mut names = BTreeSet::new();
+        let mut numbers = BTreeSet::new();
         for (index, port) in self.ports.iter().enumerate() {
             if !is_name(&port.name) || !names.insert(&port.name) {
                 let reason = format!("a name that is given once, {NAME_RULE}");

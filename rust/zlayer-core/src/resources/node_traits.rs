@@ -1,7 +1,8 @@
 //! Partitions, features and GPU types: requirements on labels that a selector can't express.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedSet;
 
 use crate::names::labels::{GPU_MODEL, is_label_key, is_label_value};
 use crate::record::Labels;
@@ -24,11 +25,11 @@ const TRAIT_NAMES_MAX: usize = 64;
 #[serde(default, deny_unknown_fields)]
 pub struct NodeTraits {
     /// The node must be in at least one of these partitions; empty for any node.
-    #[serde(skip_serializing_if = "SortedSet::is_empty")]
-    pub partitions: SortedSet<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub partitions: BTreeSet<String>,
     /// The node must have each feature as the key or the value of a label. `a|b` accepts either.
-    #[serde(skip_serializing_if = "SortedSet::is_empty")]
-    pub features: SortedSet<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub features: BTreeSet<String>,
     /// Words of the node's GPU model, such as `a100_80gb`; empty for any node.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub gpu_type: String,

@@ -3,9 +3,8 @@
 //! A node *reaches* a replica if the node has loaded a network map with the replica's address, and
 //! the tunnel between the two nodes works. Until then, no packet passes in either direction.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::record::NodeId;
 use crate::record::network_report::NetworkReport;
@@ -81,7 +80,7 @@ impl Neighbour {
 /// The neighbours of one service, by version and node. A service without a network has none, and
 /// so meets no barrier.
 #[derive(Debug, Clone, Default)]
-pub struct Reach(pub SortedMap<u64, SortedMap<NodeId, Neighbour>>);
+pub struct Reach(pub BTreeMap<u64, BTreeMap<NodeId, Neighbour>>);
 
 impl Reach {
     /// Whether there is no node to consider.
@@ -90,7 +89,7 @@ impl Reach {
     }
 
     fn neighbours(&self, version: u64) -> impl Iterator<Item = &Neighbour> {
-        self.0.get(&version).into_iter().flat_map(SortedMap::values)
+        self.0.get(&version).into_iter().flat_map(BTreeMap::values)
     }
 
     /// Return a node as a neighbour of a version; `None` if the node is outside its networks.
@@ -189,7 +188,7 @@ impl Reach {
     }
 
     /// Return the nodes to which a client of `old` reports a dead tunnel.
-    pub fn silent_nodes(&self, old: NetworkMember) -> SortedSet<NodeId> {
+    pub fn silent_nodes(&self, old: NetworkMember) -> BTreeSet<NodeId> {
         let reports = self.remaining(old.version, old).filter_map(Neighbour::current_report);
         reports.flat_map(|report| &report.silent).copied().collect()
     }
@@ -205,7 +204,7 @@ impl Reach {
         &self,
         version: u64,
         node: NodeId,
-        destinations: &SortedMap<NodeId, u64>,
+        destinations: &BTreeMap<NodeId, u64>,
     ) -> bool {
         self.neighbour(version, node).is_some()
             || destinations.contains_key(&node) && !self.is_silent(version, node)
@@ -215,7 +214,7 @@ impl Reach {
     /// than the best-connected neighbour. A single isolated node gives every other node one dead
     /// tunnel, which must not count against them.
     pub fn poorly_connected(&self, version: u64) -> Vec<NodeId> {
-        let mut dead_tunnels: SortedMap<NodeId, usize> = SortedMap::new();
+        let mut dead_tunnels: BTreeMap<NodeId, usize> = BTreeMap::new();
         let reports = self.neighbours(version).filter_map(Neighbour::current_report);
         for node in reports.flat_map(|report| &report.silent) {
             *dead_tunnels.entry(*node).or_default() += 1;
@@ -238,8 +237,8 @@ impl Reach {
     /// Remove the replicas to which most ingresses have a dead tunnel. An ingress connects to
     /// endpoints directly, so its node can't choose other targets for it.
     fn drop_cut_off_from_ingresses(&self, endpoints: &mut Vec<NetworkMember>) {
-        let neighbours = self.0.values().flat_map(SortedMap::values);
-        let ingresses: SortedMap<NodeId, &Neighbour> =
+        let neighbours = self.0.values().flat_map(BTreeMap::values);
+        let ingresses: BTreeMap<NodeId, &Neighbour> =
             neighbours.filter(|from| from.has_ingress).map(|from| (from.node, from)).collect();
         let is_reached = |replica: &NetworkMember| {
             let cut_off = ingresses.values().filter(|from| from.finds_silent(replica.node));

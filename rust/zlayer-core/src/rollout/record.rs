@@ -1,9 +1,9 @@
 //! State of a rollout.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -26,7 +26,7 @@ pub struct Rollout {
     /// true.
     pub failures: u32,
     /// Whether the service has had more replicas than `parallel` since this update or rollback
-    /// began. If so, some replica must keep serving throughout. Requires feature level 7.
+    /// began. If so, some replica must keep serving throughout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forbids_gap: bool,
     /// State that only the leader keeps. A new leader restarts all waits.
@@ -39,17 +39,15 @@ pub struct Rollout {
 pub struct RolloutMemory {
     /// Slots whose update has begun but that have no replica of the target version yet, with the
     /// time at which each began.
-    pub begun: SortedMap<u32, MonoMs>,
+    pub begun: BTreeMap<u32, MonoMs>,
     /// Fences of the replicas of the target version that have been proven in this phase.
-    pub proven: SortedSet<u64>,
-    /// Fences of replicas that are being killed.
-    pub killed: SortedSet<u64>,
+    pub proven: BTreeSet<u64>,
     /// Slots whose last replica failed through no fault of the version, until a new replica is
-    /// proven.
-    pub failed_by_node: SortedSet<u32>,
+    /// proven. Each has the time of its first such failure.
+    pub failed_by_node: BTreeMap<u32, MonoMs>,
     /// Old replicas, by fence, whose workers have failed to fetch or install the target version. An
     /// entry stays until the worker tries again.
-    pub unprepared: SortedSet<u64>,
+    pub unprepared: BTreeSet<u64>,
     /// The first node that was lost in this phase soon after it got a replica of the target
     /// version.
     pub first_lost: Option<NodeId>,
@@ -66,13 +64,13 @@ pub struct RolloutMemory {
     pub reverses_completed_update: bool,
     /// Failed replicas, by fence, that have not been allowed to stop yet. They are remembered so
     /// that each failure is counted only once.
-    pub counted_failures: SortedSet<u64>,
+    pub counted_failures: BTreeSet<u64>,
     /// The only node on which the target version has failed in this phase. Set while the version is
     /// tried on another node.
     pub suspect: Option<Suspect>,
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
-    pub moves: SortedMap<u32, (NodeId, u32)>,
+    pub moves: BTreeMap<u32, (NodeId, u32)>,
 }
 
 /// A node that may be to blame for the failure of a version.
@@ -165,7 +163,12 @@ impl Rollout {
     /// Resume after a pause. After a hold, retry in the same direction.
     pub fn resume(&mut self) {
         self.paused = false;
-        if matches!(self.phase, Phase::Held(_)) {
+        self.end_hold();
+    }
+
+    /// Retry a held rollout in the same direction.
+    pub(crate) fn end_hold(&mut self) {
+        if self.is_held() {
             self.enter(if self.goes_back { Phase::RollingBack } else { Phase::Rolling });
         }
     }
@@ -245,6 +248,12 @@ impl Rollout {
         }
     }
 
+    /// Return the version whose declaration is in force: the target, unless that has failed and is
+    /// held.
+    pub fn in_force(&self) -> u64 {
+        self.from.filter(|_| self.is_held()).unwrap_or(self.target())
+    }
+
     /// Turn the rollout around, towards the former version.
     pub fn begin_rollback(&mut self) {
         self.goes_back = true;
@@ -256,9 +265,8 @@ impl Rollout {
     pub fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.failures = 0;
-        let RolloutMemory { killed, short_since, held_since, .. } =
-            std::mem::take(&mut self.memory);
-        self.memory = RolloutMemory { killed, short_since, held_since, ..RolloutMemory::default() };
+        let RolloutMemory { short_since, held_since, .. } = std::mem::take(&mut self.memory);
+        self.memory = RolloutMemory { short_since, held_since, ..RolloutMemory::default() };
         if matches!(phase, Phase::Done | Phase::RolledBack) {
             self.forbids_gap = false;
         }

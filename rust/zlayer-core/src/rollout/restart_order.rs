@@ -3,8 +3,8 @@
 /// The needs and the dependants that a service waits for, by local name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RestartOrder {
-    /// Needs that use a secret whose new value is being rolled out, and do not run with that value
-    /// yet. No slot changes its version until they do.
+    /// Needs, direct or not, that have yet to run with a new address or secret. Until they do, no
+    /// slot changes its version, and no stale replica is replaced.
     pub needs: Vec<String>,
     /// Dependants, each with the fence of a replica whose address not all of their replicas have.
     /// That replica can't take over its slot yet.

@@ -95,7 +95,7 @@ pub enum WaitFor {
         /// What keeps the node from following.
         barrier: Barrier,
     },
-    /// A needed service has to run with the new value of a secret before this service restarts.
+    /// A needed service has to run with a new address or secret before this service restarts.
     Need {
         /// Local name of the needed service.
         name: String,
@@ -116,6 +116,11 @@ pub enum WaitFor {
         slot: u32,
         /// A node on which the successor failed.
         failed_on: NodeId,
+    },
+    /// The other work has to leave a draining node before a `per_node` service does.
+    OtherWork {
+        /// The node.
+        node: NodeId,
     },
     /// The first run of the new version: none of its replicas has run, and no slot can get one now.
     FirstRun,
@@ -190,7 +195,7 @@ impl Wait {
                 return format!("{text} (to accept an outage, scale to 0 first)").into();
             }
             WaitFor::OtherDestination { .. } => {
-                return format!("{text} (to try again, undrain its node and drain it again)")
+                return format!("{text} (to try again now, undrain its node and drain it again)")
                     .into();
             }
             WaitFor::Report { .. } => {
@@ -252,7 +257,7 @@ impl fmt::Display for NamedWait<'_> {
                 name(from),
                 name(to)
             ),
-            WaitFor::Need { name } => write!(f, "{name} to run with the new secret"),
+            WaitFor::Need { name } => write!(f, "{name} to restart first"),
             WaitFor::Dependant { slot, name, .. } => {
                 write!(f, "{name} to restart with the new address of {service}.{slot}")
             }
@@ -262,6 +267,9 @@ impl fmt::Display for NamedWait<'_> {
                     "another node for {service}.{slot}, which failed on node {}",
                     name(failed_on)
                 )
+            }
+            WaitFor::OtherWork { node } => {
+                write!(f, "all other work to leave node {} before {service} does", name(node))
             }
             WaitFor::FirstRun => write!(f, "a node that can run the new version of {service}"),
             WaitFor::Node { slot, node } => {

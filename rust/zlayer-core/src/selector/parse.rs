@@ -1,6 +1,6 @@
 //! The parser of selectors.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use crate::names::labels::{
     GPU_MODEL, KEY_RULE, RESERVED_PREFIX, VALUE_RULE, is_label_key, is_label_value,
@@ -58,14 +58,14 @@ impl<'a> Reader<'a> {
             None | Some(',') => ValueRule::Exists,
             Some('=') => {
                 self.take(1);
-                ValueRule::In(SortedSet::from([self.value()?]))
+                ValueRule::In(BTreeSet::from([self.value()?]))
             }
             Some('!') => {
                 if !self.rest().starts_with("!=") {
                     return Err(self.unexpected("expected '!='"));
                 }
                 self.take(2);
-                ValueRule::NotIn(SortedSet::from([self.value()?]))
+                ValueRule::NotIn(BTreeSet::from([self.value()?]))
             }
             Some(_) => match self.word() {
                 "in" => ValueRule::In(self.values()?),
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         Err(self.unexpected(&format!("expected a value: {VALUE_RULE}")))
     }
 
-    fn values(&mut self) -> Result<SortedSet<String>, SelectorError> {
+    fn values(&mut self) -> Result<BTreeSet<String>, SelectorError> {
         if self.peek() != Some('(') {
             return Err(self.unexpected("expected '(' and values"));
         }
@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
         if self.peek() == Some(')') {
             return Err(self.unexpected("expected at least one value"));
         }
-        let mut values = SortedSet::new();
+        let mut values = BTreeSet::new();
         loop {
             values.insert(self.value()?);
             match self.peek() {

@@ -1,8 +1,7 @@
 //! One requirement of a selector.
 
+use std::collections::BTreeSet;
 use std::fmt;
-
-use zlayer_collections::SortedSet;
 
 use crate::record::Labels;
 
@@ -23,9 +22,9 @@ pub enum ValueRule {
     /// The label does not exist.
     NotExists,
     /// The label has one of these values. The set is never empty.
-    In(SortedSet<String>),
+    In(BTreeSet<String>),
     /// The label has none of these values, or does not exist. The set is never empty.
-    NotIn(SortedSet<String>),
+    NotIn(BTreeSet<String>),
 }
 
 impl Requirement {
@@ -56,7 +55,7 @@ impl fmt::Display for Requirement {
 fn write_values(
     f: &mut fmt::Formatter<'_>,
     key: &str,
-    values: &SortedSet<String>,
+    values: &BTreeSet<String>,
     sign: &str,
     word: &str,
 ) -> fmt::Result {

@@ -1,7 +1,8 @@
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
-use zlayer_collections::SortedSet;
 
 use super::{Requirement, SELECTOR_BYTES_MAX, Selector, ValueRule};
 use crate::record::Labels;
@@ -120,7 +121,7 @@ proptest! {
     fn any_text_parses_or_fails_at_a_position_within_it(text in "[ab=!,() é\u{7}]{0,12}|\\PC{0,20}") {
         match text.parse::<Selector>() {
             Ok(selector) => {
-                let keys: SortedSet<_> = selector.keys().collect();
+                let keys: BTreeSet<_> = selector.keys().collect();
                 prop_assert!(keys.iter().all(|key| text.contains(key)));
             }
             Err(error) => prop_assert!((1..=text.chars().count() + 1).contains(&error.character)),

@@ -3,7 +3,7 @@
 //!
 //! Times are those since the start of the node's process.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -61,13 +61,13 @@ struct Observation {
 #[derive(Debug)]
 pub struct PeerView {
     rules: StaticRules,
-    last: SortedMap<NodeId, Observation>,
+    last: BTreeMap<NodeId, Observation>,
 }
 
 impl PeerView {
     /// Create the view of a process that has just started.
     pub fn new(rules: StaticRules) -> Self {
-        Self { rules, last: SortedMap::new() }
+        Self { rules, last: BTreeMap::new() }
     }
 
     /// Return the rules.
@@ -201,7 +201,7 @@ impl PeerView {
     /// lower id, or if another leader has more followers. This node counts as following itself.
     fn is_leadership_disputed(&self) -> bool {
         let own = self.rules.own;
-        let mut followers = SortedMap::from([(own, 1)]);
+        let mut followers = BTreeMap::from([(own, 1)]);
         for leader in self.last.values().filter_map(|observation| observation.leader) {
             *followers.entry(leader).or_insert(0) += 1;
         }

@@ -1,8 +1,9 @@
 //! Tracks which servers can reach each other. Each server calls all the others, and responds with
 //! the results of its own calls.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -73,13 +74,13 @@ pub struct ServerReach {
     own: NodeId,
     incarnation: u64,
     started: MonoMs,
-    calls: SortedMap<NodeId, Calls>,
+    calls: BTreeMap<NodeId, Calls>,
 }
 
 impl ServerReach {
     /// Create the state for the process `incarnation` of the server `own`.
     pub fn new(own: NodeId, incarnation: u64, started: MonoMs) -> Self {
-        Self { own, incarnation, started, calls: SortedMap::new() }
+        Self { own, incarnation, started, calls: BTreeMap::new() }
     }
 
     /// Forget the servers that are not among `others`. Returns whether all calls have been working

@@ -4,7 +4,7 @@
 //! So a few are moved at a time. Each opens a session at its new server before it closes the old
 //! session, so leases and liveness are unaffected.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use crate::record::NodeId;
 
@@ -38,7 +38,7 @@ pub struct SessionMoves {
 /// Return the moves for the next second, given the session count of each server that accepts
 /// sessions; `None` if the counts are even enough.
 #[must_use]
-pub fn session_moves(sessions: &SortedMap<NodeId, u64>) -> Option<SessionMoves> {
+pub fn session_moves(sessions: &BTreeMap<NodeId, u64>) -> Option<SessionMoves> {
     let (&to, &fewest) = sessions.iter().min_by_key(|(_, count)| **count)?;
     let total: u64 = sessions.values().sum();
     let share = total / sessions.len() as u64;
@@ -57,7 +57,7 @@ mod tests {
 
     use super::*;
 
-    fn servers(counts: &[u64]) -> SortedMap<NodeId, u64> {
+    fn servers(counts: &[u64]) -> BTreeMap<NodeId, u64> {
         (1..).zip(counts.iter().copied()).collect()
     }
 

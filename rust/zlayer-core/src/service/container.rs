@@ -1,9 +1,8 @@
 //! The keys that only an image or a sandbox can honour: `init`, `mounts`, the `at` of a file, and
 //! the `seed` of a volume.
 
+use std::collections::BTreeSet;
 use std::path::Path;
-
-use zlayer_collections::SortedSet;
 
 use super::error::{ServiceError, invalid};
 use super::spec::Spec;
@@ -25,7 +24,7 @@ impl Spec {
             }
         }
         let volumes = self.volumes.values().filter_map(|volume| volume.at.as_deref());
-        let mut mount_points: SortedSet<&Path> = volumes.map(Path::new).collect();
+        let mut mount_points: BTreeSet<&Path> = volumes.map(Path::new).collect();
         self.check_mounts(&mut mount_points)?;
         for (name, path) in &self.files_at {
             if !self.files.contains_key(name) {
@@ -59,7 +58,7 @@ impl Spec {
     /// Check `mounts`, and add their paths to `mount_points`.
     fn check_mounts<'a>(
         &'a self,
-        mount_points: &mut SortedSet<&'a Path>,
+        mount_points: &mut BTreeSet<&'a Path>,
     ) -> Result<(), ServiceError> {
         if self.mounts.len() > MOUNTS_MAX {
             return invalid("mounts", format!("at most {MOUNTS_MAX}, got {}", self.mounts.len()));

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use zlayer_collections::SortedMap;
-
 use crate::job::{JobRecord, JobVerb, NeededEnd, RunState};
 use crate::rollout::Phase;
 use crate::time::UnixMs;
-use crate::workload::needs::{NeedsState, NeedsStep};
+use crate::workload::needs::{Address, NeedsState, NeedsStep};
 
 use super::error::{ServiceError, invalid};
 use super::note::VersionNote;
@@ -94,28 +92,6 @@ impl ServiceRecord {
         runs.any(|(_, run)| run.waits_for_needs() && self.needed_tasks(run.version, name).is_some())
     }
 
-    /// Return the environment variables with the addresses of the services that a version needs.
-    /// Variables that the version's spec already sets are left out.
-    pub fn address_variables(&self, version: u64) -> SortedMap<String, String> {
-        let Ok(spec) = self.spec(version) else { return SortedMap::new() };
-        let addresses = spec.needs.iter().filter_map(|name| self.addresses.get_key_value(name));
-        let is_set_by_spec =
-            |name: &str| spec.env.contains_key(name) || spec.env_from_secret.contains_key(name);
-        let variables = addresses.flat_map(|(name, address)| address.variables(name));
-        variables.filter(|(name, _)| !is_set_by_spec(name)).collect()
-    }
-
-    /// Return the IP address of each needed service by its name, for the file `hosts` of a version
-    /// in a container.
-    pub fn address_hosts(&self, version: u64) -> SortedMap<String, String> {
-        let spec = self.spec(version).ok().filter(|spec| spec.is_contained());
-        let names = spec.into_iter().flat_map(|spec| &spec.needs);
-        names
-            .filter_map(|name| Some((name.clone(), self.addresses.get(name)?.host.clone())))
-            .filter(|(name, host)| name != host) // In a common network, the map has the name.
-            .collect()
-    }
-
     /// Apply a dependency change that the leader has decided.
     ///
     /// # Errors
@@ -144,12 +120,9 @@ impl ServiceRecord {
                     self.return_to(self.declared())?;
                 }
             }
-            NeedsStep::Address(name, address) => {
-                let versions = &self.versions;
-                self.addresses.retain(|name, _| {
-                    versions.values().any(|version| version.spec.needs.contains(name))
-                });
-                self.addresses.insert(name.clone(), address.clone());
+            NeedsStep::Address(name, address) => self.set_address(name, address),
+            NeedsStep::Moved(name, address) => {
+                self.change_inputs(|service| service.set_address(name, address));
             }
             NeedsStep::Restart(name) => {
                 let paused = self.rollout.paused;
@@ -164,6 +137,13 @@ impl ServiceRecord {
             }
         }
         Ok(())
+    }
+
+    fn set_address(&mut self, name: &str, address: &Address) {
+        let versions = &self.versions;
+        self.addresses
+            .retain(|name, _| versions.values().any(|version| version.spec.needs.contains(name)));
+        self.addresses.insert(name.to_owned(), address.clone());
     }
 
     /// Return the owner of the version that is rolled out.

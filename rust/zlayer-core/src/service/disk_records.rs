@@ -1,8 +1,9 @@
 //! The control state's record of the workers' disks: data that belongs to no volume, and the disks
 //! whose contents are unknown after a restore.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::volume_identity::DiskVolume;
 use crate::level_range::FeatureLevel;
@@ -37,9 +38,9 @@ pub struct DiskNote {
 #[serde(deny_unknown_fields)]
 pub struct DiskRecords {
     /// The copies that belonged to no volume when they were recorded.
-    pub found: SortedMap<NodeId, Vec<DiskVolume>>,
+    pub found: BTreeMap<NodeId, Vec<DiskVolume>>,
     /// The nodes of a restored backup that have not reported since.
-    pub unreported: SortedSet<NodeId>,
+    pub unreported: BTreeSet<NodeId>,
 }
 
 impl DiskRecords {

@@ -1,7 +1,8 @@
 //! The files and secrets that a service's replicas are given.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::error::{ServiceError, invalid};
 use crate::names::labels::{NAME_RULE, is_name};
@@ -52,8 +53,8 @@ impl SecretUse<'_> {
 
 /// Return each place where these variables and files name a secret.
 pub(super) fn secret_uses<'a>(
-    variables: &'a SortedMap<String, String>,
-    files: &'a SortedMap<String, ReplicaFile>,
+    variables: &'a BTreeMap<String, String>,
+    files: &'a BTreeMap<String, ReplicaFile>,
 ) -> impl Iterator<Item = SecretUse<'a>> {
     let variables =
         variables.iter().map(|(name, secret)| SecretUse { secret, name, is_variable: true });
@@ -64,9 +65,9 @@ pub(super) fn secret_uses<'a>(
 }
 
 pub(super) fn check(
-    env: &SortedMap<String, String>,
-    variables: &SortedMap<String, String>,
-    files: &SortedMap<String, ReplicaFile>,
+    env: &BTreeMap<String, String>,
+    variables: &BTreeMap<String, String>,
+    files: &BTreeMap<String, ReplicaFile>,
 ) -> Result<(), ServiceError> {
     for (field, count) in [("env_from_secret", variables.len()), ("files", files.len())] {
         if count > ITEMS_MAX {
@@ -103,8 +104,8 @@ pub(super) fn check(
 }
 
 pub(super) fn check_modes(
-    modes: &SortedMap<String, u16>,
-    files: &SortedMap<String, ReplicaFile>,
+    modes: &BTreeMap<String, u16>,
+    files: &BTreeMap<String, ReplicaFile>,
 ) -> Result<(), ServiceError> {
     for (name, mode) in modes {
         if !files.contains_key(name) {
@@ -118,8 +119,8 @@ pub(super) fn check_modes(
 }
 
 pub(super) fn check_certificates(
-    certificates: &SortedMap<String, String>,
-    files: &SortedMap<String, ReplicaFile>,
+    certificates: &BTreeMap<String, String>,
+    files: &BTreeMap<String, ReplicaFile>,
 ) -> Result<(), ServiceError> {
     let mut names = certificates.iter().flat_map(|(certificate, key)| [certificate, key]);
     match names.find(|name| !files.contains_key(*name)) {

@@ -1,7 +1,8 @@
 //! The container image of a service.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::artifact::is_sha256;
 use super::error::{ServiceError, invalid};
@@ -23,7 +24,7 @@ pub struct Image {
     pub reference: String,
     /// What the tag resolved to: `sha256:…` by architecture. May be empty if the reference has a
     /// digest.
-    pub digests: SortedMap<String, String>,
+    pub digests: BTreeMap<String, String>,
     /// Name of the secret with the registry's login.
     pub secret: Option<String>,
     /// Whether the words of `run` are arguments of the image's entrypoint. If there are no words,

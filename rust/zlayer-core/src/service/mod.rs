@@ -14,6 +14,9 @@ mod fencing;
 mod files;
 mod hostnames;
 mod image;
+mod implied_volumes;
+mod inputs;
+mod kept_paths;
 mod network;
 mod note;
 mod partial_runs;
@@ -29,6 +32,7 @@ mod runs;
 mod shared_volumes;
 mod slots;
 mod spec;
+mod stale;
 mod step;
 mod task_verbs;
 mod verb;
@@ -45,6 +49,9 @@ pub use fencing::Fencing;
 pub use files::{ReplicaFile, SecretUse};
 pub(crate) use hostnames::HOSTNAME_LEVEL;
 pub use image::Image;
+pub use implied_volumes::{ImpliedVolumes, image_volume_name};
+pub use inputs::{Inputs, REPAIRS_LEVEL};
+pub use kept_paths::KEPT_PATHS_LEVEL;
 pub use network::{Network, PublishedPort};
 pub use note::VersionNote;
 pub(crate) use partial_runs::no_earlier_run;
@@ -59,7 +66,6 @@ pub use replacement::{
 };
 pub use requirements::Requirements;
 pub use rollback::Rollback;
-pub(crate) use rollback::{RETURN_HISTORY_LEVEL, VERSION_HISTORY_LEVEL};
 pub(crate) use route::MIDDLEWARES_LEVEL;
 pub use route::Route;
 pub(crate) use shared_volumes::may_hold;
@@ -72,7 +78,7 @@ pub use volume_identity::{
     VolumeNote,
 };
 pub(crate) use volumes::is_volume_name;
-pub use volumes::{ServiceVolumes, SlotVolumes, Volume, VolumeOwner, Volumes};
+pub use volumes::{Keep, ServiceVolumes, SlotVolumes, Volume, VolumeOwner, Volumes};
 
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,9 @@
 //! The private networks of a declaration, with its internal and published ports.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedSet;
 
 use super::error::{ServiceError, invalid};
 use crate::names::labels::{NAME_RULE, is_name};
@@ -122,7 +122,7 @@ impl Network {
         if self.publish.len() > PUBLISHED_MAX {
             return invalid("publish", format!("at most {PUBLISHED_MAX} ports"));
         }
-        let mut claims = SortedSet::new();
+        let mut claims = BTreeSet::new();
         for published in &self.publish {
             if published.port == 0 || published.target == 0 {
                 return invalid("publish", "ports from 1 to 65535");
@@ -143,7 +143,7 @@ fn check_names(field: &str, names: &[String], count_max: usize) -> Result<(), Se
     if names.len() > count_max || !names.iter().all(|name| is_name(name)) {
         return invalid(field, format!("at most {count_max} names: {NAME_RULE}"));
     }
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     let duplicate = names.iter().find(|name| !seen.insert(name.to_ascii_lowercase()));
     duplicate.map_or(Ok(()), |name| invalid(field, format!("{name} is given twice: remove one")))
 }

@@ -19,26 +19,29 @@ pub struct VersionNote {
     /// be empty.
     pub commit: String,
     /// Only in a request: `FOLDER/FILE`, which stands for the file that declares the service.
-    /// Requires feature level 6.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// Only in a request: the application for whose release the declaration is checked. Requires
-    /// feature level 6.
+    /// Only in a request: the application for whose release the declaration is checked.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub application: String,
+    /// Only in a request: the volumes that may start empty after a rename, or get the data of
+    /// another service. The leader removes this field before it writes the log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accept_volumes: Vec<String>,
 }
 
 impl VersionNote {
     /// Whether any request-only field is set.
     pub(crate) fn has_request_keys(&self) -> bool {
-        !self.source.is_empty() || !self.application.is_empty()
+        !self.source.is_empty() || !self.application.is_empty() || !self.accept_volumes.is_empty()
     }
 
     /// Return the note without its request-only fields; none if it had only those.
-    pub fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
+    pub(super) fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
         let had_request_keys = self.has_request_keys();
         self.source = String::new();
         self.application = String::new();
+        self.accept_volumes = Vec::new();
         (!had_request_keys || *self != Self::default()).then_some(self)
     }
 

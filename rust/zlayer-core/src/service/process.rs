@@ -1,9 +1,9 @@
 //! How a worker runs and watches the processes of a replica.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::error::{ServiceError, invalid};
 
@@ -51,8 +51,8 @@ pub struct Health {
     #[serde(default = "failures")]
     pub failures: u32,
     /// Headers of an HTTP probe.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub headers: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
     /// Whether an HTTP probe also accepts a status of 400 to 499.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_4xx: bool,

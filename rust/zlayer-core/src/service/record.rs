@@ -1,9 +1,9 @@
 //! A service with its versions, slots and replicas.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::job::{JobRecord, Lane};
 use crate::node::network_support::HostNumber;
@@ -15,6 +15,7 @@ use crate::workload::needs::{Address, WaitingVersion};
 use crate::workload::stop_cause::StopCause;
 
 use super::error::ServiceError;
+use super::inputs::Inputs;
 use super::note::VersionNote;
 use super::replacement::Replacement;
 use super::shared_volumes::shared_key;
@@ -56,7 +57,7 @@ pub struct ServiceRecord {
     ///
     /// Behind a pointer: a map's smallest node has room for eleven values, and most jobs have one
     /// version.
-    pub versions: SortedMap<u64, Arc<VersionRecord>>,
+    pub versions: BTreeMap<u64, Arc<VersionRecord>>,
     /// The rollout to the newest version.
     pub rollout: Rollout,
     /// [`ServiceRecord::proven_versions`] as of the last entry. Requires feature level 6; empty for
@@ -69,10 +70,10 @@ pub struct ServiceRecord {
     pub waiting: Option<Box<WaitingVersion>>,
     /// Addresses of the services in `needs`. They are not part of a version, so a rollback does not
     /// restore an old address.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub addresses: SortedMap<String, Address>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub addresses: BTreeMap<String, Address>,
     /// Slots that have replicas.
-    pub slots: SortedMap<u32, SlotRecord>,
+    pub slots: BTreeMap<u32, SlotRecord>,
     /// Highest fence of any replica so far; for a singleton, since the last restore.
     pub highest_fence: u64,
     /// The last replica that ended in each slot, oldest first. The nodes of these replicas keep
@@ -83,28 +84,32 @@ pub struct ServiceRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobRecord>,
     /// The file that the service was last applied from, as in [`VersionNote::source`]; empty if
-    /// unknown. Requires feature level 6.
+    /// unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// The service's stable address in private networks. Requires feature level 7.
+    /// The service's stable address in private networks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
     /// For each slot whose published ports have moved since the last apply: the node that had them
-    /// then. Requires feature level 8.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub port_origins: SortedMap<u32, NodeId>,
+    /// then.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub port_origins: BTreeMap<u32, NodeId>,
     /// The replicas, by fence, that get no new connections in private networks because they are
     /// about to stop. Each withdrawal has a fence of its own, so that a node's report shows whether
-    /// its map has the withdrawal. Requires feature level 8.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub withdrawn: SortedMap<u64, u64>,
+    /// its map has the withdrawal.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub withdrawn: BTreeMap<u64, u64>,
     /// The nodes that get tunnels to the service's networks before a replica moves there, so that
-    /// the tunnels can be tested. Each has a fence, as a withdrawal does. Requires feature level 8.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub destinations: SortedMap<NodeId, u64>,
-    /// The slots whose replicas are being replaced. Requires feature level 9.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub replacements: SortedMap<u32, Replacement>,
+    /// the tunnels can be tested. Each has a fence, as a withdrawal does.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub destinations: BTreeMap<NodeId, u64>,
+    /// The slots whose replicas are being replaced.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replacements: BTreeMap<u32, Replacement>,
+    /// The replicas, by fence, that have another address or secret than a new replica of their
+    /// version would get, each with the inputs that it has. Requires feature level 10.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stale: BTreeMap<u64, Arc<Inputs>>,
 }
 
 /// Whether a service should run.
@@ -134,11 +139,15 @@ pub struct VersionRecord {
     pub by: String,
     /// For each secret that the version uses, the id of the value that its replicas get. Empty
     /// while the version can't have replicas.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub secrets: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
     /// The version's message and git commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
+    /// The version was rolled out in full, and a rollback has since taken it out of
+    /// [`ServiceRecord::history`]. Requires feature level 10.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_worked: bool,
 }
 
 /// Read a version's spec, and fill in the marker that is not stored.
@@ -168,13 +177,13 @@ pub struct ReplicaRecord {
     pub grant: Allocation,
     /// The replica is to be stopped. Its resources are freed only after it has ended.
     pub stopping: bool,
-    /// Why the replica is to be stopped. Requires feature level 7.
+    /// Why the replica is to be stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
     /// The replica is moving: it is stopped once a replica on another node has replaced it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
-    /// The replica's address in private networks. Requires feature level 7.
+    /// The replica's address in private networks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
     /// The queue of tasks that the replica runs, if it belongs to a job. Boxed, because a `Lane` is
@@ -195,7 +204,7 @@ pub struct FormerReplica {
     pub version: u64,
     /// Node that the replica ran on.
     pub node: NodeId,
-    /// Why the replica was stopped or abandoned. Requires feature level 7.
+    /// Why the replica was stopped or abandoned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }
@@ -205,11 +214,16 @@ impl VersionRecord {
     pub fn new(mut spec: Spec, at_ms: UnixMs, by: &str) -> Self {
         spec.take_task_selection();
         let note = spec.note.take().and_then(VersionNote::kept);
-        Self { note, spec, at_ms, by: by.to_owned(), secrets: SortedMap::new() }
+        Self { note, spec, at_ms, by: by.to_owned(), secrets: BTreeMap::new(), has_worked: false }
     }
 }
 
 impl ServiceRecord {
+    /// Return the id of the folder whose files declare the service, if that is known.
+    pub fn source_folder(&self) -> Option<&str> {
+        self.source.split_once('/').map(|(folder, _)| folder)
+    }
+
     /// Record the file that a declaration came from, if its note names one.
     pub(crate) fn record_source(&mut self, spec: &Spec) -> Result<(), ServiceError> {
         let Some(note) = spec.note.as_ref().filter(|note| !note.source.is_empty()) else {
@@ -252,13 +266,13 @@ impl ServiceRecord {
         let is_ongoing =
             self.job.is_none() || self.job_spec().is_some_and(|job| job.schedule.is_some());
         let runs = self.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
-        let run_versions = runs.collect::<SortedSet<u64>>().into_iter();
+        let run_versions = runs.collect::<BTreeSet<u64>>().into_iter();
         let current = self.current_specs().filter(move |_| is_ongoing);
         current.chain(run_versions.filter_map(|version| self.spec(version).ok()))
     }
 
     /// Return the keys of the shared volumes that any kept version names.
-    pub fn shared_keys(&self) -> SortedSet<String> {
+    pub fn shared_keys(&self) -> BTreeSet<String> {
         let names = self.versions.values().flat_map(|version| version.spec.shared_volumes());
         names.map(|name| shared_key(&self.name, name)).collect()
     }
@@ -282,14 +296,16 @@ impl ServiceRecord {
     /// The version that a replica's worker prepares while the replica still runs; none if there is
     /// nothing to prepare.
     pub fn successor_of(&self, replica: &ReplicaRecord) -> Option<u64> {
-        let target = self.rollout.target();
-        let is_replaced = replica.version != target && !replica.stopping;
-        if !is_replaced || self.intent != Intent::Run || self.rollout.is_held() {
+        let is_stale = self.stale.contains_key(&replica.fence);
+        let keeps_version = self.rollout.is_held() || self.rollout.paused && is_stale;
+        let version = if keeps_version { replica.version } else { self.rollout.target() };
+        let is_replaced = (version != replica.version || is_stale) && !replica.stopping;
+        if !is_replaced || self.intent != Intent::Run {
             return None;
         }
-        let next = self.versions.get(&target)?;
+        let next = self.versions.get(&version)?;
         let current = self.versions.get(&replica.version)?;
-        next.spec.needs_preparation_after(&current.spec).then_some(target)
+        next.spec.needs_preparation_after(&current.spec).then_some(version)
     }
 
     /// Return the node of a slot's newest replica, or of its last former replica if that is still
@@ -306,7 +322,7 @@ impl ServiceRecord {
         &self,
         fences: impl IntoIterator<Item = &'a u64>,
     ) -> impl Iterator<Item = (u32, &ReplicaRecord)> {
-        let fences: SortedSet<u64> = fences.into_iter().copied().collect();
+        let fences: BTreeSet<u64> = fences.into_iter().copied().collect();
         let count = fences.len();
         self.replicas().filter(move |(_, replica)| fences.contains(&replica.fence)).take(count)
     }

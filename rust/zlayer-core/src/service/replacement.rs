@@ -4,8 +4,9 @@
 //! so a new leader knows that place too. The leader decides each step, by the table in
 //! `rollout/transitions.rs` of `zlayer-scheduler`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
@@ -17,7 +18,7 @@ pub const REPLACEMENTS_LEVEL: FeatureLevel = 9;
 pub const REPLACEMENTS_MAX: usize = 2_000;
 
 /// The new replacement of each slot whose replacement changes; `None` if it ends.
-pub type ReplacementChanges = SortedMap<u32, Option<Replacement>>;
+pub type ReplacementChanges = BTreeMap<u32, Option<Replacement>>;
 
 /// The replacement of a slot's replica, from its first start or stop until the successor has
 /// taken over.
@@ -33,15 +34,16 @@ pub struct Replacement {
     /// The place that a rollback needs, if the slot has moved again since its update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before_update: Option<Seat>,
-    /// Nodes on which a successor with the version of `back` has failed. They are not tried again.
-    #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
-    pub failed_on: SortedSet<NodeId>,
+    /// Nodes on which a successor with the version of `back` has failed. They are not tried again
+    /// while the slot serves in `back`, until the failure has expired.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub failed_on: BTreeSet<NodeId>,
 }
 
 impl Replacement {
     /// Return a replacement that has one seat, and no failures.
     pub fn new(step: ReplacementStep, reason: ReplacementReason, back: Seat) -> Self {
-        Self { step, reason, back, before_update: None, failed_on: SortedSet::new() }
+        Self { step, reason, back, before_update: None, failed_on: BTreeSet::new() }
     }
 
     /// Return the places to which the slot can return, the newest first.
@@ -49,12 +51,19 @@ impl Replacement {
         std::iter::once(self.back).chain(self.before_update)
     }
 
+    /// Whether the slot has left its seat for a new address or secret.
+    pub fn is_repair(&self) -> bool {
+        self.reason == ReplacementReason::Stale
+    }
+
     /// Whether the slot returns to `back` if its successor fails on another node. That is so unless
     /// the slot has left that place because its replica failed there.
     pub fn is_reversible(&self) -> bool {
         match self.reason {
             ReplacementReason::Move => true,
-            ReplacementReason::Restart => self.step != ReplacementStep::Repairing,
+            ReplacementReason::Restart | ReplacementReason::Stale => {
+                self.step != ReplacementStep::Repairing
+            }
             ReplacementReason::Eviction => false,
         }
     }
@@ -107,6 +116,9 @@ pub enum ReplacementReason {
     /// The slot keeps its version, and may change its node: because of a drain, a rebalance, the
     /// loss of its node or a copy of its volumes.
     Move,
-    /// A plain drain has given up a replica that kept exiting.
+    /// A drain has stopped a replica that had ceased to serve.
     Eviction,
+    /// The slot keeps its version, and starts again with a new address or secret. Requires feature
+    /// level 10.
+    Stale,
 }

@@ -1,21 +1,16 @@
 //! The target of a rollback that names no version.
 //!
 //! Such a rollback undoes the last change of settings, and only returns to a version that has been
-//! rolled out in full. A restart or a new secret makes a version with the same settings, so such
-//! versions count as one. A second rollback changes nothing.
+//! rolled out in full. A restart makes a version with the same settings, so such versions count
+//! as one. A second rollback changes nothing.
+
+use std::sync::Arc;
 
 use crate::rollout::Phase;
 
 use super::error::{ServiceError, invalid};
 use super::record::ServiceRecord;
 use super::verb::ServiceVerb;
-
-/// Feature level that introduced [`ServiceRecord::history`].
-pub(crate) const VERSION_HISTORY_LEVEL: u32 = 6;
-
-/// Feature level from which a service keeps its history while it returns to its last proven
-/// version. An update that interrupts the return needs the history to roll back.
-pub(crate) const RETURN_HISTORY_LEVEL: u32 = 8;
 
 /// What a rollback that names no version does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,6 +114,17 @@ impl ServiceRecord {
     /// Return the kept versions that were rolled out in full and not undone, oldest first.
     pub fn proven_versions(&self) -> Vec<u64> {
         self.proven().map_or_default(|version| self.history_until(version))
+    }
+
+    /// Mark the versions that are about to leave the history, so that they stay known to have
+    /// worked.
+    pub(crate) fn remember_undone_versions(&mut self) {
+        let proven = self.proven_versions();
+        for undone in self.history.iter().filter(|version| !proven.contains(version)) {
+            if let Some(version) = self.versions.get_mut(undone) {
+                Arc::make_mut(version).has_worked = true;
+            }
+        }
     }
 
     /// Return the history as it will be once `version` has been rolled out. Returning to a version

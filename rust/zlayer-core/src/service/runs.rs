@@ -1,9 +1,8 @@
 //! Changes to a service that is a job: users' requests, task outcomes, and the assignment of tasks
 //! to lanes. A lane is a replica of a job, which runs tasks one after another.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use zlayer_collections::SortedSet;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::job::{
@@ -120,6 +119,7 @@ impl ServiceRecord {
         let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) else {
             return invalid("step", format!("there is no run {number}"));
         };
+        run.revives = true;
         if run.ended_ms.is_some() && run.failed_dependency().is_some() {
             // `reopen` would make the run wait for the newest runs of its dependencies, as in a
             // retry. A revived run keeps waiting for the same runs, so save those bindings.
@@ -138,8 +138,10 @@ impl ServiceRecord {
                 needs.bound = bound;
             }
             run.is_revived = true;
+            if let Some(job) = &mut self.job {
+                job.reopened += 1;
+            }
         }
-        run.revives = true;
         Ok(())
     }
 
@@ -236,6 +238,7 @@ impl ServiceRecord {
                 let spec = self.versions.get(&run.version).map(|version| &version.spec);
                 let retries = spec.map_or(0, |spec| spec.retry_policy().retries);
                 job.run_mut(number).into_iter().for_each(|run| run.reopen(retries, at_ms));
+                job.reopened += 1;
             }
             JobVerb::Remove => {
                 job.cancel(|_, _| true);
@@ -352,7 +355,7 @@ impl ServiceRecord {
     /// any.
     pub fn conclude_runs(&mut self, at_ms: UnixMs) -> bool {
         let lanes = self.lanes().filter(|(_, _, lane)| !lane.tasks.is_empty());
-        let busy: SortedSet<u64> = lanes.map(|(_, _, lane)| lane.run).collect();
+        let busy: BTreeSet<u64> = lanes.map(|(_, _, lane)| lane.run).collect();
         let Some(job) = &mut self.job else { return false };
         let has_cancelled = job.end_cancelled_tasks();
         let is_due = |(number, run): &(u64, &RunRecord)| {

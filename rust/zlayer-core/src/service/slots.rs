@@ -1,8 +1,7 @@
 //! The changes of a service's slots: replicas start, stop, move and end.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::record::NodeId;
 use crate::resources::Allocation;
@@ -13,6 +12,9 @@ use super::record::{FORMER_KEPT, FormerReplica, REPLICAS_PER_SLOT, ReplicaRecord
 use super::replacement::{Replacement, ReplacementChanges, ReplacementStep};
 use super::spec::{Kind, Spec};
 use super::step::{NetworkStep, NewReplica, ServiceStep};
+
+/// A step that starts this many replicas packs the service's slots, to save memory.
+const REPACK_STARTS_MIN: usize = 32;
 
 impl ServiceRecord {
     /// Apply a step; return the fences of the replicas that it starts.
@@ -39,7 +41,7 @@ impl ServiceRecord {
         }
         let named = [&step.forget, &step.stop, &step.leave, &step.network.withdraw];
         let named = self.replicas_among(named.into_iter().flatten());
-        let slots: SortedMap<u64, u32> =
+        let slots: BTreeMap<u64, u32> =
             named.map(|(slot, replica)| (replica.fence, slot)).collect();
         let slot_of = |fence| slots.get(&fence).copied().ok_or(ServiceError::NoReplica { fence });
         for (fence, cause) in step.caused() {
@@ -73,6 +75,10 @@ impl ServiceRecord {
             *highest_fence += 1;
             self.start(*slot, *version, *highest_fence, grant.clone())?;
             started.push(*highest_fence);
+        }
+        if started.len() >= REPACK_STARTS_MIN {
+            // Ascending insertions leave the nodes of a B-tree half empty, and `collect` fills them.
+            self.slots = std::mem::take(&mut self.slots).into_iter().collect();
         }
         if let Some(job) = &step.job {
             self.apply_assignments(job)?;
@@ -114,8 +120,27 @@ impl ServiceRecord {
                 && replacement.step != ReplacementStep::Idle
                 && replacement.back.node == node
                 && has_left(slot)
+                && !self.is_per_node()
         };
         self.replacements.iter().filter(is_counted).count()
+    }
+
+    /// Whether the service has one slot for each node. Such a slot never moves.
+    pub fn is_per_node(&self) -> bool {
+        self.spec(self.rollout.target()).is_ok_and(|spec| spec.kind == Kind::PerNode)
+    }
+
+    /// Return the running replicas that still look for a needed service at this host, although the
+    /// service has another address.
+    pub(crate) fn stale_clients_of(&self, host: &str) -> Vec<&ReplicaRecord> {
+        let fences = self.stale.iter().filter_map(|(fence, inputs)| {
+            let mut addresses = inputs.addresses.iter();
+            let has_left = addresses
+                .any(|(name, old)| old.host == host && self.addresses.get(name) != Some(old));
+            has_left.then_some(fence)
+        });
+        let replicas = self.replicas_among(fences).map(|(_, replica)| replica);
+        replicas.filter(|replica| !replica.stopping).collect()
     }
 
     /// Record a replica that is started.
@@ -137,7 +162,7 @@ impl ServiceRecord {
         if fence <= self.highest_fence {
             return Err(ServiceError::OldFence { fence, highest: self.highest_fence });
         }
-        if !self.has_room(slot, spec, &SortedSet::new()) {
+        if !self.has_room(slot, spec, &BTreeSet::new()) {
             return Err(ServiceError::SlotFull { slot });
         }
         self.highest_fence = fence;
@@ -159,7 +184,7 @@ impl ServiceRecord {
     }
 
     /// Whether a slot may get one more replica once those with the fences `gone` are forgotten.
-    pub fn has_room(&self, slot: u32, spec: &Spec, gone: &SortedSet<u64>) -> bool {
+    pub fn has_room(&self, slot: u32, spec: &Spec, gone: &BTreeSet<u64>) -> bool {
         let replicas_max =
             if spec.singleton || spec.has_named_volumes() { 1 } else { REPLICAS_PER_SLOT };
         let replicas = self.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
@@ -236,7 +261,7 @@ impl ServiceRecord {
 
     /// Return the service as it would be without these replicas.
     #[must_use]
-    pub fn without(&self, fences: &SortedSet<u64>) -> Self {
+    pub fn without(&self, fences: &BTreeSet<u64>) -> Self {
         let mut rest = self.clone();
         for (slot, replica) in self.replicas_among(fences) {
             // The replica was just listed, so this cannot fail.
@@ -266,6 +291,7 @@ impl ServiceRecord {
         self.withdrawn.clear();
         self.destinations.clear();
         self.replacements.clear();
+        self.stale.clear();
         self.trace_lanes();
         self.highest_fence = if is_singleton { 0 } else { *highest_fence };
     }
@@ -305,6 +331,7 @@ impl ServiceRecord {
             self.slots.clear(); // Frees the map's last node: finished jobs are kept by the thousand.
         }
         self.withdrawn.remove(&fence);
+        self.stale.remove(&fence);
         self.record_former(slot, &replica);
         if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane)
             && let Some(version) = self.versions.get(&replica.version)

@@ -3,8 +3,9 @@
 mod checks;
 mod networking;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::access::grant::Grant;
 use crate::job::{JobSpec, MASTER_PORT, Only, RetryPolicy};
@@ -19,7 +20,7 @@ use super::note::VersionNote;
 use super::process::{Health, Limit, Logs, Restart};
 use super::requirements::Requirements;
 use super::route::Route;
-use super::volumes::{Volume, VolumeOwner};
+use super::volumes::{Keep, Volume, VolumeOwner};
 
 /// The specification of one version of a service.
 ///
@@ -40,7 +41,7 @@ pub struct Spec {
     pub run: Run,
     /// Environment of a replica.
     #[serde(default)]
-    pub env: SortedMap<String, String>,
+    pub env: BTreeMap<String, String>,
     /// Working directory, absolute; none for one of the worker's own.
     #[serde(default)]
     pub workdir: Option<String>,
@@ -123,38 +124,51 @@ pub struct Spec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
     /// Variables whose values are secrets: the name of the secret for each.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub env_from_secret: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub env_from_secret: BTreeMap<String, String>,
     /// Files that each replica gets, by name.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub files: SortedMap<String, ReplicaFile>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, ReplicaFile>,
     /// Additional paths at which a container sees some of `files`, by file name.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub files_at: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files_at: BTreeMap<String, String>,
     /// The permission bits of some of `files`, by file name.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub files_mode: SortedMap<String, u16>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files_mode: BTreeMap<String, u16>,
     /// The parts of the artifact that a container mounts, by their paths in the container.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub mounts: SortedMap<String, ArtifactMount>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mounts: BTreeMap<String, ArtifactMount>,
     /// A command that each worker runs once in a copy of the artifact; replicas get the result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build: Vec<String>,
     /// Folders that outlive replicas, by name.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub volumes: SortedMap<String, Volume>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, Volume>,
+    /// Paths in a replica's folder that live in one of `volumes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep: Option<Box<Keep>>,
+    /// Paths whose data may be deleted with a replica: relative ones in its folder, and absolute
+    /// ones for an image's `VOLUME`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disposable: Vec<String>,
     /// The requests that a proxy sends to the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Box<Route>>,
     /// The `files` that are certificates, each with the file of its private key. A worker checks
     /// that the two match.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub certificates: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub certificates: BTreeMap<String, String>,
     /// Whether a replica counts as unhealthy while the route's port listens only on loopback,
     /// although its node has another address. If false, that only causes a warning. The leader sets
     /// this field in new versions, once all nodes are new enough.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reachable_route: bool,
+    /// Whether a worker refuses to start a replica if a `${NAME}` has no value, if it can't enforce
+    /// a limit, or if it can't follow the project's Python version, lock file or indexes. It also
+    /// enables `${NAME:-}`. The leader sets this field in new versions that have a reference, a
+    /// limit or packages, once all nodes are new enough.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict: bool,
     /// Grants of each replica's own identity; without any, a replica has no identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<Grant>,
@@ -227,7 +241,7 @@ impl Spec {
             kind: Kind::default(),
             singleton: false,
             run,
-            env: SortedMap::new(),
+            env: BTreeMap::new(),
             workdir: None,
             umask: None,
             user: None,
@@ -253,16 +267,19 @@ impl Spec {
             exact_requirements: false,
             needs: Vec::new(),
             note: None,
-            env_from_secret: SortedMap::new(),
-            files: SortedMap::new(),
-            files_at: SortedMap::new(),
-            files_mode: SortedMap::new(),
-            mounts: SortedMap::new(),
+            env_from_secret: BTreeMap::new(),
+            files: BTreeMap::new(),
+            files_at: BTreeMap::new(),
+            files_mode: BTreeMap::new(),
+            mounts: BTreeMap::new(),
             build: Vec::new(),
-            volumes: SortedMap::new(),
+            volumes: BTreeMap::new(),
+            keep: None,
+            disposable: Vec::new(),
             route: None,
-            certificates: SortedMap::new(),
+            certificates: BTreeMap::new(),
             reachable_route: false,
+            strict: false,
             allow: Vec::new(),
             job: None,
         }
@@ -381,9 +398,9 @@ impl Spec {
     }
 
     /// Return the headers of an HTTP probe: the declared ones, and by default the route's host.
-    pub fn probe_headers(&self) -> SortedMap<&str, &str> {
+    pub fn probe_headers(&self) -> BTreeMap<&str, &str> {
         let Some(health) = self.health.as_ref().filter(|health| health.is_http()) else {
-            return SortedMap::new();
+            return BTreeMap::new();
         };
         let has_host = health.headers.keys().any(|name| name.eq_ignore_ascii_case("host"));
         let host = self.route.as_ref().and_then(|route| route.hosts.first()).filter(|_| !has_host);

@@ -1,9 +1,9 @@
 //! One step of a service's replicas: what an entry of the log starts, stops and forgets.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::replacement::ReplacementChanges;
 use super::volume_identity::VolumeNote;
@@ -25,15 +25,15 @@ pub struct ServiceStep {
     /// Lost nodes whose replicas are forgotten, each with its [`crate::record::NodeRecord::epoch`].
     /// The step is rejected if a node's epoch has changed, because a worker that is back runs its
     /// assignments.
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub lost: SortedMap<NodeId, u64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost: BTreeMap<NodeId, u64>,
     /// Replicas to forget, by fence: they have no process left, or their node was lost for too
     /// long. They are removed before any stop or start.
     pub forget: Vec<u64>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
     /// The cause for each replica in `stop` and then in `forget`. Run-length encoded, because a
-    /// large step usually has a single cause. Requires feature level 7.
+    /// large step usually has a single cause.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<(Option<StopCause>, u32)>,
     /// Fences of replicas to replace by others on other nodes.
@@ -46,15 +46,14 @@ pub struct ServiceStep {
     /// What happens to the runs and tasks of a job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobStep>,
-    /// Identities of the service's named volumes to record, after the starts. Requires feature
-    /// level 6.
+    /// Identities of the service's named volumes to record, after the starts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeNote>,
-    /// Changes of the network maps that precede a stop. Requires feature level 8.
+    /// Changes of the network maps that precede a stop.
     #[serde(skip_serializing_if = "NetworkStep::is_empty")]
     pub network: NetworkStep,
-    /// The replacements that begin, change or end. Requires feature level 9.
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    /// The replacements that begin, change or end.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub replacements: ReplacementChanges,
 }
 
@@ -93,7 +92,7 @@ pub struct NewReplica {
 
 impl ServiceStep {
     /// Set the causes, given by fence, of the replicas that this step stops or forgets.
-    pub fn set_causes(&mut self, causes: &SortedMap<u64, StopCause>) {
+    pub fn set_causes(&mut self, causes: &BTreeMap<u64, StopCause>) {
         self.causes.clear();
         for cause in self.stop.iter().chain(&self.forget).map(|fence| causes.get(fence).copied()) {
             match self.causes.last_mut() {

@@ -1,7 +1,7 @@
 //! Operations on individual tasks of a run. They only mark the tasks; the next scheduling decision
 //! stops the replicas that run them.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use super::error::{ServiceError, invalid};
 use super::record::ServiceRecord;
@@ -68,7 +68,7 @@ impl ServiceRecord {
         let running = self
             .lanes_of(number)
             .filter(|(_, _, lane)| lane.runs_any(&chosen) && !lane.runs_any(&run.cancelled));
-        let fences: SortedSet<u64> = running.map(|(_, replica, _)| replica.fence).collect();
+        let fences: BTreeSet<u64> = running.map(|(_, replica, _)| replica.fence).collect();
         if fences.is_empty() {
             let subject = if ranges.is_some() { "none of these tasks" } else { "no task" };
             return invalid("tasks", format!("{subject} of run {number} of {name} is running"));

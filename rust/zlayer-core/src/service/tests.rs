@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
+use std::collections::BTreeMap;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
-use zlayer_collections::SortedMap;
 
 use super::{Kind, Run, ServiceError, ServiceRecord, Spec, VERSIONS_KEPT, VersionRecord};
 use crate::resources::{Allocation, Demand, PortDemand};
@@ -18,7 +19,7 @@ fn version(spec: Spec) -> VersionRecord {
 }
 
 fn numbered(number: u32) -> VersionRecord {
-    version(Spec { env: SortedMap::from([("N".to_owned(), number.to_string())]), ..spec() })
+    version(Spec { env: BTreeMap::from([("N".to_owned(), number.to_string())]), ..spec() })
 }
 
 fn service(wanted: u32) -> ServiceRecord {
@@ -45,7 +46,7 @@ fn an_invalid_spec_is_rejected_with_the_name_of_its_field() {
         (Spec { run: Run::Python("shop..mail:main".to_owned()), ..spec() }, "run.python"),
         (Spec { run: Run::Attached, user: Some("ada".to_owned()), ..spec() }, "user"),
         (Spec { run: Run::Attached, stop_signal: 2, ..spec() }, "stop_signal"),
-        (Spec { env: SortedMap::from([("A=B".to_owned(), String::new())]), ..spec() }, "env"),
+        (Spec { env: BTreeMap::from([("A=B".to_owned(), String::new())]), ..spec() }, "env"),
         (
             Spec { update: UpdatePolicy { parallel: 0, ..UpdatePolicy::default() }, ..spec() },
             "update.parallel",

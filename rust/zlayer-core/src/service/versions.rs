@@ -1,7 +1,7 @@
 //! The changes that an operator makes to a service: its declaration, versions and number of
 //! replicas.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use crate::job::JobVerb;
 use crate::names::labels::NAME_RULE;
@@ -56,21 +56,22 @@ impl ServiceRecord {
             revision: 0,
             intent: Intent::Run,
             wanted: 0,
-            versions: SortedMap::from([(1, version.into())]),
+            versions: BTreeMap::from([(1, version.into())]),
             rollout: Rollout::new(None, 1),
             history: Vec::new(),
             waiting: None,
-            addresses: SortedMap::new(),
-            slots: SortedMap::new(),
+            addresses: BTreeMap::new(),
+            slots: BTreeMap::new(),
             highest_fence: 0,
             former: Vec::new(),
             job: None,
             source: String::new(),
             host_number: None,
-            port_origins: SortedMap::new(),
-            withdrawn: SortedMap::new(),
-            destinations: SortedMap::new(),
-            replacements: SortedMap::new(),
+            port_origins: BTreeMap::new(),
+            withdrawn: BTreeMap::new(),
+            destinations: BTreeMap::new(),
+            replacements: BTreeMap::new(),
+            stale: BTreeMap::new(),
         };
         service.wait_for_needs(1);
         service.scale(wanted)?;
@@ -140,7 +141,8 @@ impl ServiceRecord {
             }
             ServiceVerb::Restart => {
                 let target = self.rollout.target();
-                let version = VersionRecord::new(self.spec(target)?.clone(), at_ms, by);
+                let version =
+                    VersionRecord::new(self.spec_for_restart(self.spec(target)?), at_ms, by);
                 let note = self.versions.get(&target).and_then(|record| record.note.clone());
                 let number = self.add_version(VersionRecord { note, ..version });
                 if let Some(first) =

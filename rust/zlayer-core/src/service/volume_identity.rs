@@ -5,8 +5,9 @@
 //! the copy that the log names. A move or an import makes a new copy, and switches to it while a
 //! [`Hold`] keeps the slot empty.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
@@ -73,7 +74,7 @@ pub enum VolumeChange {
         /// The node that has the copies.
         node_id: NodeId,
         /// Ids of the copies, by volume name.
-        ids: SortedMap<String, u64>,
+        ids: BTreeMap<String, u64>,
     },
 }
 
@@ -92,6 +93,10 @@ pub struct VolumeNote {
     /// Whether this is the shared volume of this name, rather than one of the slot's own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// Whether a worker has made the volume for an image's `VOLUME`. No version declares such a
+    /// volume, so this note creates its record. Requires feature level 10.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_image: bool,
 }
 
 /// New copies of one slot's volumes.
@@ -106,7 +111,7 @@ pub struct SlotCopies {
     /// Random number of the operation that holds the slot.
     pub token: u64,
     /// Ids of the copies, by volume name.
-    pub ids: SortedMap<String, u64>,
+    pub ids: BTreeMap<String, u64>,
 }
 
 /// A copy of a volume on a worker's disk.

@@ -1,10 +1,10 @@
 //! Volumes are directories that outlive replicas. This module has their declarations, and records
 //! which node holds each slot's volumes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::error::{ServiceError, invalid};
 use super::shared_volumes::{may_hold, shared_key};
@@ -28,7 +28,7 @@ pub struct Volume {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
     /// Whether the volume is a single directory of the project, shared by all services and jobs
-    /// that name it. Requires feature level 6.
+    /// that name it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
     /// Whether a container mounts the volume read-only.
@@ -42,6 +42,20 @@ pub struct Volume {
     pub seed: bool,
 }
 
+/// Paths in a replica's folder that live in a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "KeptPaths"))]
+#[serde(deny_unknown_fields)]
+pub struct Keep {
+    /// Name of the service that the files belong to, within the project. A migration names the
+    /// service that it migrates.
+    pub service: String,
+    /// The entry of `volumes` that has the files.
+    pub volume: String,
+    /// Paths relative to the artifact. That of a folder ends with `/`.
+    pub paths: Vec<String>,
+}
+
 /// The named volumes of one slot. They are all on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,11 +63,11 @@ pub struct SlotVolumes {
     /// The node, which may have been removed since.
     pub node: NodeId,
     /// When each volume was first given to a replica, by name.
-    pub names: SortedMap<String, UnixMs>,
+    pub names: BTreeMap<String, UnixMs>,
     /// The identities of the volumes that have one, by name. Requires feature level 6, as do the
     /// fields below.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub identities: SortedMap<String, VolumeIdentity>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub identities: BTreeMap<String, VolumeIdentity>,
     /// The hold that keeps the slot without a replica, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
@@ -65,8 +79,12 @@ pub struct SlotVolumes {
     pub failed_moves: u32,
     /// The member whose account last owned each volume, by volume name. This outlives the spec and
     /// the service.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub owners: SortedMap<String, VolumeOwner>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub owners: BTreeMap<String, VolumeOwner>,
+    /// The services and jobs that used each volume last, by volume name, in a form that outlives
+    /// them. Requires feature level 10.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub origins: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The member of a project whose own account a volume belongs to.
@@ -94,6 +112,7 @@ impl SlotVolumes {
             hold: None,
             failed_moves: 0,
             owners: [].into(),
+            origins: [].into(),
         }
     }
 
@@ -102,19 +121,19 @@ impl SlotVolumes {
         self.identities.get(name).map_or(0, |identity| identity.id)
     }
 
-    /// Whether the record has any field that servers before feature level 6 can't read.
-    pub fn has_identities(&self) -> bool {
-        !self.identities.is_empty()
-            || self.hold.is_some()
-            || self.failed_moves > 0
-            || !self.owners.is_empty()
-    }
-
     /// Set the member whose account owns a volume; `None` for the project's account.
     pub(crate) fn set_owner(&mut self, name: &str, owner: Option<VolumeOwner>) {
         match owner {
             Some(owner) => self.owners.insert(name.to_owned(), owner),
             None => self.owners.remove(name),
+        };
+    }
+
+    /// Set the last users of a volume; `None` if they can't be identified.
+    pub(crate) fn set_origins(&mut self, name: &str, origins: Option<BTreeSet<String>>) {
+        match origins {
+            Some(origins) => self.origins.insert(name.to_owned(), origins),
+            None => self.origins.remove(name),
         };
     }
 
@@ -140,12 +159,12 @@ impl DiskVolume {
 }
 
 /// The named volumes of a service, by slot.
-pub type ServiceVolumes = SortedMap<u32, SlotVolumes>;
+pub type ServiceVolumes = BTreeMap<u32, SlotVolumes>;
 
 /// All named volumes, by the name of their service, which may have been removed. A clone shares
 /// them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Volumes(Arc<SortedMap<String, Arc<ServiceVolumes>>>);
+pub struct Volumes(Arc<BTreeMap<String, Arc<ServiceVolumes>>>);
 
 impl Volumes {
     /// Whether there are no volumes.
@@ -232,12 +251,12 @@ pub(crate) fn is_volume_name(text: &str) -> bool {
     is_name(text) && !text.contains('.')
 }
 
-pub(super) fn check(volumes: &SortedMap<String, Volume>, is_job: bool) -> Result<(), ServiceError> {
+pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<(), ServiceError> {
     if volumes.len() > DECLARED_MAX {
         return invalid("volumes", format!("at most {DECLARED_MAX}"));
     }
-    let mut variables = SortedSet::new();
-    let mut targets = SortedSet::new();
+    let mut variables = BTreeSet::new();
+    let mut targets = BTreeSet::new();
     for (name, Volume { host, shared, at, .. }) in volumes {
         if !is_volume_name(name) {
             return invalid("volumes", "names of 1 to 63 letters, digits, '-' and '_'");

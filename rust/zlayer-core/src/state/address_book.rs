@@ -1,9 +1,9 @@
 //! The private addresses of nodes, and the allocator of all private addresses.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::node::network_support::HostNumber;
 use crate::record::NodeId;
@@ -13,7 +13,7 @@ use crate::service::ServiceRecord;
 /// Number of removed services whose addresses are remembered.
 const RELEASED_MAX: usize = 1_000;
 
-/// The private addresses of nodes, and the allocation cursor. Requires feature level 7.
+/// The private addresses of nodes, and the allocation cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AddressBook {
@@ -22,8 +22,8 @@ pub(super) struct AddressBook {
     pub(super) last: u16,
     /// For each node that has been in a private network: the addresses of both ends of the link
     /// between the host and its hub, the network namespace that routes the private traffic.
-    pub(super) nodes: SortedMap<NodeId, [HostNumber; 2]>,
-    /// The names and addresses of removed services, oldest first. Requires feature level 8.
+    pub(super) nodes: BTreeMap<NodeId, [HostNumber; 2]>,
+    /// The names and addresses of removed services, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     released: Vec<(String, HostNumber)>,
 }
@@ -56,7 +56,7 @@ impl AddressBook {
     pub(super) fn take_back(
         &mut self,
         service: &str,
-        used: &mut SortedSet<HostNumber>,
+        used: &mut BTreeSet<HostNumber>,
     ) -> Option<HostNumber> {
         let index = self.released.iter().position(|(name, _)| name == service)?;
         let (_, number) = self.released.remove(index);
@@ -65,7 +65,7 @@ impl AddressBook {
 
     /// Allocate the next number that is not `used`. Skip addresses that end in 0 or 255, which some
     /// programs treat as broadcasts.
-    pub(super) fn take(&mut self, used: &mut SortedSet<HostNumber>) -> Option<HostNumber> {
+    pub(super) fn take(&mut self, used: &mut BTreeSet<HostNumber>) -> Option<HostNumber> {
         let cycle = (1..=u16::MAX).map(|step| self.last.wrapping_add(step));
         let ordinary = cycle.filter(|number| !matches!(number & 0xff, 0 | 0xff));
         let number = ordinary.filter_map(HostNumber::new).find(|number| used.insert(*number))?;
@@ -77,7 +77,7 @@ impl AddressBook {
 /// Return the ids of the services that use private networks.
 pub(super) fn network_users<'a>(
     services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
-) -> SortedSet<ServiceId> {
+) -> BTreeSet<ServiceId> {
     services.filter(|service| service.uses_networks()).map(|service| service.id).collect()
 }
 
@@ -90,7 +90,7 @@ mod tests {
         let mut book = AddressBook::default();
         let number = HostNumber::MIN;
         (0..=RELEASED_MAX).for_each(|index| book.release(&format!("web{index}"), number));
-        let mut used = SortedSet::new();
+        let mut used = BTreeSet::new();
         let taken = ["web0", "web1", "web2"].map(|name| book.take_back(name, &mut used));
         assert_eq!(taken, [None, Some(number), None]);
     }
@@ -98,8 +98,8 @@ mod tests {
     #[test]
     fn reuses_a_number_only_after_all_others_and_returns_none_when_full() {
         let mut book = AddressBook::default();
-        let mut used = SortedSet::new();
-        let first = book.take(&mut SortedSet::new());
+        let mut used = BTreeSet::new();
+        let first = book.take(&mut BTreeSet::new());
         let all: Vec<_> = std::iter::from_fn(|| book.take(&mut used)).collect();
         assert_eq!((all.len(), all.last().copied()), (256 * 254, first));
     }

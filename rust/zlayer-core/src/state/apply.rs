@@ -1,6 +1,6 @@
 //! Applying log entries to the control state.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::commands::ca::NewRotation;
 use super::commands::identity::RedeemRequest;
@@ -8,10 +8,16 @@ use super::commands::servers::RedeemServerRequest;
 use super::commands::services::ServiceChange;
 use super::control_state::{Applied, State};
 use super::rules;
+use super::value_expiry::ExpiryTime;
 use crate::access::api_token::ApiTokenRecord;
 use crate::command::batch::BATCH_WRITES_MAX;
 use crate::command::{Command, Entry, Outcome, Refusal};
-use crate::record::{LockWaiter, TokenRecord};
+use crate::record::{LockMode, LockWaiter, TokenRecord};
+
+/// Return a request for a lock, which has no fence yet.
+fn lock_request(holder: &str, owner: &str, ttl_ms: u64, mode: Option<LockMode>) -> LockWaiter {
+    LockWaiter { holder: holder.to_owned(), owner: owner.to_owned(), ttl_ms, fence: 0, mode }
+}
 
 impl State {
     /// Apply the entry at `index` of the log. Indexes grow, with gaps where the log holds entries without a command; an
@@ -84,7 +90,7 @@ impl State {
                 labels_allowed: labels_allowed.clone(),
                 grants: grants.clone(),
                 revoked: false,
-                uses: SortedMap::new(),
+                uses: BTreeMap::new(),
             }),
             Command::RevokeToken { jti } => self.revoke_token(jti),
             Command::Redeem { jti, name, labels, profile, certificate } => {
@@ -132,13 +138,21 @@ impl State {
             Command::Delete { key, if_revision } => self.delete(key, *if_revision),
             Command::Transact { conditions, writes } => self.transact(conditions, writes),
             Command::DeletePrefix { prefix } => self.delete_prefix(prefix),
-            Command::IfHeld { lock, write } => self.write_if_held(lock, write),
+            Command::IfHeld { lock, also_held, write } => {
+                self.write_if_held(lock, also_held, write)
+            }
+            Command::UpdateValues { now_ms, if_held, update } => {
+                self.update_values(*now_ms, if_held, update)
+            }
+            Command::ExpireValues { now_ms, skew_ms } => {
+                self.expire_values(ExpiryTime { now_ms: *now_ms, skew_ms: *skew_ms })
+            }
             Command::Batch { .. } => Err(rules::invalid("command", "a batch can't be nested")),
             Command::AcquireLock { name, holder, owner, ttl_ms, queue } => {
-                let holder = holder.clone();
-                let owner = owner.clone();
-                let wanted = LockWaiter { holder, owner, ttl_ms: *ttl_ms, fence: 0 };
-                self.acquire_lock(name, wanted, *queue)
+                self.acquire_lock(name, lock_request(holder, owner, *ttl_ms, None), *queue)
+            }
+            Command::AcquireInMode { name, holder, owner, ttl_ms, queue, mode } => {
+                self.acquire_lock(name, lock_request(holder, owner, *ttl_ms, Some(*mode)), *queue)
             }
             Command::ReleaseLocks { items } => self.release_locks(items),
             Command::CorrectClock { to_ms } => Ok(self.correct_clock(*to_ms)),

@@ -1,9 +1,7 @@
 //! Assignments by node, derived from the services: what servers send to workers.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::assignment::{Assignment, NodeAssignments};
 use crate::record::NodeId;
@@ -16,7 +14,7 @@ const CHANGES_MAX: usize = 65_536;
 /// Assignments by node.
 #[derive(Debug, Clone, Default)]
 pub(super) struct AssignmentIndex {
-    nodes: SortedMap<NodeId, Arc<NodeAssignments>>,
+    nodes: BTreeMap<NodeId, Arc<NodeAssignments>>,
     /// The entry index and the node of each change after `truncated_at`.
     changes: VecDeque<(u64, NodeId)>,
     truncated_at: u64,
@@ -30,9 +28,9 @@ impl AssignmentIndex {
     pub(super) fn restored(
         index: u64,
         revisions: Vec<(NodeId, u64)>,
-        services: &SortedMap<u64, Arc<ServiceRecord>>,
+        services: &BTreeMap<u64, Arc<ServiceRecord>>,
     ) -> Self {
-        let mut items: SortedMap<NodeId, Vec<Assignment>> = SortedMap::new();
+        let mut items: BTreeMap<NodeId, Vec<Assignment>> = BTreeMap::new();
         for service in services.values() {
             for (slot, replica) in service.replicas() {
                 let item = Assignment::for_replica(service, slot, replica);
@@ -64,7 +62,7 @@ impl AssignmentIndex {
 
     /// Remove replicas, each given by its node and its fence.
     pub(super) fn remove(&mut self, index: u64, replicas: impl IntoIterator<Item = (NodeId, u64)>) {
-        let mut by_node: SortedMap<NodeId, SortedSet<u64>> = SortedMap::new();
+        let mut by_node: BTreeMap<NodeId, BTreeSet<u64>> = BTreeMap::new();
         for (node, fence) in replicas {
             by_node.entry(node).or_default().insert(fence);
         }
@@ -104,7 +102,7 @@ impl AssignmentIndex {
 
     /// Return the nodes whose assignments changed after an entry; `None` if the history is too
     /// short, so the caller must check all nodes.
-    pub(super) fn changed_after(&self, index: u64) -> Option<SortedSet<NodeId>> {
+    pub(super) fn changed_after(&self, index: u64) -> Option<BTreeSet<NodeId>> {
         if index < self.truncated_at {
             return None;
         }

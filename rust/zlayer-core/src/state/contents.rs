@@ -18,7 +18,7 @@ use super::digest::Digest;
 use super::limits::{NODES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
 use super::record_event::check_event;
 use super::shared_store::with_reserve;
-use super::value_store::check_value;
+use super::value_limits::ValueLimits;
 use super::{key_index, rules};
 use crate::application::APPLICATIONS_MAX;
 use crate::command::Refusal;
@@ -120,9 +120,10 @@ impl State {
             let record = quoted("found data of", &copy.service);
             return Err(ContentsError { record, why: format!("name: {NAME_RULE}") });
         }
-        for value in self.values("", "") {
-            check_value(&value.key, &value.value)
-                .map_err(with_record_name(|| quoted("value", &value.key)))?;
+        for value in self.values.records.keys() {
+            ValueLimits::FULL
+                .check_value(value.key(), value.value())
+                .map_err(with_record_name(|| quoted("value", value.key())))?;
         }
         for lock in self.locks() {
             locks::check_record(lock).map_err(with_record_name(|| quoted("lock", &lock.name)))?;
@@ -171,6 +172,8 @@ impl State {
             ("next_node_id", self.next_node_id),
             ("next_service_id", self.next_service_id),
             ("last_fence", self.last_fence),
+            ("expiry_time.now_ms", self.values.time.now_ms),
+            ("expiry_time.skew_ms", self.values.time.skew_ms.unsigned_abs()),
         ];
         for (field, counter) in counters {
             if counter > COUNTER_MAX {

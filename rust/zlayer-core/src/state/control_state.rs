@@ -1,9 +1,8 @@
 //! The `State` type: its records, and the methods that read them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::address_book::AddressBook;
 use super::assignment_index::AssignmentIndex;
@@ -52,14 +51,14 @@ pub struct State {
     /// Clients: identities without a lease, with the fields that they share with nodes. Clients and
     /// nodes share one sequence of ids.
     pub(super) clients: SharedMap<NodeId, Arc<NodeRecord>>,
-    pub(super) tokens: SortedMap<String, Arc<TokenRecord>>,
+    pub(super) tokens: BTreeMap<String, Arc<TokenRecord>>,
     /// Projects by name, without `default`.
-    pub(super) projects: SortedMap<String, Arc<StoredProject>>,
+    pub(super) projects: BTreeMap<String, Arc<StoredProject>>,
     pub(super) projects_revision: u64,
     /// API tokens by name.
-    pub(super) api_tokens: SortedMap<String, Arc<ApiTokenRecord>>,
+    pub(super) api_tokens: BTreeMap<String, Arc<ApiTokenRecord>>,
     /// Secrets by name.
-    pub(super) secrets: SortedMap<String, Arc<SecretRecord>>,
+    pub(super) secrets: BTreeMap<String, Arc<SecretRecord>>,
     pub(super) secret_references: SecretReferences,
     pub(super) secret_totals: SecretTotals,
     /// The CA rotation in progress.
@@ -74,19 +73,19 @@ pub struct State {
     /// Whether the cluster reached feature level 9 before its first service, so that no replica
     /// has written to a path of the host under a borrowed host name.
     pub(super) has_only_new_host_paths: bool,
-    pub(super) servers: SortedMap<NodeId, Arc<ServerRecord>>,
+    pub(super) servers: BTreeMap<NodeId, Arc<ServerRecord>>,
     /// Ids of removed nodes that were servers. These ids are below the range allotted to workers.
-    pub(super) peers_removed: SortedSet<NodeId>,
+    pub(super) peers_removed: BTreeSet<NodeId>,
     pub(super) keys: KeyIndex,
     pub(super) values: ValueStore,
-    pub(super) locks: SortedMap<String, Arc<LockRecord>>,
+    pub(super) locks: BTreeMap<String, Arc<LockRecord>>,
     pub(super) locks_revision: u64,
-    pub(super) services: SortedMap<ServiceId, Arc<ServiceRecord>>,
+    pub(super) services: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Ids of the services by name.
-    pub(super) service_ids: SortedMap<String, ServiceId>,
+    pub(super) service_ids: BTreeMap<String, ServiceId>,
     pub(super) next_service_id: ServiceId,
     /// Applications by qualified name.
-    pub(super) applications: SortedMap<String, Arc<ApplicationRecord>>,
+    pub(super) applications: BTreeMap<String, Arc<ApplicationRecord>>,
     /// Highest fence of any replica so far.
     pub(super) last_fence: u64,
     pub(super) assignments: AssignmentIndex,
@@ -94,16 +93,16 @@ pub struct State {
     pub(super) disks: Arc<DiskRecords>,
     /// For each shared volume's key, the services and jobs that have a version which uses it.
     /// Derived from the services.
-    pub(super) sharers: SortedMap<String, SortedSet<String>>,
+    pub(super) sharers: BTreeMap<String, BTreeSet<String>>,
     pub(super) address_book: Arc<AddressBook>,
     /// The services and jobs that keep a version which uses private networks. Derived from the services.
-    pub(super) network_users: SortedSet<ServiceId>,
+    pub(super) network_users: BTreeSet<ServiceId>,
     pub(super) ledger: Ledger,
     /// The change history of each item of desired state, in mode `static`.
-    pub(super) lineages: SortedMap<ItemKey, Lineage>,
+    pub(super) lineages: BTreeMap<ItemKey, Lineage>,
     /// The declaration that lost a conflict, by service name, kept until the service is changed
     /// again.
-    pub(super) superseded: SortedMap<String, Superseded>,
+    pub(super) superseded: BTreeMap<String, Superseded>,
     pub(super) events: EventLog,
 }
 
@@ -121,11 +120,11 @@ impl State {
             next_node_id: FIRST_WORKER_ID,
             nodes: SharedMap::default(),
             clients: SharedMap::default(),
-            tokens: SortedMap::new(),
-            projects: SortedMap::new(),
+            tokens: BTreeMap::new(),
+            projects: BTreeMap::new(),
             projects_revision: 0,
-            api_tokens: SortedMap::new(),
-            secrets: SortedMap::new(),
+            api_tokens: BTreeMap::new(),
+            secrets: BTreeMap::new(),
             secret_references: SecretReferences::default(),
             secret_totals: SecretTotals::default(),
             ca_rotation: None,
@@ -133,26 +132,26 @@ impl State {
             feature_level: feature_level::MIN,
             feature_level_held: false,
             has_only_new_host_paths: false,
-            servers: SortedMap::new(),
-            peers_removed: SortedSet::new(),
+            servers: BTreeMap::new(),
+            peers_removed: BTreeSet::new(),
             keys: KeyIndex::default(),
             values: ValueStore::default(),
-            locks: SortedMap::new(),
+            locks: BTreeMap::new(),
             locks_revision: 0,
-            services: SortedMap::new(),
-            service_ids: SortedMap::new(),
+            services: BTreeMap::new(),
+            service_ids: BTreeMap::new(),
             next_service_id: 1,
-            applications: SortedMap::new(),
+            applications: BTreeMap::new(),
             last_fence: 0,
             assignments: AssignmentIndex::default(),
             volumes: Volumes::default(),
             disks: Arc::default(),
-            sharers: SortedMap::new(),
+            sharers: BTreeMap::new(),
             address_book: Arc::default(),
-            network_users: SortedSet::new(),
+            network_users: BTreeSet::new(),
             ledger: Ledger::default(),
-            lineages: SortedMap::new(),
-            superseded: SortedMap::new(),
+            lineages: BTreeMap::new(),
+            superseded: BTreeMap::new(),
             events: EventLog::default(),
         }
     }

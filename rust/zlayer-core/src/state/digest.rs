@@ -314,8 +314,9 @@ impl SerializeMap for &mut Digest {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::Digest;
-    use zlayer_collections::SortedMap;
 
     fn hash(value: &impl serde::Serialize) -> u64 {
         let mut digest = Digest::default();
@@ -335,7 +336,7 @@ mod tests {
             hash(&("ab", "c")),
             hash(&["a", "b"]),
             hash(&[["a"], ["b"]]),
-            hash(&SortedMap::from([("a", "b")])),
+            hash(&BTreeMap::from([("a", "b")])),
             hash(&Option::<u8>::None),
             hash(&()),
         ];

@@ -1,15 +1,12 @@
 //! Decides which replicas in private networks borrow their node's host name.
 //!
-//! Programs such as `RabbitMQ` name their data after the host. Below [`SLOT_NAMES_LEVEL`], every
+//! Programs such as `RabbitMQ` name their data after the host. Below feature level 9, every
 //! replica with a volume had its node's name, so a replica keeps that name while it has such data.
 //! All other replicas get their slot's name, and the node's name leads them to the node.
 
 use super::control_state::State;
-use crate::level_range::FeatureLevel;
+use super::legacy_rules::LegacyRule;
 use crate::service::{ServiceRecord, Spec, Volume, VolumeIdentity, shared_key};
-
-/// Feature level from which a new volume does not make its replica borrow the node's host name.
-pub(super) const SLOT_NAMES_LEVEL: FeatureLevel = 9;
 
 /// A bit in the id of a volume's copy: the data is not named after a node.
 ///
@@ -21,7 +18,7 @@ impl State {
     /// Whether the replica of a slot has its node's host name.
     pub fn keeps_node_hostname(&self, service: &ServiceRecord, spec: &Spec, slot: u32) -> bool {
         let may_be_node_named = |(name, volume): (&String, &Volume)| {
-            if self.feature_level < SLOT_NAMES_LEVEL {
+            if self.follows(LegacyRule::VolumesUseNodeHostname) {
                 return true;
             }
             if volume.host.is_some() {
@@ -43,7 +40,7 @@ impl State {
     /// Return the bit for the id of a copy whose data is not named after a node; 0 if the feature
     /// level is too low for it.
     pub fn slot_named_bit(&self) -> u64 {
-        if self.feature_level < SLOT_NAMES_LEVEL { 0 } else { SLOT_NAMED }
+        if self.follows(LegacyRule::VolumesUseNodeHostname) { 0 } else { SLOT_NAMED }
     }
 
     /// Return the identity to record for a volume that the replica of a slot is the first to get.
@@ -59,7 +56,7 @@ impl State {
         VolumeIdentity { id: identity.id | self.slot_named_bit(), ..identity }
     }
 
-    /// Warn if the declaration of `after` changes the host name of replicas with a volume.
+    /// Describe how the declaration of `after` changes the host name of replicas with a volume.
     pub(super) fn hostname_change(
         &self,
         before: &ServiceRecord,

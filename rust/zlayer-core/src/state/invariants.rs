@@ -1,6 +1,6 @@
 //! Invariants that hold after every entry, for tests and simulations.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::address_book::network_users;
 use super::commands::api_tokens::API_TOKENS_MAX;
@@ -14,9 +14,8 @@ use super::limits::{NODES_MAX, VALUES_BYTES_MAX, VALUES_MAX};
 use super::secret_references::SecretReferences;
 use super::secret_totals::SecretTotals;
 use super::shared_store::with_reserve;
-use super::value_store::size;
 use crate::feature_level::LevelRange;
-use crate::record::{CERTIFICATES_KEPT, FIRST_WORKER_ID, TokenRole};
+use crate::record::{CERTIFICATES_KEPT, FIRST_WORKER_ID, TokenRole, ValueRecord};
 use crate::usage::Ledger;
 
 impl State {
@@ -51,7 +50,7 @@ impl State {
     fn check_addresses(&self) {
         assert_eq!(self.network_users, network_users(self.services.values()), "users of networks");
         let node_addresses = self.address_book.nodes.values().flatten().copied();
-        let mut seen = SortedSet::new();
+        let mut seen = BTreeSet::new();
         for number in
             self.network_users().flat_map(|user| user.host_numbers()).chain(node_addresses)
         {
@@ -87,7 +86,7 @@ impl State {
 
     fn check_tokens(&self) {
         assert!(self.tokens.len() <= TOKENS_MAX, "tokens: {}", self.tokens.len());
-        let mut ids = SortedSet::new();
+        let mut ids = BTreeSet::new();
         for (jti, token) in &self.tokens {
             assert_eq!(jti, &token.jti, "a token is filed under another id");
             let uses = token.uses.len() as u64;
@@ -137,12 +136,13 @@ impl State {
             "keys: {}",
             self.values.records.len()
         );
-        let bytes: usize = self.values.records.values().map(|record| size(record)).sum();
+        let bytes: usize = self.values.records.keys().map(ValueRecord::size).sum();
         assert_eq!(bytes, self.values.bytes, "bytes of values");
         assert!(bytes <= with_reserve(VALUES_BYTES_MAX), "bytes of values: {bytes}");
-        for (key, record) in self.values.records.iter() {
-            assert_eq!(key, &record.key, "a value is filed under another key");
-            let revisions = (record.created_revision, record.revision, self.applied_index);
+        let expiring = self.values.records.keys().filter_map(ValueRecord::deadline_ms).count();
+        assert_eq!(expiring, self.values.deadlines.len(), "keys that expire");
+        for record in self.values.records.keys() {
+            let revisions = (record.created_revision(), record.revision(), self.applied_index);
             assert!(revisions.0 <= revisions.1 && revisions.1 <= revisions.2, "{revisions:?}");
         }
         for binding in self.values.bindings() {
@@ -152,7 +152,7 @@ impl State {
             );
         }
         assert!(self.locks.len() <= with_reserve(LOCKS_MAX), "locks: {}", self.locks.len());
-        let mut fences = SortedSet::new();
+        let mut fences = BTreeSet::new();
         for (name, lock) in &self.locks {
             assert_eq!(name, &lock.name, "a lock is filed under another name");
             assert!(lock.fence <= self.applied_index, "a fence of the future");
@@ -165,7 +165,7 @@ impl State {
 
     fn check_services(&self) {
         assert_eq!(self.services.len(), self.service_ids.len(), "names of services");
-        let mut fences = SortedSet::new();
+        let mut fences = BTreeSet::new();
         for (&id, service) in &self.services {
             assert_eq!(self.service_ids.get(&service.name), Some(&id), "{}", service.name);
             assert!(id < self.next_service_id, "service {id} was never given");
@@ -190,14 +190,14 @@ impl State {
                 "its lanes"
             );
         }
-        let assigned: SortedSet<u64> =
+        let assigned: BTreeSet<u64> =
             assigned().flat_map(|assigned| assigned.items().map(|item| item.fence)).collect();
         assert_eq!(assigned, fences, "assignments of nodes, and replicas of services");
     }
 
     fn check_keys(&self) {
         assert!(self.keys.len() <= KEYS_MAX, "keys: {}", self.keys.len());
-        let mut held = SortedMap::new();
+        let mut held = BTreeMap::new();
         for node in self.identities() {
             let id = node.id;
             for certificate in &node.certificates {

@@ -13,7 +13,6 @@ mod address_book;
 mod apply;
 mod assignment_index;
 mod commands;
-mod compat;
 mod contents;
 mod control_state;
 mod digest;
@@ -21,7 +20,10 @@ mod events;
 mod hostnames;
 mod invariants;
 mod key_index;
+mod legacy_rules;
 mod limits;
+mod migration;
+mod project_accounts;
 mod record_event;
 mod restore;
 pub mod retention;
@@ -35,15 +37,18 @@ mod snapshot;
 mod tests;
 mod value_changes;
 mod value_cursor;
+mod value_expiry;
+mod value_limits;
 mod value_listing;
+mod value_reads;
 mod value_store;
-mod volume_warnings;
+mod volume_review;
 
 pub use crate::names::labels::LABELS_MAX;
 pub use commands::api_tokens::{API_TOKENS_MAX, SecretHolder};
 pub use commands::applications::check_names as check_release_names;
 pub use commands::desired::{key_of as desired_key_of, other_changed_keys};
-pub use commands::locks::{LOCK_TTL_MS_MAX, LOCK_TTL_MS_MIN, LOCK_WAITERS_MAX, LOCKS_MAX};
+pub use commands::locks::{LOCK_WAITERS_MAX, LOCKS_MAX};
 pub use commands::nodes::TRANSITIONS_MAX;
 pub use commands::services::{SERVICES_MAX, refusal as service_refusal};
 pub use commands::tokens::{TOKEN_KEPT_AFTER_MS, TOKEN_LIFE_MS_MAX, TOKENS_MAX};
@@ -56,14 +61,16 @@ pub use events::{
 };
 pub use key_index::KEYS_MAX;
 pub use limits::{
-    ANSWER_BYTES_MAX, KEY_BYTES_MAX, NODES_MAX, PAGE_BYTES, REQUEST_BYTES_MAX, SERVICES_BYTES_MAX,
-    STREAM_PART_BYTES, TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, VALUES_BYTES_MAX, VALUES_MAX,
-    limits_by_name,
+    ANSWER_BYTES_MAX, KEY_BYTES_MAX, LOCK_TTL_MS_MAX, LOCK_TTL_MS_MIN, NODES_MAX, PAGE_BYTES,
+    READ_KEYS_MAX, REQUEST_BYTES_MAX, SERVICES_BYTES_MAX, STREAM_PART_BYTES, TRANSACTION_BYTES_MAX,
+    VALUE_BYTES_MAX, VALUE_TTL_MS_MAX, VALUES_BYTES_MAX, VALUES_MAX, limits_by_name,
 };
 pub use restore::{RESUME_MARGIN, RESUME_MARGIN_NODES, RESUME_MARGIN_SERVERS};
 pub use rules::{PROFILE_TEXT_MAX, USES_MAX_LIMIT};
-pub use shared_store::{RESERVE_LEVEL, SharedStore, share_of_disk};
+pub use shared_store::{SharedStore, share_of_disk};
 pub use value_changes::ValueChange;
 pub use value_cursor::{ValueCursor, ValueUpdates};
+pub use value_expiry::ExpiryTime;
 pub use value_listing::ValueListing;
-pub use volume_warnings::VolumeWarning;
+pub use value_reads::{ValueRead, ValueReading};
+pub use volume_review::VolumeWarning;

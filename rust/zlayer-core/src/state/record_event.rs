@@ -2,6 +2,7 @@
 
 use super::control_state::State;
 use super::events::events_kept;
+use super::legacy_rules::LegacyRule;
 use super::rules;
 use crate::command::Outcome;
 use crate::command::{Refusal, Transition};
@@ -105,7 +106,7 @@ impl State {
         detail: &str,
     ) {
         let event = self.new_event(kind, 0, detail);
-        let names_secret = self.feature_level >= 6;
+        let names_secret = !self.follows(LegacyRule::SecretEventsAreUnmarked);
         self.push_event(EventRecord { service: service.to_owned(), names_secret, ..event });
     }
 

@@ -57,9 +57,7 @@ impl State {
         self.events.skip(RESUME_MARGIN);
         // A waiter may have acquired and lost the lock since the backup, so its fence may be lower
         // than one that was granted.
-        for lock in self.locks.values_mut() {
-            Arc::make_mut(lock).waiters.clear();
-        }
+        self.clear_lock_waiters();
         self.locks_revision = self.applied_index;
         self.values.changes = ValueChanges::after(self.applied_index);
         self.restore_services(now);
@@ -85,10 +83,6 @@ impl State {
     /// Skip the ids and fences that may have been issued since the backup, and assign the replicas
     /// again.
     fn restore_services(&mut self, now: UnixMs) {
-        // Earlier releases can't read `lost_up_to`. Do not set it if an operator holds the feature
-        // level to allow a downgrade.
-        let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
-        let holds_causes = self.all_nodes_support(crate::service::STOP_CAUSES_LEVEL);
         self.next_service_id += RESUME_MARGIN;
         self.last_fence += RESUME_MARGIN;
         Arc::make_mut(&mut self.address_book).skip();
@@ -103,15 +97,12 @@ impl State {
             let service = Arc::make_mut(service);
             service.restore(&mut self.last_fence, |node| self.nodes.contains_key(&node));
             service.revision = self.applied_index;
-            if !holds_causes {
-                service.forget_causes();
-            }
             // Count the scheduled runs since the backup as missed. The lost cluster may have
             // started them, and each scheduled time gets at most one run.
             if let Some(missed) = missed_firing_until(service, now) {
                 service.fire(missed, false, now);
             }
-            if let Some(job) = service.job.as_mut().filter(|_| may_skip_runs) {
+            if let Some(job) = &mut service.job {
                 job.lost_up_to = job.last_run.max(job.lost_up_to) + RESUME_MARGIN_RUNS;
             }
         }
@@ -127,13 +118,9 @@ impl State {
 
     /// Skip the numbers of the releases that may have been made since the backup.
     fn skip_release_numbers(&mut self) {
-        // Earlier releases can't read `lost_up_to`. Do not set it if an operator holds the feature
-        // level to allow a downgrade.
-        if self.feature_level() >= 7 || !self.is_feature_level_held() {
-            for app in self.applications.values_mut().map(Arc::make_mut) {
-                let newest = app.newest().map_or(0, |release| release.number);
-                app.lost_up_to = newest.max(app.lost_up_to) + RESUME_MARGIN_RUNS;
-            }
+        for app in self.applications.values_mut().map(Arc::make_mut) {
+            let newest = app.newest().map_or(0, |release| release.number);
+            app.lost_up_to = newest.max(app.lost_up_to) + RESUME_MARGIN_RUNS;
         }
     }
 
@@ -189,7 +176,7 @@ impl State {
         }
         self.peers_removed.clear();
         self.tokens.clear();
-        self.locks.clear();
+        self.clear_locks();
         // The new cluster has a CA of its own.
         self.ca_rotation = None;
         self.ca_certificate.clear();

@@ -1,6 +1,6 @@
 //! Running totals over all secrets, so that storing a secret does not scan the others.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use super::secret_references::SecretReferences;
 use crate::record::secret::SecretRecord;
@@ -11,7 +11,7 @@ pub(super) struct SecretTotals {
     /// Count and total bytes: first of ordinary secrets, then of job secrets.
     used: [(usize, usize); 2],
     /// Names of the job secrets that no job refers to.
-    pub(super) unclaimed: SortedSet<String>,
+    pub(super) unclaimed: BTreeSet<String>,
 }
 
 /// Return the bytes of all kept values of a secret.

@@ -1,10 +1,9 @@
 //! An ordered copy-on-write map. Clones share their chunks, so cloning even a large state is cheap.
 
 use std::borrow::Borrow;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
-
-use zlayer_collections::SortedMap;
 
 /// Maximum number of entries per chunk; a larger chunk is split. The size balances two costs: the
 /// first change after a clone copies a chunk, and a clone copies one pointer per chunk.
@@ -18,13 +17,13 @@ const CHUNK_MIN: usize = CHUNK_MAX / 8;
 pub(super) struct SharedMap<K, V> {
     /// Each chunk is keyed by a lower bound: at most its first key, and above all keys of the
     /// previous chunk.
-    chunks: SortedMap<K, Arc<SortedMap<K, V>>>,
+    chunks: BTreeMap<K, Arc<BTreeMap<K, V>>>,
     len: usize,
 }
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        Self { chunks: SortedMap::new(), len: 0 }
+        Self { chunks: BTreeMap::new(), len: 0 }
     }
 }
 
@@ -35,12 +34,23 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Return the chunk that has the key, if any does.
-    fn chunk<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&Arc<SortedMap<K, V>>>
+    fn chunk<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&Arc<BTreeMap<K, V>>>
     where
         K: Borrow<Q>,
     {
         let upto = (Bound::Unbounded, Bound::Included(key));
         self.chunks.range::<Q, _>(upto).next_back().map(|(_, chunk)| chunk)
+    }
+
+    /// Like [`Self::chunk`], but mutably and with the chunk's bound.
+    fn chunk_mut<'a, Q: Ord + ?Sized>(
+        chunks: &'a mut BTreeMap<K, Arc<BTreeMap<K, V>>>,
+        key: &Q,
+    ) -> Option<(&'a K, &'a mut Arc<BTreeMap<K, V>>)>
+    where
+        K: Borrow<Q>,
+    {
+        chunks.range_mut::<Q, _>((Bound::Unbounded, Bound::Included(key))).next_back()
     }
 
     /// Return the value of a key.
@@ -49,6 +59,14 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         K: Borrow<Q>,
     {
         self.chunk(key)?.get(key)
+    }
+
+    /// Return the stored key that equals `key`.
+    pub(super) fn get_key<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&K>
+    where
+        K: Borrow<Q>,
+    {
+        self.chunk(key)?.get_key_value(key).map(|(key, _)| key)
     }
 
     /// Return whether there is such a key.
@@ -64,7 +82,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (_, chunk) = self.chunks.floor_mut(key)?;
+        let (_, chunk) = Self::chunk_mut(&mut self.chunks, key)?;
         // Check first, so that a miss does not copy a shared chunk.
         if !chunk.contains_key(key) {
             return None;
@@ -74,13 +92,19 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
     /// Set the value of a key, and return the previous value.
     pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.replace(key, value).map(|(_, value)| value)
+    }
+
+    /// Store an entry in place of the one with an equal key, and return that one.
+    pub(super) fn replace(&mut self, key: K, value: V) -> Option<(K, V)> {
         if self.chunks.first_key_value().is_none_or(|(first, _)| key < *first) {
             let first = self.chunks.pop_first().map(|(_, chunk)| chunk);
             self.chunks.insert(key.clone(), first.unwrap_or_default());
         }
-        let (_, chunk) = self.chunks.floor_mut(&key)?;
+        let (_, chunk) = Self::chunk_mut::<K>(&mut self.chunks, &key)?;
         let chunk = Arc::make_mut(chunk);
-        let before = chunk.insert(key, value);
+        let before = chunk.remove_entry(&key);
+        chunk.insert(key, value);
         self.len += usize::from(before.is_none());
         if chunk.len() > CHUNK_MAX
             && let Some(middle) = chunk.keys().nth(CHUNK_MAX / 2).cloned()
@@ -96,12 +120,20 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (bound, chunk) = self.chunks.floor_mut(key)?;
+        self.remove_entry(key).map(|(_, value)| value)
+    }
+
+    /// Remove a key; return the stored key and its value.
+    pub(super) fn remove_entry<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<(K, V)>
+    where
+        K: Borrow<Q>,
+    {
+        let (bound, chunk) = Self::chunk_mut(&mut self.chunks, key)?;
         if !chunk.contains_key(key) {
             return None;
         }
         let chunk = Arc::make_mut(chunk);
-        let removed = chunk.remove(key);
+        let removed = chunk.remove_entry(key);
         self.len -= 1;
         if chunk.len() <= CHUNK_MIN {
             let bound = bound.clone();
@@ -138,6 +170,19 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
+        let mut chunks = self.chunks_from(from);
+        let part = chunks.next().map(|(_, chunk)| chunk.range::<Q, _>((from, Bound::Unbounded)));
+        part.into_iter().flatten().chain(chunks.flat_map(|(_, chunk)| chunk.iter()))
+    }
+
+    /// Return the chunks that may have keys from `from` on, with their bounds.
+    fn chunks_from<'a, Q: Ord + ?Sized>(
+        &'a self,
+        from: Bound<&Q>,
+    ) -> impl Iterator<Item = (&'a K, &'a Arc<BTreeMap<K, V>>)> + use<'a, K, V, Q>
+    where
+        K: Borrow<Q>,
+    {
         let first = match from {
             Bound::Included(key) | Bound::Excluded(key) => {
                 let upto = (Bound::Unbounded, Bound::Included(key));
@@ -146,9 +191,39 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             Bound::Unbounded => None,
         };
         let first = first.map_or(Bound::Unbounded, Bound::Included);
-        let mut chunks = self.chunks.range::<K, _>((first, Bound::Unbounded));
-        let part = chunks.next().map(|(_, chunk)| chunk.range::<Q, _>((from, Bound::Unbounded)));
-        part.into_iter().flatten().chain(chunks.flat_map(|(_, chunk)| chunk.iter()))
+        self.chunks.range::<K, _>((first, Bound::Unbounded))
+    }
+
+    /// Clone the chunks that hold the first `count` keys from `from` on, as far as keys are
+    /// `within` a range. The result may have further keys at both ends.
+    pub(super) fn clone_range<Q: Ord + ?Sized>(
+        &self,
+        from: Bound<&Q>,
+        within: impl Fn(&K) -> bool,
+        count: usize,
+    ) -> Self
+    where
+        K: Borrow<Q>,
+    {
+        let mut part = Self::default();
+        for (bound, chunk) in self.chunks_from(from) {
+            // The first chunk may have nothing but keys before `from`.
+            let is_complete = part.len.saturating_sub(CHUNK_MAX) >= count || !within(bound);
+            if part.len > 0 && is_complete {
+                break;
+            }
+            part.len += chunk.len();
+            part.chunks.insert(bound.clone(), Arc::clone(chunk));
+        }
+        part
+    }
+
+    /// Count the keys that are `within` one range. Only the first and the last chunk may have keys
+    /// outside of it, as in the result of [`Self::clone_range`].
+    pub(super) fn count_within(&self, within: impl Fn(&K) -> bool) -> usize {
+        let mut chunks = self.chunks.values();
+        let ends = [chunks.next(), chunks.next_back()].into_iter().flatten();
+        self.len - ends.flat_map(|chunk| chunk.keys()).filter(|key| !within(key)).count()
     }
 
     /// Return all entries, in order.
@@ -211,7 +286,7 @@ mod tests {
         #[test]
         fn behaves_like_a_btree_map(steps in prop::collection::vec((0..2_000_u32, 0..5_u8), 1..4_000)) {
             let mut map = SharedMap::default();
-            let mut model = std::collections::BTreeMap::new();
+            let mut model = BTreeMap::new();
             let mut copies = Vec::new();
             for (index, (key, step)) in steps.into_iter().enumerate() {
                 match step {
@@ -256,6 +331,19 @@ mod tests {
         map.retain(|key, ()| *key < 1_000);
         map.check();
         assert_eq!(map.len(), 10);
+    }
+
+    #[test]
+    fn a_cloned_range_has_its_keys_and_few_others() {
+        let map: SharedMap<u32, ()> = (0..10_000).map(|key| (key, ())).collect();
+        for range in [0..0, 5..6, 127..129, 128..4_000, 9_990..20_000] {
+            let within = |key: &u32| range.contains(key);
+            let from = Bound::Included(&range.start);
+            let expected = map.keys().filter(|key| within(key)).count();
+            assert_eq!(map.clone_range(from, within, usize::MAX).count_within(within), expected);
+            let first = map.clone_range(from, within, 300);
+            assert!(first.count_within(within) >= expected.min(300) && first.len() < 1_000);
+        }
     }
 
     #[test]

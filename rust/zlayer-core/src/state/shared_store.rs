@@ -5,11 +5,9 @@
 //! project that has filled the store gets none of the reserve, and no other project gets more than
 //! half of what is left.
 
+use super::legacy_rules::LegacyRule;
 use crate::command::Refusal;
 use crate::level_range::FeatureLevel;
-
-/// Feature level from which stores have a reserve.
-pub const RESERVE_LEVEL: FeatureLevel = 7;
 
 /// A store's reserve is its limit divided by this number.
 const RESERVE_SHARE: usize = 4;
@@ -54,7 +52,8 @@ impl SharedStore {
             let mut taken = [used + growth, growth].into_iter().chain(held);
             taken.try_fold(with_reserve(limit), usize::checked_sub).is_some()
         };
-        if growth == 0 || used + growth <= limit || level >= RESERVE_LEVEL && fits_reserve() {
+        let has_reserve = !LegacyRule::NoReserves.applies_at(level);
+        if growth == 0 || used + growth <= limit || has_reserve && fits_reserve() {
             return Ok(());
         }
         Err(Refusal::LimitReached { what: what.into(), limit: limit as u64 })

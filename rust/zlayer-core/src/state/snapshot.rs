@@ -1,19 +1,20 @@
 //! The snapshot format: all fields of the state that can't be derived from others.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::address_book::{AddressBook, network_users};
 use super::assignment_index::AssignmentIndex;
 use super::commands::secrets::by_name;
-use super::compat;
 use super::control_state::State;
 use super::digest::Digest;
 use super::events::{Dropped, EventLog};
 use super::key_index::{self, KeyIndex, RememberedKey};
+use super::legacy_rules::{self, LegacyRule};
 use super::rules;
+use super::value_expiry::ExpiryTime;
 use super::value_store::ValueStore;
 use crate::access::api_token::ApiTokenRecord;
 use crate::application::ApplicationRecord;
@@ -30,7 +31,7 @@ use crate::resources::ServiceId;
 use crate::service::{DiskRecords, ServiceRecord, Volumes};
 use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
-use crate::usage::{Account, AccountRecord, LEDGER_LEVEL, Ledger};
+use crate::usage::{Account, AccountRecord, Ledger};
 
 /// Fields of a snapshot as they are read. Fields are only ever added, with a default, and written
 /// only from the feature level that introduced them.
@@ -56,9 +57,11 @@ struct StateSnapshot {
     #[serde(default)]
     servers: Vec<ServerRecord>,
     #[serde(default)]
-    peers_removed: SortedSet<NodeId>,
+    peers_removed: BTreeSet<NodeId>,
     #[serde(default)]
     values: Vec<ValueRecord>,
+    #[serde(default)]
+    expiry_time: ExpiryTime,
     #[serde(default)]
     locks: Vec<LockRecord>,
     #[serde(default = "first_level")]
@@ -82,7 +85,7 @@ struct StateSnapshot {
     #[serde(default)]
     lineages: Vec<(ItemKey, Lineage)>,
     #[serde(default)]
-    superseded: SortedMap<String, Superseded>,
+    superseded: BTreeMap<String, Superseded>,
     #[serde(default)]
     clients: Vec<NodeRecord>,
     #[serde(default)]
@@ -139,8 +142,10 @@ struct StateSnapshotRef<'a> {
     events: Vec<&'a EventRecord>,
     events_dropped: Vec<Dropped>,
     servers: Vec<&'a ServerRecord>,
-    peers_removed: &'a SortedSet<NodeId>,
+    peers_removed: &'a BTreeSet<NodeId>,
     values: Vec<&'a ValueRecord>,
+    #[serde(skip_serializing_if = "ExpiryTime::is_unset")]
+    expiry_time: ExpiryTime,
     locks: Vec<&'a LockRecord>,
     feature_level: FeatureLevel,
     feature_level_held: bool,
@@ -160,8 +165,8 @@ struct StateSnapshotRef<'a> {
     usage: Vec<(&'a Account, &'a AccountRecord)>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lineages: Vec<(&'a ItemKey, &'a Lineage)>,
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    superseded: &'a SortedMap<String, Superseded>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    superseded: &'a BTreeMap<String, Superseded>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     clients: Vec<&'a NodeRecord>,
     #[serde(skip_serializing_if = "Volumes::is_empty")]
@@ -243,7 +248,7 @@ impl State {
     pub fn copy_to_save(&self) -> Self {
         let index = self.applied_index;
         let revisions = self.assignments.revisions();
-        let assignments = AssignmentIndex::restored(index, revisions, &SortedMap::new());
+        let assignments = AssignmentIndex::restored(index, revisions, &BTreeMap::new());
         Self { assignments, ..self.clone() }
     }
 }
@@ -270,7 +275,8 @@ impl Serialize for State {
             events_dropped: written_classes(&self.events.dropped()),
             servers: self.servers().collect(),
             peers_removed: &self.peers_removed,
-            values: self.values("", "").collect(),
+            values: self.values.records.keys().collect(),
+            expiry_time: self.values.time,
             locks: self.locks().collect(),
             feature_level: self.feature_level,
             feature_level_held: self.feature_level_held,
@@ -279,7 +285,11 @@ impl Serialize for State {
             next_service_id: self.next_service_id,
             last_fence: self.last_fence,
             assignment_revisions: self.assignments.revisions(),
-            usage: self.ledger.records().filter(|_| self.feature_level >= LEDGER_LEVEL).collect(),
+            usage: self
+                .ledger
+                .records()
+                .filter(|_| !self.follows(LegacyRule::UsageIsNotSaved))
+                .collect(),
             lineages: self.lineages.iter().collect(),
             superseded: &self.superseded,
             clients: self.clients().collect(),
@@ -301,6 +311,19 @@ impl<'de> Deserialize<'de> for State {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         StateSnapshot::deserialize(deserializer)?.try_into().map_err(de::Error::custom)
     }
+}
+
+fn index_tokens(
+    records: Vec<TokenRecord>,
+) -> Result<BTreeMap<String, Arc<TokenRecord>>, StateSnapshotError> {
+    let mut tokens = BTreeMap::new();
+    for token in records {
+        let jti = token.jti.clone();
+        if tokens.insert(jti.clone(), Arc::new(token)).is_some() {
+            return Err(StateSnapshotError::Token(rules::cut(&jti, 64).to_owned()));
+        }
+    }
+    Ok(tokens)
 }
 
 impl TryFrom<StateSnapshot> for State {
@@ -331,16 +354,10 @@ impl TryFrom<StateSnapshot> for State {
                 return Err(StateSnapshotError::Node(id));
             }
         }
-        let mut tokens = SortedMap::new();
-        for token in snapshot.tokens {
-            let jti = token.jti.clone();
-            if tokens.insert(jti.clone(), Arc::new(token)).is_some() {
-                return Err(StateSnapshotError::Token(rules::cut(&jti, 64).to_owned()));
-            }
-        }
+        let tokens = index_tokens(snapshot.tokens)?;
         let api_tokens = index_api_tokens(snapshot.api_tokens)?;
         let servers = index_servers(snapshot.servers)?;
-        let locks: SortedMap<_, _> =
+        let locks: BTreeMap<_, _> =
             snapshot.locks.into_iter().map(|lock| (lock.name.clone(), Arc::new(lock))).collect();
         let (services, service_ids) = index_services(snapshot.services, snapshot.next_service_id)?;
         let assignments = AssignmentIndex::restored(
@@ -350,7 +367,7 @@ impl TryFrom<StateSnapshot> for State {
         );
         let last_revision = snapshot.last_revision;
         let written = if snapshot.events_dropped.is_empty() {
-            compat::dropped_events(&snapshot.events)
+            legacy_rules::dropped_events(&snapshot.events)
         } else {
             snapshot.events_dropped
         };
@@ -381,7 +398,11 @@ impl TryFrom<StateSnapshot> for State {
             servers,
             peers_removed: snapshot.peers_removed,
             keys,
-            values: ValueStore::restored(snapshot.values, snapshot.applied_index),
+            values: ValueStore::restored(
+                snapshot.values,
+                snapshot.expiry_time,
+                snapshot.applied_index,
+            ),
             locks,
             locks_revision: snapshot.applied_index,
             feature_level: snapshot.feature_level,
@@ -417,8 +438,8 @@ fn project_entry(project: StoredProject) -> (String, Arc<StoredProject>) {
 
 fn index_api_tokens(
     tokens: Vec<ApiTokenRecord>,
-) -> Result<SortedMap<String, Arc<ApiTokenRecord>>, StateSnapshotError> {
-    let mut api_tokens = SortedMap::new();
+) -> Result<BTreeMap<String, Arc<ApiTokenRecord>>, StateSnapshotError> {
+    let mut api_tokens = BTreeMap::new();
     for token in tokens {
         let name = token.name.clone();
         if api_tokens.insert(name.clone(), Arc::new(token)).is_some() {
@@ -430,19 +451,19 @@ fn index_api_tokens(
 
 fn applications_by_name(
     apps: Vec<Arc<ApplicationRecord>>,
-) -> SortedMap<String, Arc<ApplicationRecord>> {
+) -> BTreeMap<String, Arc<ApplicationRecord>> {
     apps.into_iter().map(|app| (app.name.clone(), app)).collect()
 }
 
 /// Services by id, and their ids by name.
-type Services = (SortedMap<ServiceId, Arc<ServiceRecord>>, SortedMap<String, ServiceId>);
+type Services = (BTreeMap<ServiceId, Arc<ServiceRecord>>, BTreeMap<String, ServiceId>);
 
 fn index_services(
     records: Vec<ServiceRecord>,
     next_id: ServiceId,
 ) -> Result<Services, StateSnapshotError> {
-    let mut services = SortedMap::new();
-    let mut ids = SortedMap::new();
+    let mut services = BTreeMap::new();
+    let mut ids = BTreeMap::new();
     for service in records {
         let id = service.id;
         let name = service.name.clone();
@@ -456,8 +477,8 @@ fn index_services(
 
 fn index_servers(
     records: Vec<ServerRecord>,
-) -> Result<SortedMap<NodeId, Arc<ServerRecord>>, StateSnapshotError> {
-    let mut servers = SortedMap::new();
+) -> Result<BTreeMap<NodeId, Arc<ServerRecord>>, StateSnapshotError> {
+    let mut servers = BTreeMap::new();
     for server in records {
         let id = server.id;
         if servers.insert(id, Arc::new(server)).is_some() {

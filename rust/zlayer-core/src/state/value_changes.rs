@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::digest::Digest;
-use super::limits::VALUES_MAX;
 use crate::record::ValueRecord;
 
 /// Number of changes retained. At about 150 changes a second, a watch can resume after a minute's
@@ -18,7 +17,7 @@ const CHANGES_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
 
 /// Number of keys retained for all bulk deletions together. The latest deletion always fits.
-const BULK_KEYS_MAX: usize = VALUES_MAX;
+const BULK_KEYS_MAX: usize = 100_000;
 
 /// One change of one key.
 #[derive(Debug, Clone)]
@@ -28,7 +27,7 @@ pub struct ValueChange {
     /// The key.
     pub key: Arc<str>,
     /// The new record; `None` if the key was deleted.
-    pub record: Option<Arc<ValueRecord>>,
+    pub record: Option<ValueRecord>,
     /// The amount that this change adds to the mark (checksum) of any watch that covers its key.
     pub(super) mark_step: u64,
 }
@@ -37,17 +36,17 @@ pub struct ValueChange {
 /// another history.
 pub(super) fn checksum(record: &ValueRecord) -> u64 {
     let mut digest = Digest::default();
-    digest.fold(&(&record.key, record.revision, record.changed_ms, record.value.0.len()));
+    digest.fold(&(record.key(), record.revision(), record.changed_ms(), record.value().len()));
     digest.value()
 }
 
 impl ValueChange {
     /// Create the change that writes `record`, replacing `before` if there is one.
-    pub(super) fn put(record: &Arc<ValueRecord>, before: Option<&ValueRecord>) -> Self {
+    pub(super) fn put(record: &ValueRecord, before: Option<&ValueRecord>) -> Self {
         Self {
-            revision: record.revision,
-            key: record.key.as_str().into(),
-            record: Some(Arc::clone(record)),
+            revision: record.revision(),
+            key: record.key().into(),
+            record: Some(record.clone()),
             mark_step: checksum(record).wrapping_sub(before.map_or(0, checksum)),
         }
     }
@@ -55,11 +54,11 @@ impl ValueChange {
     /// Create the change that deletes a record at `revision`.
     pub(super) fn deletion(record: &ValueRecord, revision: u64) -> Self {
         let mark_step = checksum(record).wrapping_neg();
-        Self { revision, key: record.key.as_str().into(), record: None, mark_step }
+        Self { revision, key: record.key().into(), record: None, mark_step }
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.key.len() + self.record.as_ref().map_or(0, |record| record.value.0.len())
+        self.key.len() + self.record.as_ref().map_or(0, |record| record.value().len())
     }
 }
 
@@ -67,8 +66,9 @@ impl ValueChange {
 #[derive(Debug, Clone)]
 enum Item {
     Single(ValueChange),
-    /// The deletion of a prefix, or of the values that were bound to a lease or lock. It counts as
-    /// one change whatever its size, so that it does not push out the changes of other keys.
+    /// The deletion of a prefix, of expired keys, or of the values that were bound to a lease or
+    /// lock. It counts as one change whatever its size, so that it does not push out the changes of
+    /// other keys.
     BulkDeletion {
         revision: u64,
         /// A prefix of all deleted keys.

@@ -11,8 +11,9 @@ use std::mem;
 use super::control_state::State;
 use super::limits::STREAM_PART_BYTES;
 use super::value_changes::{ValueChange, checksum};
+use super::value_expiry::ExpiryTime;
 use super::value_listing::ValueListing;
-use crate::record::Binding;
+use crate::record::{Binding, ValueRecord};
 
 /// The mark (checksum of the watched records) when there are no records. It is not 0, because 0
 /// means that a reader has no mark.
@@ -35,6 +36,8 @@ pub struct ValueUpdates {
     pub reset: bool,
     /// The next part continues this one.
     pub more: bool,
+    /// Tells when the records expire.
+    pub expiry_time: ExpiryTime,
 }
 
 /// Position of a watch of the values whose keys begin with a prefix.
@@ -47,6 +50,7 @@ pub struct ValueCursor {
     reset: bool,
     listing: Option<ValueListing>,
     changes: VecDeque<ValueChange>,
+    expiry_time: ExpiryTime,
 }
 
 impl ValueCursor {
@@ -57,7 +61,9 @@ impl ValueCursor {
     /// `state` must have everything that was committed when the reader asked.
     pub fn new(state: &State, prefix: String, revision: u64, mark: u64) -> Self {
         let changes = VecDeque::new();
-        let mut cursor = Self { prefix, revision, mark, reset: false, listing: None, changes };
+        let expiry_time = state.expiry_time();
+        let mut cursor =
+            Self { prefix, revision, mark, reset: false, listing: None, changes, expiry_time };
         match cursor.checksum_at_cursor(state) {
             Some(local_mark) if mark == 0 || mark == local_mark => cursor.mark = local_mark,
             _ => cursor.begin_listing(state),
@@ -72,12 +78,13 @@ impl ValueCursor {
             return None;
         }
         let since = state.value_changes(&self.prefix, self.revision)?;
-        let now = state.values(&self.prefix, "").map(checksum).fold(EMPTY_MARK, u64::wrapping_add);
+        let stored = state.values.stored_with_prefix(&self.prefix);
+        let now = stored.map(checksum).fold(EMPTY_MARK, u64::wrapping_add);
         Some(since.fold(now, |mark, change| mark.wrapping_sub(change.mark_step)))
     }
 
     fn begin_listing(&mut self, state: &State) {
-        self.listing = Some(ValueListing::new(state, &self.prefix));
+        self.listing = Some(ValueListing::with_expired(state, &self.prefix));
         self.revision = state.applied_index();
         self.mark = EMPTY_MARK;
         self.reset = true;
@@ -98,11 +105,18 @@ impl ValueCursor {
         self.listing.is_some() || !self.changes.is_empty()
     }
 
+    /// Move on to `revision`, up to which the caller knows that no watched key has changed. Call it
+    /// only while there is nothing to send.
+    pub fn skip_to(&mut self, revision: u64) {
+        self.revision = self.revision.max(revision);
+    }
+
     /// Collect the state's new changes, unless earlier ones are still waiting to be sent.
     pub fn follow(&mut self, state: &State) {
         if self.has_news() {
             return;
         }
+        self.expiry_time = state.expiry_time();
         let since = state.value_changes(&self.prefix, self.revision);
         let Some(changes) = since.map(|since| since.cloned().collect()) else {
             return self.begin_listing(state);
@@ -120,15 +134,20 @@ impl ValueCursor {
             bytes += message_bytes(change);
             is_first || bytes <= STREAM_PART_BYTES
         };
-        let changes: Vec<_> = if let Some(listing) = &mut self.listing {
+        let mut changes: Vec<_> = if let Some(listing) = &mut self.listing {
             listing.take_part(|record| Some(ValueChange::put(record, None)).filter(&mut fits))
         } else {
             let count = self.changes.iter().take_while(|change| fits(change)).count();
             self.changes.drain(..count).collect()
         };
-        self.listing.take_if(|listing| listing.is_finished());
         self.mark =
             changes.iter().fold(self.mark, |mark, change| mark.wrapping_add(change.mark_step));
+        if self.listing.is_some() {
+            // The mark covers expired keys until their removal, but the reader must not see them.
+            let is_expired = |record: &ValueRecord| record.is_due(self.expiry_time.now_ms);
+            changes.retain(|change| !change.record.as_ref().is_some_and(is_expired));
+        }
+        self.listing.take_if(|listing| listing.is_finished());
         let more = self.has_news();
         let mark = if more { 0 } else { self.mark };
         ValueUpdates {
@@ -137,12 +156,13 @@ impl ValueCursor {
             mark,
             reset: mem::take(&mut self.reset),
             more,
+            expiry_time: self.expiry_time,
         }
     }
 }
 
 fn message_bytes(change: &ValueChange) -> usize {
-    let lock = match change.record.as_ref().and_then(|record| record.binding.as_ref()) {
+    let lock = match change.record.as_ref().and_then(ValueRecord::binding) {
         Some(Binding::Lock { name, .. }) => name.len(),
         Some(Binding::Node(_)) | None => 0,
     };

@@ -1,84 +1,111 @@
-//! Storage of values by key, with their total size, their bindings and their recent changes.
+//! Storage of values by key, with their total size, their bindings, their deadlines and their recent
+//! changes.
 
 use std::ops::Bound;
-use std::sync::Arc;
 
-use super::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use super::rules;
 use super::value_changes::{ValueChange, ValueChanges};
-use crate::command::Refusal;
-use crate::record::{Binding, Value, ValueRecord};
+use super::value_expiry::ExpiryTime;
+use crate::record::{Binding, ValueMeta, ValueRecord};
 use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
+
+/// Records in the order of their keys.
+pub(super) type Records = SharedMap<ValueRecord, ()>;
 
 /// All keys with their values.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ValueStore {
-    pub(super) records: SharedMap<String, Arc<ValueRecord>>,
+    /// Includes the keys that have expired, until they are removed.
+    pub(super) records: Records,
     pub(super) bytes: usize,
-    /// Index of keys by the lease or lock that they are bound to.
-    bound: SharedMap<(Binding, String), ()>,
+    /// Index of records by the lease or lock that they are bound to. `None` is only for searches.
+    bound: SharedMap<(Binding, Option<ValueRecord>), ()>,
+    /// Index of records by deadline. `None` is only for searches.
+    pub(super) deadlines: SharedMap<(u64, Option<ValueRecord>), ()>,
+    /// The newest expiry time in the log.
+    pub(super) time: ExpiryTime,
     pub(super) changes: ValueChanges,
 }
 
 impl ValueStore {
     /// Make the store of a snapshot that holds all changes up to `revision`.
-    pub(super) fn restored(records: Vec<ValueRecord>, revision: u64) -> Self {
-        let mut store = Self::default();
+    pub(super) fn restored(records: Vec<ValueRecord>, time: ExpiryTime, revision: u64) -> Self {
+        let mut store = Self { time, changes: ValueChanges::after(revision), ..Self::default() };
         for record in records {
-            store.insert(record);
+            store.replace(record);
         }
-        store.changes = ValueChanges::after(revision);
         store
     }
 
+    /// Return a key's record, even if the key has expired.
+    pub(super) fn stored(&self, key: &str) -> Option<&ValueRecord> {
+        self.records.get_key(key.as_bytes())
+    }
+
+    /// Return the records whose keys begin with `prefix`, in order, even those that have expired.
+    pub(super) fn stored_with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = &'a ValueRecord> {
+        let records = self.records.range_from(Bound::Included(prefix.as_bytes()));
+        records.map(|(record, ())| record).take_while(move |record| record.has_prefix(prefix))
+    }
+
     /// Insert a record in place of the one with its key.
-    pub(super) fn insert(&mut self, record: ValueRecord) {
-        let record = Arc::new(record);
-        let before = self.records.insert(record.key.clone(), Arc::clone(&record));
+    pub(super) fn insert(&mut self, record: &ValueRecord) {
+        let before = self.replace(record.clone());
+        self.changes.push(ValueChange::put(record, before.as_ref()));
+    }
+
+    /// As [`Self::insert`], without a change for watches. Returns the replaced record.
+    fn replace(&mut self, record: ValueRecord) -> Option<ValueRecord> {
+        let before = self.records.replace(record.clone(), ()).map(|(before, ())| before);
         if let Some(before) = &before {
             self.forget(before);
         }
-        self.bytes += size(&record);
-        if let Some(binding) = &record.binding {
-            self.bound.insert((binding.clone(), record.key.clone()), ());
+        self.bytes += record.size();
+        if let Some(binding) = record.binding() {
+            self.bound.insert((binding, Some(record.clone())), ());
         }
-        self.changes.push(ValueChange::put(&record, before.as_deref()));
+        if let Some(deadline) = record.deadline_ms() {
+            self.deadlines.insert((deadline, Some(record)), ());
+        }
+        before
     }
 
-    /// Remove a key at `revision`.
-    pub(super) fn remove(&mut self, key: &str, revision: u64) {
-        if let Some(before) = self.records.remove(key) {
-            self.forget(&before);
-            self.changes.push(ValueChange::deletion(&before, revision));
-        }
+    /// Remove a stored record at `revision`.
+    pub(super) fn remove(&mut self, record: &ValueRecord, revision: u64) {
+        self.records.remove(record);
+        self.forget(record);
+        self.changes.push(ValueChange::deletion(record, revision));
     }
 
-    /// Remove any number of keys at `revision`; they must be sorted. Returns the removed records.
-    pub(super) fn remove_all(&mut self, keys: &[String], revision: u64) -> Vec<Arc<ValueRecord>> {
-        let removed: Vec<_> =
-            keys.iter().filter_map(|key| self.records.remove(key.as_str())).collect();
-        for record in &removed {
+    /// Remove any number of stored records at `revision`; they must be sorted.
+    pub(super) fn remove_all(&mut self, records: &[ValueRecord], revision: u64) {
+        for record in records {
+            self.records.remove(record);
             self.forget(record);
         }
-        let deletions = removed.iter().map(|record| ValueChange::deletion(record, revision));
+        let deletions = records.iter().map(|record| ValueChange::deletion(record, revision));
         self.changes.push_bulk_deletion(deletions.collect());
-        removed
     }
 
-    /// Subtract a replaced or removed record from the total size and the index of bindings.
+    /// Subtract a replaced or removed record from the total size and the indexes.
     fn forget(&mut self, record: &ValueRecord) {
-        self.bytes -= size(record);
-        if let Some(binding) = &record.binding {
-            self.bound.remove(&(binding.clone(), record.key.clone()));
+        self.bytes -= record.size();
+        if let Some(binding) = record.binding() {
+            self.bound.remove(&(binding, Some(record.clone())));
+        }
+        if let Some(deadline) = record.deadline_ms() {
+            self.deadlines.remove(&(deadline, Some(record.clone())));
         }
     }
 
-    /// Return the keys that are bound to `binding`, in order.
-    pub(super) fn bound_to(&self, binding: &Binding) -> Vec<String> {
-        let first = (binding.clone(), String::new());
+    /// Return the records that are bound to `binding`, in order.
+    pub(super) fn bound_to(&self, binding: &Binding) -> Vec<ValueRecord> {
+        let first = (binding.clone(), None);
         let bound = self.bound.range_from(Bound::Included(&first)).map(|(bound, ())| bound);
-        bound.take_while(|(to, _)| to == binding).map(|(_, key)| key.clone()).collect()
+        bound.take_while(|(to, _)| to == binding).filter_map(|(_, record)| record.clone()).collect()
     }
 
     /// Return every lease and lock that a value is bound to.
@@ -88,35 +115,23 @@ impl ValueStore {
         bindings.filter(move |binding| last.replace(*binding) != Some(*binding))
     }
 
+    /// Return the stored records that become due between two expiry times, the earliest first.
+    pub(super) fn due_between(
+        &self,
+        from_ms: u64,
+        to_ms: u64,
+    ) -> impl Iterator<Item = &ValueRecord> {
+        let later = self.deadlines.range_from(Bound::Included(&(from_ms, None)));
+        let due = later.take_while(move |((deadline, _), ())| *deadline < to_ms);
+        due.filter_map(|((_, record), ())| record.as_ref())
+    }
+
     /// Clamp the modification times of values to `to`.
     pub(super) fn clamp_times(&mut self, to: UnixMs) {
-        for record in self.records.values_mut().filter(|record| record.changed_ms > to) {
-            Arc::make_mut(record).changed_ms = to;
+        let later = self.records.keys().filter(|record| record.changed_ms() > to);
+        for record in later.cloned().collect::<Vec<_>>() {
+            let meta = ValueMeta { changed_ms: to, ..record.meta() };
+            self.replace(ValueRecord::new(record.key(), record.value(), &meta));
         }
     }
-}
-
-pub(super) fn size(record: &ValueRecord) -> usize {
-    record.key.len() + record.value.0.len()
-}
-
-/// Check the form of a key and the size of its value.
-pub(super) fn check_value(key: &str, value: &Value) -> Result<(), Refusal> {
-    check_key("key", key)?;
-    if value.0.len() <= VALUE_BYTES_MAX {
-        return Ok(());
-    }
-    let reason = format!("at most {VALUE_BYTES_MAX} bytes, got {}", value.0.len());
-    Err(rules::invalid("value", reason))
-}
-
-/// Check the form of a key, or of a lock's name.
-pub(super) fn check_key(field: &str, key: &str) -> Result<(), Refusal> {
-    let is_valid =
-        (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
-    if is_valid {
-        return Ok(());
-    }
-    let reason = format!("1 to {KEY_BYTES_MAX} bytes of printable ASCII without spaces");
-    Err(rules::invalid(field, reason))
 }

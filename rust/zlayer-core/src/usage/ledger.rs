@@ -3,20 +3,15 @@
 //! All servers must get the same figures, so floats are only added, multiplied, divided and
 //! rounded.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::account::{Account, ResourceTime};
-use crate::level_range::FeatureLevel;
 use crate::resources::Amounts;
 use crate::service::ServiceRecord;
 use crate::time::UnixMs;
-
-/// Level from which snapshots contain the ledger. The ledger is reset when the cluster reaches
-/// this level.
-pub const LEDGER_LEVEL: FeatureLevel = 5;
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -38,7 +33,7 @@ const ACCOUNTS_MAX: usize = 2_000;
 /// The resources that each account has reserved, and for how long.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger {
-    accounts: SortedMap<Account, Arc<AccountRecord>>,
+    accounts: BTreeMap<Account, Arc<AccountRecord>>,
 }
 
 /// The usage of one account up to `at_ms`.
@@ -126,7 +121,7 @@ impl AccountRecord {
 
 /// Return what the replicas of a service hold. An account may appear several times.
 pub fn holdings(service: &ServiceRecord) -> impl Iterator<Item = (Account, Amounts)> {
-    let mut counts: SortedMap<(u64, u64), u32> = SortedMap::new();
+    let mut counts: BTreeMap<(u64, u64), u32> = BTreeMap::new();
     let mut sized_by_node = Vec::new();
     for (_, replica) in service.replicas() {
         let run = replica.lane.as_ref().map_or(0, |lane| lane.run);

@@ -9,4 +9,4 @@ mod ledger;
 
 pub use account::{Account, Holder, MEMORY_UNIT, ResourceTime};
 pub(crate) use ledger::AccountRecord;
-pub use ledger::{LEDGER_LEVEL, Ledger, holdings, period_start};
+pub use ledger::{Ledger, holdings, period_start};

@@ -5,8 +5,9 @@
 //! (`scheduling/needs`). So the order holds without the caller and across elections, and applying
 //! an entry decides nothing.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::resources::ServiceId;
@@ -14,8 +15,8 @@ use crate::resources::ServiceId;
 /// Feature level that introduced `needs`.
 pub const NEEDS_LEVEL: FeatureLevel = 5;
 
-/// Feature level that introduced [`NeedsStep::Revive`].
-pub const REVIVAL_LEVEL: FeatureLevel = 6;
+/// Feature level that introduced [`NeedsStep::Moved`].
+const MOVED_LEVEL: FeatureLevel = 10;
 
 /// Maximum number of dependencies of a service. Below feature level 7, this limit also applies to
 /// jobs.
@@ -30,7 +31,7 @@ pub const JOB_NEEDS_MAX: usize = 1_000;
 #[serde(deny_unknown_fields)]
 pub struct Needs {
     /// The run or version that each name is bound to. A job that has no run yet is absent.
-    pub bound: SortedMap<String, Bound>,
+    pub bound: BTreeMap<String, Bound>,
     /// The combined state of all needs.
     pub state: NeedsState,
 }
@@ -76,7 +77,7 @@ impl Needs {
 
     /// Return the run or version number of each need that may still be unmet; empty once all are
     /// met.
-    pub fn awaited(&self) -> SortedMap<String, u64> {
+    pub fn awaited(&self) -> BTreeMap<String, u64> {
         let open = self.bound.iter().filter(|(_, bound)| !bound.is_met && self.reason().is_some());
         open.map(|(name, bound)| (name.clone(), bound.number)).collect()
     }
@@ -112,7 +113,7 @@ pub struct Address {
     /// network.
     pub host: String,
     /// The replica's ports, by name.
-    pub ports: SortedMap<String, u16>,
+    pub ports: BTreeMap<String, u16>,
 }
 
 impl Address {
@@ -145,7 +146,10 @@ pub enum NeedsStep {
     Version(Needs),
     /// The needed service with this name has this address now.
     Address(String, Address),
-    /// Replicas are replaced, since the needed service with this name has moved.
+    /// Like [`Self::Address`], and the replicas that have another address become stale.
+    Moved(String, Address),
+    /// The service gets a new version, since the needed service with this name has moved. Written
+    /// only below feature level 10.
     Restart(String),
     /// Reopen the run with this number if it has ended. Also mark the run, so that its cancelled
     /// dependants are reopened too.
@@ -160,8 +164,9 @@ impl NeedsStep {
             | Self::Run(..)
             | Self::Version(_)
             | Self::Address(..)
-            | Self::Restart(_) => NEEDS_LEVEL,
-            Self::Revive(_) => REVIVAL_LEVEL,
+            | Self::Restart(_)
+            | Self::Revive(_) => NEEDS_LEVEL,
+            Self::Moved(..) => MOVED_LEVEL,
         }
     }
 }

@@ -4,24 +4,24 @@
 
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use zlayer_collections::SortedSet;
 
 use super::FIRST;
 use crate::command::Command;
 use crate::desired::{DesiredItem, DesiredState, Lineage, Superseded};
-use crate::feature_level::{FeatureLevel, MAX};
+use crate::feature_level::{FeatureLevel, MAX, MIN, MIN_RUNNING};
 use crate::service::{Run, ServiceRecord, ServiceVerb, Spec, VersionRecord};
 use crate::time::UnixMs;
 
 /// The released levels, each with the number of keys and values that it introduced. A release adds
 /// its levels here.
-const RELEASED: [(FeatureLevel, usize); 7] =
-    [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 16), (8, 10)];
+const RELEASED: [(FeatureLevel, usize); 8] =
+    [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 16), (8, 10), (9, 5)];
 
 /// Maps whose keys the user chooses.
 const FREE_MAPS: [&str; 12] = [
@@ -41,7 +41,7 @@ const FREE_MAPS: [&str; 12] = [
 
 /// Keys and values by path, such as `/restart/on` and `/restart/on/never`; `*` stands for an item
 /// of a list.
-type Names = SortedSet<String>;
+type Names = BTreeSet<String>;
 
 fn golden(level: FeatureLevel) -> Vec<String> {
     let file = format!("src/feature_level/golden/specs-level-{level}.jsonl");
@@ -193,7 +193,8 @@ fn a_command_has_the_level_of_the_specs_that_it_carries() {
     for level in FIRST..=MAX {
         for line in golden(level) {
             for command in commands_with(&serde_json::from_str(&line).unwrap()) {
-                assert_eq!(command.min_level(), level, "{command:?}");
+                let expected = if level > MIN_RUNNING { level } else { MIN };
+                assert_eq!(command.min_level(), expected, "{command:?}");
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Validation of a declaration, as far as that does not depend on the fleet.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::{Kind, Run, Spec, sigterm};
 use crate::access::grant::GRANTS_MAX;
@@ -104,7 +104,7 @@ impl Spec {
         if self.needs.len() > needs_max || !self.needs.iter().all(|name| is_name(name)) {
             return invalid("needs", format!("at most {needs_max} names: {NAME_RULE}"));
         }
-        let mut seen = SortedMap::new();
+        let mut seen = BTreeMap::new();
         for name in &self.needs {
             if let Some(other) = seen.insert(variable_name(name), name) {
                 let reason =
@@ -170,6 +170,7 @@ impl Spec {
             ("env_from_secret", !self.env_from_secret.is_empty()),
             ("files", !self.files.is_empty()),
             ("volumes", !self.volumes.is_empty()),
+            ("disposable", !self.disposable.is_empty()),
             ("allow", !self.allow.is_empty()),
             ("workdir", self.workdir.is_some()),
             ("needs", !self.needs.is_empty()),
@@ -214,6 +215,7 @@ impl Spec {
         files::check(&self.env, &self.env_from_secret, &self.files)?;
         self.check_build()?;
         volumes::check(&self.volumes, self.is_job())?;
+        self.check_kept_paths()?;
         self.route.as_ref().map_or(Ok(()), |route| route.check(&ports))?;
         files::check_modes(&self.files_mode, &self.files)?;
         files::check_certificates(&self.certificates, &self.files)?;

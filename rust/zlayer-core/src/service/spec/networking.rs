@@ -1,6 +1,6 @@
 //! Ports and networking derived from a spec, with or without `network`.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::Spec;
 use crate::resources::PortDemand;
@@ -18,7 +18,7 @@ impl Spec {
     }
 
     /// Return the number of each named port of a replica that was granted these ports of its node.
-    pub fn ports_by_name(&self, granted: &[u16]) -> SortedMap<String, u16> {
+    pub fn ports_by_name(&self, granted: &[u16]) -> BTreeMap<String, u16> {
         let in_namespace = self.network.as_ref().map(|network| network.port_numbers());
         let names = self.declared_ports().iter().map(|port| port.name.clone());
         names.zip(in_namespace.as_deref().unwrap_or(granted).iter().copied()).collect()

@@ -4,9 +4,8 @@
 mod members;
 mod route_moves;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use zlayer_collections::SortedMap;
 
 use crate::application::{
     APPLICATIONS_MAX, ApplicationChange, ApplicationRecord, Before, Failure, MEMBERS_MAX, NewPart,
@@ -299,7 +298,7 @@ impl State {
         let mut changed: Vec<_> = std::mem::take(&mut app.before).into_iter().collect();
         // Remove created members first, so that they release their routes.
         changed.sort_by_key(|(_, before)| before.is_some());
-        let mut not_rolled_back = SortedMap::new();
+        let mut not_rolled_back = BTreeMap::new();
         for (name, before) in changed.into_iter().filter(|_| returned_to.is_some()) {
             if let Err(refusal) = self.undo(app, &release, &name, before.as_ref()) {
                 not_rolled_back.insert(name, refusal.to_string());

@@ -1,9 +1,8 @@
 //! Rules of a CA rotation: how it starts, which members must catch up before it advances, and how
 //! it ends.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use zlayer_collections::SortedSet;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Outcome, Refusal};
@@ -145,10 +144,10 @@ impl State {
             next: new.next.to_owned(),
             sealed_key: new.sealed_key.to_owned(),
             spread_ms: new.spread_ms,
-            servers: SortedSet::new(),
+            servers: BTreeSet::new(),
             taken_ms: None,
-            renewed: SortedSet::new(),
-            confirmed: SortedSet::new(),
+            renewed: BTreeSet::new(),
+            confirmed: BTreeSet::new(),
         };
         check_rotation(&rotation)?;
         self.record_rotation("started: all members are told to trust the next CA", Some(rotation));

@@ -1,8 +1,7 @@
 //! Commands that replicate desired state between nodes in mode `static`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use zlayer_collections::SortedMap;
 
 use super::stops::Stops;
 use crate::assignment::Assignment;
@@ -259,14 +258,14 @@ impl State {
     }
 
     /// Return the lineages of all desired state.
-    pub fn lineages(&self) -> &SortedMap<ItemKey, Lineage> {
+    pub fn lineages(&self) -> &BTreeMap<ItemKey, Lineage> {
         &self.lineages
     }
 
     /// Return the desired state that is missing from a node with these lineages.
     pub fn desired_state_missing_from<'a>(
         &'a self,
-        existing: &'a SortedMap<ItemKey, Lineage>,
+        existing: &'a BTreeMap<ItemKey, Lineage>,
     ) -> impl Iterator<Item = DesiredState> + 'a {
         let is_new = |(key, lineage): &(&ItemKey, &Lineage)| {
             existing.get(*key).is_none_or(|existing| !existing.covers(lineage))
@@ -373,8 +372,11 @@ pub fn key_of(command: &Command) -> Option<ItemKey> {
         | Command::Transact { .. }
         | Command::DeletePrefix { .. }
         | Command::IfHeld { .. }
+        | Command::UpdateValues { .. }
+        | Command::ExpireValues { .. }
         | Command::Batch { .. }
         | Command::AcquireLock { .. }
+        | Command::AcquireInMode { .. }
         | Command::ReleaseLocks { .. }
         | Command::CorrectClock { .. }
         | Command::RaiseFeatureLevel { .. }
@@ -424,8 +426,8 @@ pub fn other_changed_keys(command: &Command) -> Vec<ItemKey> {
 }
 
 /// Return the node and the assignment of each replica of a service, by fence.
-fn assigned(service: Option<&ServiceRecord>) -> SortedMap<u64, (NodeId, Assignment)> {
-    let Some(service) = service else { return SortedMap::new() };
+fn assigned(service: Option<&ServiceRecord>) -> BTreeMap<u64, (NodeId, Assignment)> {
+    let Some(service) = service else { return BTreeMap::new() };
     let replicas = service.replicas();
     let item = |(slot, replica)| Assignment::for_replica(service, slot, replica);
     replicas.map(|each| (each.1.fence, (each.1.grant.node, item(each)))).collect()

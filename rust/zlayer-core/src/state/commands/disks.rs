@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::command::Outcome;
 use crate::record::NodeId;
-use crate::service::{DISK_RECORDS_LEVEL, DiskNote, DiskRecords, DiskVolume};
+use crate::service::{DiskNote, DiskRecords, DiskVolume};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
@@ -64,11 +64,6 @@ impl State {
     /// Adjust the disk records after a restore from backup: any node that runs replicas may have
     /// created volumes since.
     pub(in crate::state) fn restore_disks(&mut self) {
-        // Earlier releases can't read the disk records. Do not write them if an operator holds the
-        // feature level to allow a downgrade.
-        if self.feature_level() < DISK_RECORDS_LEVEL && self.is_feature_level_held() {
-            return;
-        }
         let workers = self.nodes().filter(|node| node.inventory.is_some());
         let unreported = workers.map(|node| node.id).collect();
         let mut found = self.disks.found.clone();

@@ -5,9 +5,7 @@ use crate::events::record::EventKind;
 use crate::level_range::{FeatureLevel, LevelRange, MAX};
 use crate::record::NodeId;
 use crate::state::control_state::{Applied, State};
-use crate::state::hostnames::SLOT_NAMES_LEVEL;
 use crate::state::rules;
-use crate::usage::{LEDGER_LEVEL, Ledger};
 
 impl State {
     /// Return the active feature level.
@@ -100,16 +98,10 @@ impl State {
         if to > MAX {
             return Err(rules::invalid("to", format!("this version supports {}", LevelRange::OWN)));
         }
-        if self.feature_level < LEDGER_LEVEL {
-            // Below `LEDGER_LEVEL`, snapshots omit the usage ledger, so each server has counted
-            // only since it last loaded one. Reset the ledger, so that all servers agree.
-            self.ledger = Ledger::restored(Vec::new(), self.services.values(), self.now);
-        }
-        if self.feature_level < SLOT_NAMES_LEVEL && SLOT_NAMES_LEVEL <= to {
-            self.has_only_new_host_paths = self.next_service_id == 1;
-        }
+        self.end_legacy_rules(to);
         self.feature_level = to;
         self.digest.fold(&("feature_level", to));
+        self.assign_project_uids();
         Ok(Outcome::Done)
     }
 

@@ -1,6 +1,6 @@
 //! Removal of secrets that belong to a job: see [`crate::record::secret::SealedSecret::for_job`].
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use crate::service::ServiceRecord;
 use crate::state::control_state::State;
@@ -13,7 +13,7 @@ const ABANDONED_MS: u64 = 3_600_000;
 impl State {
     /// Remove the secrets that belonged to a job which has just been removed, and to no other.
     pub(super) fn drop_secrets_of(&mut self, removed: &ServiceRecord) {
-        for name in referenced_secrets(removed).collect::<SortedSet<_>>() {
+        for name in referenced_secrets(removed).collect::<BTreeSet<_>>() {
             if self.secret_totals.unclaimed.contains(&name) {
                 self.adopt_secret(&name, None);
             }

@@ -1,10 +1,8 @@
 //! Checks of `needs` that span several services: unknown names, cycles, and the outputs that a run
 //! inherits.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-
-use zlayer_collections::SortedMap;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::Refusal;
@@ -61,7 +59,7 @@ impl State {
         version: fn(&ServiceRecord) -> u64,
     ) -> Option<String> {
         let start_name = local_name(&start.name);
-        let mut needed_by: SortedMap<&str, &str> = SortedMap::new();
+        let mut needed_by: BTreeMap<&str, &str> = BTreeMap::new();
         let mut queue = VecDeque::from([start]);
         while !needed_by.contains_key(start_name) {
             let service = queue.pop_front()?;
@@ -120,6 +118,9 @@ impl State {
                 (NeedsStep::Version(_), None) => format!("version {version}: its needs are met"),
                 (NeedsStep::Restart(name), _) => {
                     format!("version {version}: the address of {name} changed")
+                }
+                (NeedsStep::Moved(name, _), _) if !service.stale.is_empty() => {
+                    format!("the address of {name} changed")
                 }
                 _ => continue,
             };

@@ -1,17 +1,16 @@
 //! Rules of private networks: conflicts over names and published ports, and address allocation.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zlayer_collections::SortedSet;
-
 use crate::command::Refusal;
-use crate::level_range::FeatureLevel;
 use crate::names::qualified::local_name;
 use crate::node::network_support::HostNumber;
 use crate::project::project_of;
 use crate::record::NodeId;
 use crate::service::{Intent, Network, ReplicaRecord, ServiceRecord, ServiceVerb, Spec};
 use crate::state::control_state::State;
+use crate::state::legacy_rules::LegacyRule;
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 
@@ -20,13 +19,10 @@ use crate::state::shared_store::SharedStore;
 /// services.
 const ADDRESSES_MAX: usize = 40_000;
 
-/// Feature level from which the state remembers the addresses of removed services.
-const RELEASED_ADDRESSES_LEVEL: FeatureLevel = 8;
-
 impl ServiceRecord {
     /// Return the declarations that have replicas, or may get some without an operator.
     pub fn live_specs(&self) -> impl Iterator<Item = &Spec> {
-        let running: SortedSet<u64> = self.replicas().map(|(_, replica)| replica.version).collect();
+        let running: BTreeSet<u64> = self.replicas().map(|(_, replica)| replica.version).collect();
         self.pending_specs().chain(running.into_iter().filter_map(|number| self.spec(number).ok()))
     }
 
@@ -145,7 +141,7 @@ impl State {
         }
         let versions = service.versions.iter();
         let private = versions.filter(|(_, version)| version.spec.network.is_some());
-        let private: SortedSet<u64> = private.map(|(number, _)| *number).collect();
+        let private: BTreeSet<u64> = private.map(|(number, _)| *number).collect();
         // An ingress alone allocates nothing, so that a state at an earlier feature level stays
         // unchanged.
         if private.is_empty() && self.address_book.is_empty() {
@@ -156,14 +152,14 @@ impl State {
         };
         let needs_service_address =
             service.host_number.is_none() && service.job.is_none() && !private.is_empty();
-        let mut nodes: SortedSet<NodeId> = self.nodes_without_address(service).collect();
+        let mut nodes: BTreeSet<NodeId> = self.nodes_without_address(service).collect();
         if !needs_service_address
             && nodes.is_empty()
             && !service.replicas().any(|(_, replica)| needs_address(replica))
         {
             return;
         }
-        let mut used: SortedSet<HostNumber> = service.host_numbers().collect();
+        let mut used: BTreeSet<HostNumber> = service.host_numbers().collect();
         for user in self.network_users() {
             used.extend(user.host_numbers());
             nodes.extend(self.nodes_without_address(user));
@@ -190,7 +186,7 @@ impl State {
     /// Remember the address of a service that is gone, in case the service is created again.
     pub(super) fn release_address(&mut self, service: &ServiceRecord) {
         if let Some(number) = service.host_number
-            && self.feature_level >= RELEASED_ADDRESSES_LEVEL
+            && !self.follows(LegacyRule::AddressesAreForgotten)
         {
             Arc::make_mut(&mut self.address_book).release(&service.name, number);
         }

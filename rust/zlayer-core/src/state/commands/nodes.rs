@@ -1,18 +1,17 @@
 //! Rules of nodes: liveness changes, draining, removal, and their events.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use zlayer_collections::SortedMap;
 
 use crate::access::scope::Scope;
 use crate::command::{DeclaredNode, Outcome, Refusal, Transition};
 use crate::desired::ItemKey;
 use crate::events::record::EventKind;
 use crate::record::{
-    Binding, DrainRecord, FIRST_WORKER_ID, KEEP_SERVING_LEVEL, Labels, Liveness, NodeId,
-    NodeRecord, Profile, Reason,
+    Binding, DrainRecord, FIRST_WORKER_ID, Labels, Liveness, NodeId, NodeRecord, Profile, Reason,
 };
 use crate::state::control_state::{Applied, State};
+use crate::state::legacy_rules::LegacyRule;
 use crate::state::rules;
 
 /// Maximum number of liveness changes in one command, which take about 10 ms to apply.
@@ -22,8 +21,8 @@ pub const TRANSITIONS_MAX: usize = 10_000;
 /// about 60.
 const REASON_DETAIL_MAX: usize = 128;
 
-/// Feature level of [`NodeRecord::fence_at_start`].
-const FENCE_AT_START_LEVEL: u32 = 8;
+/// Feature level from which the end of a drain and a cordon change [`NodeRecord::since_ms`].
+const OPERATOR_SINCE_LEVEL: u32 = 10;
 
 impl State {
     pub(in crate::state) fn transition(&mut self, items: &[Transition]) -> Applied {
@@ -40,8 +39,8 @@ impl State {
     fn transition_one(&mut self, item: &Transition) -> Option<u64> {
         // Do not record `fence_at_start` in mode `static`, where another node assigns the fences,
         // so that the local `last_fence` may be behind.
-        let records_start =
-            self.feature_level >= FENCE_AT_START_LEVEL && self.lineages().is_empty();
+        let records_start = !self.follows(LegacyRule::NoFenceAtStart) && self.lineages().is_empty();
+        let records_detail = !self.follows(LegacyRule::NoLivenessDetail);
         let node = self.nodes.get_mut(&item.node_id).filter(|node| node.epoch == item.epoch)?;
         let node = Arc::make_mut(node);
         let kind = liveness_event_kind(node, item);
@@ -51,8 +50,7 @@ impl State {
         node.liveness = item.to;
         node.reason = item.reason;
         node.closed_by_peer = item.closed_by_peer;
-        // Servers at earlier feature levels cannot read this field.
-        if self.feature_level >= 3 {
+        if records_detail {
             rules::cut(&item.detail, REASON_DETAIL_MAX).clone_into(&mut node.detail);
         }
         node.epoch += 1;
@@ -88,9 +86,7 @@ impl State {
         by: &str,
     ) -> Applied {
         rules::check_reason(reason)?;
-        // In mode `static`, an older node would reject the copied record, and so not learn of the
-        // drain.
-        if keep_serving && !self.all_nodes_support(KEEP_SERVING_LEVEL) {
+        if keep_serving && self.follows(LegacyRule::NoKeepServing) {
             let message = "needs version 0.4.0 on all servers: upgrade them, or drain without it";
             return Err(rules::invalid("keep_serving", message));
         }
@@ -141,12 +137,23 @@ impl State {
         self.digest.fold(&(node_id, true));
         let node = Arc::make_mut(node);
         node.draining = true;
-        // Servers at feature level 1 cannot read this field.
-        if self.feature_level >= 2 {
+        if !LegacyRule::NoDrainRecord.applies_at(self.feature_level) {
             self.digest.fold(&drain);
             node.drain = Some(drain);
         }
         self.record_event(EventKind::DrainStarted, Some(node_id), None, &detail);
+    }
+
+    /// Record that an operator has changed the state in which a node is shown. A node that is not
+    /// `Ready`, or is being drained, is shown in that state whatever else is true of it.
+    fn restart_state_time(&mut self, node_id: NodeId) {
+        if self.feature_level >= OPERATOR_SINCE_LEVEL
+            && let Some(node) = self.nodes.get_mut(&node_id)
+            && node.liveness == Liveness::Ready
+            && !node.draining
+        {
+            Arc::make_mut(node).since_ms = self.now;
+        }
     }
 
     pub(in crate::state) fn undrain(&mut self, node_id: NodeId) -> Applied {
@@ -158,6 +165,7 @@ impl State {
             node.draining = false;
             node.drain = None;
             self.digest.fold(&(node_id, false));
+            self.restart_state_time(node_id);
             self.record_event(EventKind::DrainStopped, Some(node_id), None, "");
         }
         Ok(Outcome::Done)
@@ -170,6 +178,7 @@ impl State {
         if node.cordoned != cordoned {
             Arc::make_mut(node).cordoned = cordoned;
             self.digest.fold(&(node_id, "cordoned", cordoned));
+            self.restart_state_time(node_id);
             let kind = if cordoned { EventKind::Cordoned } else { EventKind::Uncordoned };
             self.record_event(kind, Some(node_id), None, "");
         }
@@ -275,7 +284,7 @@ impl State {
 
     /// Add and remove nodes to match a configuration's list.
     pub(in crate::state) fn declare_nodes(&mut self, nodes: &[DeclaredNode]) -> Applied {
-        let mut declared = SortedMap::new();
+        let mut declared = BTreeMap::new();
         for DeclaredNode { id, labels } in nodes {
             rules::check_server_id(*id)?;
             rules::check_labels(labels)?;

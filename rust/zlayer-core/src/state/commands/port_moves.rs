@@ -1,16 +1,13 @@
 //! Records when a published port leaves a node, because visitors may know only that node's address.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use crate::events::record::EventKind;
-use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::record::node_names::NodeNames;
 use crate::service::{PublishedPort, ServiceRecord, Spec, StopCause};
 use crate::state::control_state::State;
-
-/// Feature level from which the state records moves of published ports.
-const PORT_MOVES_LEVEL: FeatureLevel = 8;
+use crate::state::legacy_rules::LegacyRule;
 
 /// Maximum number of port moves that a service remembers. The same limit applies to the port move
 /// events of one log entry.
@@ -67,10 +64,10 @@ impl State {
     ) {
         let publishes =
             service.versions.keys().any(|number| !service.published_by(*number).is_empty());
-        if self.feature_level < PORT_MOVES_LEVEL || !publishes {
+        if self.follows(LegacyRule::NoPortMoves) || !publishes {
             return;
         }
-        let open: SortedSet<NodeId> =
+        let open: BTreeSet<NodeId> =
             service.slots.keys().filter_map(|slot| service.publishing_node(*slot)).collect();
         let moves = service.slots.keys().filter_map(|&slot| {
             let from = before.publishing_node(slot).filter(|node| !open.contains(node))?;

@@ -10,6 +10,7 @@ use crate::project::{
 use crate::service::shared_name;
 use crate::service::{ServiceRecord, is_sha256};
 use crate::state::control_state::{Applied, State};
+use crate::state::project_accounts::is_project_uid;
 use crate::state::rules;
 
 /// Maximum number of projects.
@@ -30,6 +31,9 @@ pub(in crate::state) fn check_project(project: &StoredProject) -> Result<(), Ref
         || !project.uploads.iter().all(|upload| is_sha256(upload))
     {
         return Err(rules::invalid("uploads", format!("at most {UPLOADS_MAX} SHA-256 hashes")));
+    }
+    if let Some(uid) = project.uid.filter(|uid| !is_project_uid(*uid)) {
+        return Err(rules::invalid("uid", format!("{uid} is outside the range of projects")));
     }
     project.settings.check().map_err(|(field, reason)| rules::invalid(field, reason))
 }
@@ -145,8 +149,12 @@ impl State {
         let name = &settings.name;
         let existing = self.projects.get(&settings.name);
         let uploads = existing.map_or_default(|existing| existing.uploads.clone());
-        let stored =
-            StoredProject { settings: settings.clone(), revision: self.applied_index, uploads };
+        let stored = StoredProject {
+            settings: settings.clone(),
+            revision: self.applied_index,
+            uploads,
+            uid: existing.and_then(|existing| existing.uid),
+        };
         check_project(&stored)?;
         let revision = self.project_revision(name);
         if if_revision.is_some_and(|wanted| wanted != revision) {
@@ -161,6 +169,7 @@ impl State {
             self.record_project_event(name, action);
             self.digest.fold(settings);
             self.projects.insert(name.clone(), Arc::new(stored));
+            self.assign_project_uids();
         }
         Ok(Outcome::Done)
     }

@@ -1,11 +1,10 @@
 //! Rules of routes: a host belongs to one project, and each of its paths to one service.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use crate::command::Refusal;
 use crate::names::qualified::{local_name, project_of};
-use crate::record::NodeRecord;
-use crate::service::{Intent, MIDDLEWARES_LEVEL, Route, ServiceRecord, ServiceVerb};
+use crate::service::{Intent, Route, ServiceRecord, ServiceVerb};
 use crate::state::control_state::State;
 use crate::state::rules;
 
@@ -101,10 +100,24 @@ impl State {
         Ok(())
     }
 
-    /// Warn about paths that lose middlewares because another route will take over their requests.
-    /// `changes` maps the qualified name of each changed service to its new route.
-    pub fn exposed_paths(&self, changes: &SortedMap<&str, Option<&Route>>) -> Vec<String> {
-        let mut warnings = Vec::new();
+    /// Refuse changes that expose a path: see [`State::exposed_paths`].
+    ///
+    /// # Errors
+    /// The refusal, which names the first such path.
+    pub fn check_exposed_paths(
+        &self,
+        changes: &BTreeMap<&str, Option<&Route>>,
+    ) -> Result<(), Refusal> {
+        self.exposed_paths(changes).first().map_or(Ok(()), |exposure| {
+            let fix = "to keep the path closed, keep the route with `replicas: 0`; to open it, first apply the route with `replicas: 0` and without `middlewares`";
+            Err(rules::invalid("route", format!("{exposure}: {fix}")))
+        })
+    }
+
+    /// Describe the paths that lose middlewares because another route will take over their
+    /// requests. `changes` maps the qualified name of each changed service to its new route.
+    pub fn exposed_paths(&self, changes: &BTreeMap<&str, Option<&Route>>) -> Vec<String> {
+        let mut exposures = Vec::new();
         for (&name, &new) in changes {
             let old = self.service(name).and_then(|existing| existing.declared_route());
             let Some(old) = old.filter(|old| !old.middlewares.is_empty() && Some(*old) != new)
@@ -123,38 +136,17 @@ impl State {
                 let Some((fallback, route)) = fallback else { continue };
                 let lost = old.middlewares.iter().filter(|middleware| !route.passes(middleware));
                 let lost = lost.cloned().collect::<Vec<_>>().join(", ");
-                // A user who edits the middlewares of the same route does so on purpose, and gets
-                // no warning.
+                // A user who edits the middlewares of the same route does so on purpose.
                 if !lost.is_empty() && (fallback, &route.path) != (name, &old.path) {
                     let name = local_name(name);
                     let fallback = local_name(fallback);
                     let path = &old.path;
-                    warnings.push(format!(
-                        "warning: without the route of {name}, requests for {host}{path} go to {fallback}, and no longer pass {lost}: make sure that {fallback} serves nothing private there"
+                    exposures.push(format!(
+                        "without the route of {name}, requests for {host}{path} go to {fallback}, and no longer pass {lost}"
                     ));
                 }
             }
         }
-        warnings
-    }
-
-    /// Check that every node supports middlewares. In mode `static` each node has its own feature
-    /// level, and an older node would keep serving the route without its middlewares.
-    fn check_all_know_middlewares(&self) -> Result<(), Refusal> {
-        let is_older = |node: &&NodeRecord| {
-            node.inventory
-                .as_ref()
-                .is_some_and(|inventory| inventory.feature_level < Some(MIDDLEWARES_LEVEL))
-        };
-        if !self.lineages().is_empty()
-            && let Some(node) = self.nodes().find(is_older)
-        {
-            let reason = format!(
-                "node {} runs an earlier release, and would serve the route without them: upgrade it first",
-                node.name
-            );
-            return Err(rules::invalid("route.middlewares", reason));
-        }
-        Ok(())
+        exposures
     }
 }

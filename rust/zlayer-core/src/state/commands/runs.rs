@@ -1,13 +1,13 @@
 //! Events of a job's runs and of its schedule.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
-
 use crate::events::record::EventKind;
-use crate::job::{FailureGroup, JobRecord, OWNERS_LEVEL, RunRecord, RunState};
+use crate::job::{FailureGroup, JobRecord, RunRecord, RunState};
 use crate::service::ServiceRecord;
 use crate::state::control_state::State;
+use crate::state::legacy_rules::LegacyRule;
 
 impl State {
     /// Record events for the changes that one entry, or another node's copy, has made to a job's
@@ -15,7 +15,8 @@ impl State {
     pub(super) fn record_run_events(&mut self, name: &str, before: &JobRecord, after: &JobRecord) {
         let missed = after.totals.missed.saturating_sub(before.totals.missed);
         if missed > 0 {
-            let service = self.service(name).filter(|_| self.feature_level() >= OWNERS_LEVEL);
+            let service =
+                self.service(name).filter(|_| !self.follows(LegacyRule::ProjectIsNotRechecked));
             let reason = service.and_then(|record| self.outdated(record, record.rollout.target()));
             let reason = reason.as_deref().unwrap_or("no server could start a run in time");
             let detail = format!("{missed} missed: {reason}");
@@ -59,7 +60,7 @@ impl State {
         };
         let new =
             run.files_left_by_lane().filter(|(fence, lane)| lane.deleted && !was_deleted(*fence));
-        let nodes: SortedSet<_> = new.filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
+        let nodes: BTreeSet<_> = new.filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
         for id in nodes {
             let named = self.node(id).map(|node| node.name.clone()).filter(|name| !name.is_empty());
             let node = named.unwrap_or_else(|| id.to_string());
@@ -73,7 +74,7 @@ impl State {
 
     /// Record an event for each run that has lanes in these slots, which are stopped for another run.
     pub(super) fn record_preemptions(&mut self, job: &ServiceRecord, slots: &[u32]) {
-        let mut runs: SortedMap<u64, u32> = SortedMap::new();
+        let mut runs: BTreeMap<u64, u32> = BTreeMap::new();
         let lanes = slots.iter().filter_map(|slot| job.slots.get(slot)?.replicas.last());
         for lane in lanes.filter_map(|replica| replica.lane.as_ref()) {
             *runs.entry(lane.run).or_default() += 1;

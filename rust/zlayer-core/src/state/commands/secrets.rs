@@ -1,29 +1,31 @@
 //! Rules of secrets.
 //!
-//! Each version of a service that can have replicas is pinned to one value of each secret that it names. A new value makes
-//! a new version, and the old value is kept for as long as a version is pinned to it: a failed rollout returns to it.
+//! Each version that can have replicas is pinned to one value of each secret that it names. A new
+//! value changes the pins of a service, which makes its replicas stale. A job gets a new version
+//! instead, because its runs keep their values. An earlier value is kept for as long as a version or
+//! a stale replica has it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Outcome, Refusal};
 use crate::events::record::EventKind;
-use crate::job::{JobRecord, OWNERS_LEVEL};
+use crate::job::JobRecord;
 use crate::names::labels::NAME_RULE;
 use crate::project::{DEFAULT, QualifiedName, is_qualified, local_name, project_of, sibling};
 use crate::record::NodeId;
 use crate::record::secret::{SealedSecret, SecretRecord};
 use crate::rollout::Phase;
 use crate::service::{
-    Intent, REPLACEMENTS_LEVEL, ServiceRecord, ServiceStep, ServiceVerb, VersionRecord,
+    Intent, REPAIRS_LEVEL, ServiceError, ServiceRecord, ServiceStep, ServiceVerb, VersionRecord,
 };
 use crate::state::control_state::{Applied, State};
-use crate::state::limits::VALUE_BYTES_MAX;
+use crate::state::legacy_rules::LegacyRule;
+use crate::state::limits::SECRET_BYTES_MAX;
 use crate::state::rules;
 use crate::state::secret_totals::{SecretTotals, sealed_bytes};
-use crate::state::shared_store::{RESERVE_LEVEL, SharedStore};
+use crate::state::shared_store::SharedStore;
 
 /// Maximum number of secrets.
 pub(in crate::state) const SECRETS_MAX: usize = 10_000;
@@ -31,7 +33,7 @@ pub(in crate::state) const SECRETS_MAX: usize = 10_000;
 /// Maximum size in bytes of all stored values. Every snapshot holds them.
 const SECRETS_BYTES_MAX: usize = 32 << 20;
 
-/// Maximum number of job secrets, from [`RESERVE_LEVEL`] on: one for each possible job.
+/// Maximum number of job secrets: one for each possible job.
 pub(in crate::state) const JOB_SECRETS_MAX: usize = 100_000;
 
 /// Maximum total size of job secrets in bytes: 20,000 scripts of a workflow engine, each 5,000
@@ -39,7 +41,7 @@ pub(in crate::state) const JOB_SECRETS_MAX: usize = 100_000;
 const JOB_SECRETS_BYTES_MAX: usize = 96 << 20;
 
 /// Maximum size in bytes of an encrypted value: the largest value, with its nonce and tag.
-const SEALED_BYTES_MAX: usize = VALUE_BYTES_MAX + 12 + 16;
+const SEALED_BYTES_MAX: usize = SECRET_BYTES_MAX + 12 + 16;
 
 /// Maximum number of earlier values of one secret. In mode `static` the whole record is copied in
 /// one entry.
@@ -51,7 +53,7 @@ const AT_ONCE_MAX: usize = 64;
 const AT_ONCE_BYTES_MAX: usize = 256 << 10;
 
 /// Values by the qualified names of their secrets.
-type Values = SortedMap<String, SealedSecret>;
+type Values = BTreeMap<String, SealedSecret>;
 
 /// Maximum number of services that a refusal lists.
 const NAMED_MAX: usize = 5;
@@ -75,20 +77,29 @@ pub(in crate::state) fn check_secret(secret: &SecretRecord) -> Result<(), Refusa
             return Err(rules::invalid("value", "its ids have 32 hexadecimal digits"));
         }
         if value.sealed.0.len() > SEALED_BYTES_MAX {
-            return Err(rules::invalid("value", format!("at most {VALUE_BYTES_MAX} bytes")));
+            return Err(rules::invalid("value", format!("at most {SECRET_BYTES_MAX} bytes")));
         }
     }
     Ok(())
 }
 
-pub(in crate::state) fn by_name(
-    secrets: Vec<SecretRecord>,
-) -> SortedMap<String, Arc<SecretRecord>> {
+pub(in crate::state) fn by_name(secrets: Vec<SecretRecord>) -> BTreeMap<String, Arc<SecretRecord>> {
     secrets.into_iter().map(|secret| (secret.name.clone(), Arc::new(secret))).collect()
 }
 
 fn target(service: &ServiceRecord) -> Option<&VersionRecord> {
     service.versions.get(&service.rollout.target()).map(Arc::as_ref)
+}
+
+/// Pin the versions that have one of these secrets to its new value.
+fn repin(service: &mut ServiceRecord, values: &Values) {
+    for version in service.versions.values_mut() {
+        for (name, value) in values {
+            if version.secrets.contains_key(name) {
+                Arc::make_mut(version).secrets.insert(name.clone(), value.id.clone());
+            }
+        }
+    }
 }
 
 impl State {
@@ -103,8 +114,8 @@ impl State {
     }
 
     /// Return the names of the services that use each secret.
-    pub fn secret_users(&self) -> SortedMap<&str, SortedSet<&str>> {
-        let mut users: SortedMap<&str, SortedSet<&str>> = SortedMap::new();
+    pub fn secret_users(&self) -> BTreeMap<&str, BTreeSet<&str>> {
+        let mut users: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for service in self.services.values() {
             for name in service.versions.values().flat_map(|version| version.secrets.keys()) {
                 users.entry(name).or_default().insert(&service.name);
@@ -186,15 +197,15 @@ impl State {
                     let put = Advice::new(AdviceVerb::SecretPut, sibling(&service.name, name));
                     // The refusal's text is hashed into the digest, so all servers must word it the
                     // same.
-                    let is_mixed = self.feature_level() < 6;
-                    let put = if is_mixed { put.without_project() } else { put.to_string() };
+                    let is_short = self.follows(LegacyRule::ShortAdviceOnSecrets);
+                    let put = if is_short { put.without_project() } else { put.to_string() };
                     let uses = declared.into_iter().flat_map(|version| version.spec.secret_uses());
                     let is_missing = |other: &&str| {
                         *other != name && self.secret(&sibling(&service.name, other)).is_none()
                     };
-                    let others: SortedSet<_> =
+                    let others: BTreeSet<_> =
                         uses.map(|item| item.secret).filter(is_missing).collect();
-                    let also = if is_mixed || others.is_empty() {
+                    let also = if is_short || others.is_empty() {
                         String::new()
                     } else {
                         format!(
@@ -218,13 +229,16 @@ impl State {
     }
 
     /// Pin the versions that can have replicas to values of their secrets, and unpin the others. Return the names of the
-    /// secrets that lost a pin.
-    pub(super) fn pin_secrets(&self, service: &mut ServiceRecord) -> SortedSet<String> {
-        let mut released = SortedSet::new();
+    /// secrets that lost a pin, or a value's last stale replica.
+    pub(super) fn pin_secrets(&self, service: &mut ServiceRecord) -> BTreeSet<String> {
+        let mut released = BTreeSet::new();
         if service.versions.values().all(|version| version.spec.secret_uses().next().is_none()) {
             return released;
         }
-        let mut live: SortedSet<u64> =
+        let kept = service.stale_secrets();
+        let before = self.service(&service.name).map_or_default(|before| before.stale_secrets());
+        released.extend(before.difference(&kept).map(|(name, _)| (*name).clone()));
+        let mut live: BTreeSet<u64> =
             service.replicas().map(|(_, replica)| replica.version).collect();
         live.extend(service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version));
         if service.intent != Intent::Remove {
@@ -248,8 +262,8 @@ impl State {
         released
     }
 
-    /// Drop the earlier values of these secrets that no version is pinned to.
-    pub(super) fn drop_unused_values(&mut self, names: &SortedSet<String>) {
+    /// Drop the earlier values of these secrets that no version or replica has.
+    pub(super) fn drop_unused_values(&mut self, names: &BTreeSet<String>) {
         for name in names {
             let Some(existing) = self.secret(name).filter(|existing| !existing.earlier.is_empty())
             else {
@@ -261,7 +275,7 @@ impl State {
         }
     }
 
-    /// Return those of a secret's values that a version is pinned to.
+    /// Return those of a secret's values that a version or a stale replica has.
     fn pinned_values<'a>(
         &self,
         name: &str,
@@ -271,8 +285,10 @@ impl State {
             return Vec::new();
         }
         let versions = self.services.values().flat_map(|service| service.versions.values());
-        let pinned: SortedSet<_> =
-            versions.filter_map(|version| version.secrets.get(name)).collect();
+        let stale = self.services.values().flat_map(|service| service.stale.values());
+        let pins = versions.map(|version| &version.secrets);
+        let pins = pins.chain(stale.map(|inputs| &inputs.secrets));
+        let pinned: BTreeSet<_> = pins.filter_map(|secrets| secrets.get(name)).collect();
         values.filter(|value| pinned.contains(&value.id)).cloned().collect()
     }
 
@@ -290,7 +306,7 @@ impl State {
         let version = self.secret(name).map_or(0, |secret| secret.version);
         // Thousands of jobs may share one job secret, which never changes, so skip the search for
         // its users.
-        let is_reused = value.for_job && !changed && self.feature_level >= RESERVE_LEVEL;
+        let is_reused = value.for_job && !changed && !self.follows(LegacyRule::NoReserves);
         let (restarted, outdated) = if is_reused || !self.secret_references.contains(name) {
             (Vec::new(), Vec::new())
         } else {
@@ -301,7 +317,7 @@ impl State {
 
     pub(in crate::state) fn put_secrets(&mut self, values: &Values, actor: &str) -> Applied {
         let bytes: usize = values.values().map(|value| value.sealed.0.len()).sum();
-        let bytes_max = AT_ONCE_BYTES_MAX + values.len() * (SEALED_BYTES_MAX - VALUE_BYTES_MAX);
+        let bytes_max = AT_ONCE_BYTES_MAX + values.len() * (SEALED_BYTES_MAX - SECRET_BYTES_MAX);
         if !(1..=AT_ONCE_MAX).contains(&values.len()) || bytes > bytes_max {
             let reason =
                 format!("1 to {AT_ONCE_MAX} secrets, of at most {AT_ONCE_BYTES_MAX} bytes in all");
@@ -371,7 +387,7 @@ impl State {
         let for_job = first.value.for_job;
         let project = project_of(&first.name);
         let level = self.feature_level;
-        let (count_max, bytes_max) = if for_job && level >= RESERVE_LEVEL {
+        let (count_max, bytes_max) = if for_job && !self.follows(LegacyRule::NoReserves) {
             (JOB_SECRETS_MAX, JOB_SECRETS_BYTES_MAX)
         } else {
             (SECRETS_MAX, SECRETS_BYTES_MAX)
@@ -381,10 +397,10 @@ impl State {
             let replaced: usize =
                 new.iter().filter_map(|secret| self.secret(&secret.name)).map(size).sum();
             let added: usize = new.iter().map(size).sum();
-            if level < RESERVE_LEVEL {
+            if self.follows(LegacyRule::NoReserves) {
                 // In mode `static`, secrets copied from other nodes can push the total above the
-                // limit. Feature levels below `RESERVE_LEVEL` then reject even a value that is
-                // smaller than the one it replaces.
+                // limit. This rule then rejects even a value that is smaller than the one it
+                // replaces.
                 return SharedStore { what: resource, limit, used: used - replaced }.admit(
                     level,
                     added,
@@ -431,9 +447,9 @@ impl State {
         Ok(())
     }
 
-    /// Restart the services that use an older value of any of these secrets, by giving each a new
-    /// version. Return the names of the restarted services, and those of the skipped services. A
-    /// service is skipped if its project no longer allows its account, a path or another setting.
+    /// Give these values to the services and jobs that use older ones. Return their names, and
+    /// those of the skipped ones. A service is skipped if its project no longer allows its account,
+    /// a path or another setting.
     fn restart_users(
         &mut self,
         project: &str,
@@ -447,9 +463,16 @@ impl State {
             };
             values.iter().filter(is_stale).map(|(secret, _)| secret.as_str()).collect::<Vec<_>>()
         };
-        let is_behind = |version: &VersionRecord| !stale_secrets(version).is_empty();
-        let behind = self.services.values().filter(|record| target(record).is_some_and(is_behind));
-        let has_rules = project != DEFAULT && self.feature_level() >= OWNERS_LEVEL;
+        let has_repairs = self.all_nodes_support(REPAIRS_LEVEL);
+        let is_repaired = |service: &ServiceRecord| has_repairs && service.job.is_none();
+        let changed_secrets = |service: &ServiceRecord| {
+            let pinned = service.versions.values().map(Arc::as_ref);
+            let pinned =
+                pinned.filter(|version| is_repaired(service) && !version.secrets.is_empty());
+            pinned.chain(target(service)).flat_map(&stale_secrets).collect::<BTreeSet<_>>()
+        };
+        let behind = self.services.values().filter(|record| !changed_secrets(record).is_empty());
+        let has_rules = project != DEFAULT && !self.follows(LegacyRule::ProjectIsNotRechecked);
         let is_admitted = |record: &Arc<ServiceRecord>| {
             !has_rules
                 || record.intent == Intent::Remove
@@ -460,30 +483,21 @@ impl State {
             .cloned()
             .partition(is_admitted);
         let mut restarted = Vec::new();
-        let mut released = SortedSet::new();
+        let mut released = BTreeSet::new();
         for before in behind {
             let mut service = ServiceRecord::clone(&before);
-            // Scheduled runs keep the owner of their version, and so does a service that runs under
-            // its owner's account.
-            let is_personal = target(&service).is_some_and(|record| !record.spec.owner.is_empty());
-            let keeps_owner = has_rules && (service.job.is_some() || is_personal);
-            let owner = if keeps_owner { service.target_owner() } else { actor.to_owned() };
-            // Only a service that is being removed rejects a restart.
-            if service.carry_out(&ServiceVerb::Restart, self.now, &owner).is_err() {
+            if before.intent == Intent::Remove {
                 continue;
             }
-            // A rollout that an operator paused must stay paused.
-            if before.rollout.paused {
-                service.rollout.pause();
-            }
-            // Only an operator starts a held version again.
-            if before.rollout.holds_update() && self.feature_level >= REPLACEMENTS_LEVEL {
-                service.rollout.phase = before.rollout.phase;
+            if is_repaired(&before) {
+                service.change_inputs(|service| repin(service, values));
+            } else if self.restart_as_version(&mut service, has_rules, actor).is_err() {
+                continue;
             }
             released.append(&mut self.pin_secrets(&mut service));
             service.revision = self.applied_index;
             self.update_assignments(Some(&before), &service, &ServiceStep::default(), &[]);
-            let secret = target(&before).map_or_default(stale_secrets).join(", ");
+            let secret = changed_secrets(&before).into_iter().collect::<Vec<_>>().join(", ");
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
             self.record_event_naming_secret(EventKind::ServiceChanged, &service.name, &detail);
             restarted.push(service.name.clone());
@@ -492,6 +506,28 @@ impl State {
         }
         self.drop_unused_values(&released);
         (restarted, outdated.iter().map(|record| record.name.clone()).collect())
+    }
+
+    /// Give a job, or a service below [`REPAIRS_LEVEL`], a new version for a new value of a secret.
+    fn restart_as_version(
+        &self,
+        service: &mut ServiceRecord,
+        has_rules: bool,
+        actor: &str,
+    ) -> Result<(), ServiceError> {
+        let before = service.rollout.clone();
+        // Scheduled runs keep the owner of their version, and so does a service that runs under
+        // its owner's account.
+        let is_personal = target(service).is_some_and(|record| !record.spec.owner.is_empty());
+        let keeps_owner = has_rules && (service.job.is_some() || is_personal);
+        let owner = if keeps_owner { service.target_owner() } else { actor.to_owned() };
+        service.carry_out(&ServiceVerb::Restart, self.now, &owner)?;
+        // Only an operator ends a pause, or starts a held version again.
+        service.rollout.paused = before.paused;
+        if before.holds_update() && !self.follows(LegacyRule::SecretsResumeHeldUpdates) {
+            service.rollout.phase = before.phase;
+        }
+        Ok(())
     }
 
     pub(in crate::state) fn remove_secret(&mut self, name: &str) -> Applied {

@@ -1,27 +1,26 @@
 //! Commands for services. One entry changes one service, provided that the service is still at the
 //! revision that the leader saw.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use zlayer_collections::SortedSet;
 
 use super::stops::Stops;
 use crate::assignment::{Assignment, NodeAssignments};
 use crate::command::{Outcome, Refusal};
 use crate::events::record::EventKind;
-use crate::job::JobRecord;
+use crate::job::{JobRecord, REOPENED_LEVEL};
 use crate::names::labels::{NAME_RULE, is_name};
 use crate::names::qualified::local_name;
 use crate::project::project_of;
-use crate::record::{Inventory, Liveness, NodeId};
+use crate::record::{Inventory, Liveness, NodeId, NodeRecord};
 use crate::resources::ServiceId;
 use crate::rollout::Phase;
 use crate::service::{
-    Intent, Kind, REPLACEMENTS_LEVEL, RETURN_HISTORY_LEVEL, ReplicaRecord, STOP_CAUSES_LEVEL,
-    ServiceError, ServiceRecord, ServiceStep, ServiceVerb, Spec, StopCause, VERSION_HISTORY_LEVEL,
-    VersionRecord, no_earlier_run,
+    Intent, Kind, REPAIRS_LEVEL, ReplicaRecord, ServiceError, ServiceRecord, ServiceStep,
+    ServiceVerb, Spec, StopCause, VersionRecord, no_earlier_run,
 };
 use crate::state::control_state::{Applied, State};
+use crate::state::legacy_rules::LegacyRule;
 use crate::state::rules;
 use crate::state::secret_references::referenced_secrets;
 use crate::state::shared_store::SharedStore;
@@ -78,21 +77,41 @@ impl State {
         self.assignments.get(node)
     }
 
-    /// Count the replicas that are assigned to a node. During a drain with `--keep-serving`, also
-    /// count those whose successors are not proven yet: they may still return.
+    /// Count the replicas that are assigned to a node. During a drain that keeps serving, also
+    /// count those that may still return, and those elsewhere that still have the address of a
+    /// replica that has left.
     pub fn replicas_left_on(&self, node: NodeId) -> usize {
         let assigned = self.assignments(node).map_or(0, |assigned| assigned.fences().len());
-        let drain = self.node(node).and_then(|record| record.drain.as_ref());
-        if !drain.is_some_and(|drain| drain.keep_serving) {
-            return assigned;
-        }
-        let moving = self.services.values().map(|service| service.unproven_moves_from(node));
-        assigned + moving.sum::<usize>()
+        let keeps_serving =
+            |record: &&NodeRecord| record.drain.as_ref().is_some_and(|drain| drain.keep_serving);
+        let Some(record) = self.node(node).filter(keeps_serving) else { return assigned };
+        let host = record.address().unwrap_or_default();
+        let is_elsewhere = |replica: &&ReplicaRecord| {
+            replica.grant.node != node && self.has_lease(replica.grant.node)
+        };
+        let clients = self.services.values().flat_map(|service| service.stale_clients_of(host));
+        assigned + self.unproven_moves_from(node) + clients.filter(is_elsewhere).count()
+    }
+
+    /// Whether a node has, or may get back, other replicas than those of `per_node` services.
+    pub fn has_movable_work(&self, node: NodeId) -> bool {
+        let mut items = self.assignments(node).into_iter().flat_map(|assigned| assigned.items());
+        items.any(|item| self.services.get(&item.service).is_some_and(|other| !other.is_per_node()))
+            || self.unproven_moves_from(node) > 0
+    }
+
+    fn unproven_moves_from(&self, node: NodeId) -> usize {
+        self.services.values().map(|service| service.unproven_moves_from(node)).sum()
+    }
+
+    fn has_lease(&self, node: NodeId) -> bool {
+        self.node(node)
+            .is_some_and(|node| matches!(node.liveness, Liveness::Ready | Liveness::Suspect))
     }
 
     /// Return the nodes whose assignments changed after the entry at `index`; `None` if the history
     /// is too short, so the caller must check all of [`State::assigned_nodes`].
-    pub fn assigned_after(&self, index: u64) -> Option<SortedSet<NodeId>> {
+    pub fn assigned_after(&self, index: u64) -> Option<BTreeSet<NodeId>> {
         self.assignments.changed_after(index)
     }
 
@@ -191,24 +210,19 @@ impl State {
         }
         // All checks have passed. The code below changes the state, and must not fail.
         let released = self.pin_secrets(&mut service);
-        let history_level = if service.is_returning_to_proven() {
-            RETURN_HISTORY_LEVEL
-        } else {
-            VERSION_HISTORY_LEVEL
-        };
-        let has_history = service.job.is_none() && self.all_nodes_support(history_level);
-        service.history = if has_history { service.proven_versions() } else { Vec::new() };
+        if self.all_nodes_support(REPAIRS_LEVEL) {
+            service.remember_undone_versions();
+        }
+        self.record_history(&mut service);
         if self.must_forget_causes(&service) {
             service.forget_causes();
         }
-        if !service.replacements.is_empty() && !self.all_nodes_support(REPLACEMENTS_LEVEL) {
-            // In mode `static`, an older node has joined, which would reject a copy of the record.
-            service.replacements.clear();
-        }
+        self.drop_unsupported_fields(&mut service);
         self.last_fence = fence;
         self.allocate_addresses(&mut service);
         self.record_volumes(&service, step);
         self.record_shared_volumes(&service, step);
+        self.record_volume_origins(&service, step);
         self.next_service_id = self.next_service_id.max(service.id + 1);
         service.revision = self.applied_index;
         self.digest.fold(&(name, verb, step, &started));
@@ -242,6 +256,31 @@ impl State {
         Ok(Outcome::Written { revision: self.applied_index })
     }
 
+    /// Keep the versions that a rollback can return to.
+    fn record_history(&self, service: &mut ServiceRecord) {
+        let no_history = if service.is_returning_to_proven() {
+            LegacyRule::NoHistoryDuringReturn
+        } else {
+            LegacyRule::NoVersionHistory
+        };
+        let has_history = service.job.is_none() && !self.follows(no_history);
+        service.history = if has_history { service.proven_versions() } else { Vec::new() };
+    }
+
+    /// Drop the parts of a record that some server or node could not read.
+    fn drop_unsupported_fields(&self, service: &mut ServiceRecord) {
+        if !service.replacements.is_empty() && self.follows(LegacyRule::NoReplacements) {
+            // In mode `static`, an older node has joined, which would reject a copy of the record.
+            service.replacements.clear();
+        }
+        if let Some(job) = &mut service.job
+            && job.reopened > 0
+            && !self.all_nodes_support(REOPENED_LEVEL)
+        {
+            job.forget_reopenings();
+        }
+    }
+
     pub(super) fn update_assignments(
         &mut self,
         before: Option<&ServiceRecord>,
@@ -253,7 +292,7 @@ impl State {
         let removed = before.iter().flat_map(|service| service.replicas_among(&step.forget));
         self.assignments
             .remove(index, removed.map(|(_, replica)| (replica.grant.node, replica.fence)));
-        let changed: SortedSet<u64> = step.stop.iter().chain(started).copied().collect();
+        let changed: BTreeSet<u64> = step.stop.iter().chain(started).copied().collect();
         let is_changed = |slot: u32, replica: &ReplicaRecord| {
             let lane_before = || before?.slots.get(&slot)?.replicas.last()?.lane.as_ref();
             changed.contains(&replica.fence)
@@ -301,7 +340,7 @@ impl State {
     /// Return the name of a singleton on this node, if the node has a lease. Removing the node
     /// would let the singleton's successor run at the same time.
     pub(in crate::state) fn singleton_on(&self, node: NodeId) -> Option<&str> {
-        let has_lease = matches!(self.node(node)?.liveness, Liveness::Ready | Liveness::Suspect);
+        let has_lease = self.has_lease(node);
         let mut services =
             self.assignments.get(node).filter(|_| has_lease)?.items().filter_map(|item| {
                 let service = self.services.get(&item.service)?;
@@ -314,7 +353,7 @@ impl State {
     /// stopping them.
     pub(in crate::state) fn forget_replicas_of(&mut self, node: NodeId) {
         let Some(assigned) = self.assignments.get(node).cloned() else { return };
-        let holds_causes = self.all_nodes_support(STOP_CAUSES_LEVEL);
+        let holds_causes = !self.follows(LegacyRule::NoStopCauses);
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
             // Removing a version's last replica may drop that version, and with it a reference to a

@@ -1,9 +1,8 @@
 //! Rules of shared volumes. The first replica that uses a volume records its node, and all other
 //! replicas start only on that node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::assignment::Assignment;
 use crate::service::{
@@ -108,8 +107,10 @@ impl State {
     pub(super) fn resend_assignments(&mut self, key: &str) {
         let Some(name) = shared_name(key) else { return };
         for service in self.users_of(key).cloned().collect::<Vec<_>>() {
+            let implied = self.implied_volumes(&service, None);
             for (slot, replica) in service.replicas() {
-                if service.spec(replica.version).is_ok_and(|spec| spec.shares(name)) {
+                if service.spec(replica.version).is_ok_and(|spec| implied.add_to(spec).shares(name))
+                {
                     let item = Assignment::for_replica(&service, slot, replica);
                     self.assignments.set(self.applied_index, replica.grant.node, item);
                 }
@@ -121,8 +122,8 @@ impl State {
 /// Map the key of each shared volume to the services and jobs that have a version which uses it.
 pub(in crate::state) fn index_sharers<'a>(
     services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
-) -> SortedMap<String, SortedSet<String>> {
-    let mut sharers: SortedMap<String, SortedSet<String>> = SortedMap::new();
+) -> BTreeMap<String, BTreeSet<String>> {
+    let mut sharers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for service in services {
         for key in service.shared_keys() {
             sharers.entry(key).or_default().insert(service.name.clone());

@@ -1,13 +1,14 @@
 //! The causes of stops in events. Their wording is part of the control state, so a change of
 //! wording needs a feature level.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use crate::events::record::EventKind;
 use crate::names::qualified::local_name;
 use crate::record::NodeId;
-use crate::service::{STOP_CAUSES_LEVEL, ServiceRecord, ServiceStep, StopCause};
+use crate::service::{ServiceRecord, ServiceStep, StopCause};
 use crate::state::control_state::State;
+use crate::state::legacy_rules::LegacyRule;
 
 /// Maximum number of replicas that an event lists per cause. An event's detail is limited to 256
 /// bytes.
@@ -15,7 +16,7 @@ const NAMED_MAX: usize = 3;
 
 /// The stops of one service in one entry, by cause: their number, and the fences of the first ones.
 #[derive(Default)]
-pub(super) struct Stops(SortedMap<StopCause, (usize, Vec<u64>)>);
+pub(super) struct Stops(BTreeMap<StopCause, (usize, Vec<u64>)>);
 
 impl Stops {
     /// Return the stops of a step.
@@ -93,7 +94,7 @@ impl State {
     /// would reject its copy.
     pub(super) fn must_forget_causes(&self, service: &ServiceRecord) -> bool {
         !self.lineages().is_empty()
-            && !self.all_nodes_support(STOP_CAUSES_LEVEL)
+            && self.follows(LegacyRule::NoStopCauses)
             && service.has_causes()
     }
 

@@ -1,28 +1,34 @@
 //! Rules of keys and values: a small store with transactions.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
-
-use zlayer_collections::SortedSet;
 
 use crate::command::{Command, Condition, HeldLock, Outcome, Refusal, Write};
 use crate::project::DEFAULT;
-use crate::record::{Binding, Liveness, Value, ValueRecord};
+use crate::record::{Binding, Liveness, Value, ValueMeta, ValueRecord};
 use crate::state::control_state::{Applied, State};
-use crate::state::limits::{VALUES_BYTES_MAX, VALUES_MAX};
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 use crate::state::value_changes::ValueChange;
-use crate::state::value_store::{check_key, check_value, size};
 
 /// Maximum number of conditions, and of writes, of one transaction.
 pub const TRANSACTION_MAX: usize = 128;
 
 /// One change of a transaction, borrowed.
-struct WriteRef<'a> {
-    key: &'a str,
+#[derive(Default)]
+pub(super) struct WriteRef<'a> {
+    pub(super) key: &'a str,
     /// `None` deletes the key.
-    value: Option<&'a Value>,
-    binding: Option<&'a Binding>,
+    pub(super) value: Option<&'a [u8]>,
+    pub(super) binding: Option<&'a Binding>,
+    pub(super) deadline_ms: Option<u64>,
+}
+
+impl<'a> From<&'a Write> for WriteRef<'a> {
+    fn from(Write { key, value, binding }: &'a Write) -> Self {
+        let value = value.as_ref().map(|value| value.0.as_slice());
+        Self { key, value, binding: binding.as_ref(), deadline_ms: None }
+    }
 }
 
 impl State {
@@ -32,18 +38,17 @@ impl State {
         value: &Value,
         if_revision: Option<u64>,
     ) -> Applied {
-        let write = WriteRef { key, value: Some(value), binding: None };
-        check_value(key, value)?;
+        self.value_limits().check_value(key, &value.0)?;
         if if_revision.is_some() {
             self.check_revision(key, if_revision)?;
         }
-        self.write(&[write])
+        self.write(&[WriteRef { key, value: Some(&value.0), ..WriteRef::default() }])
     }
 
     pub(in crate::state) fn delete(&mut self, key: &str, if_revision: Option<u64>) -> Applied {
-        check_key("key", key)?;
+        self.value_limits().check_key("key", key)?;
         let revision = self.check_revision(key, if_revision)?;
-        self.write(&[WriteRef { key, value: None, binding: None }])?;
+        self.write(&[WriteRef { key, ..WriteRef::default() }])?;
         Ok(Outcome::Written { revision })
     }
 
@@ -52,6 +57,16 @@ impl State {
         conditions: &[Condition],
         writes: &[Write],
     ) -> Applied {
+        self.check_transaction(conditions, writes)?;
+        self.write(&writes.iter().map(WriteRef::from).collect::<Vec<_>>())
+    }
+
+    /// Check the form of a transaction, and that its conditions hold.
+    pub(super) fn check_transaction(
+        &self,
+        conditions: &[Condition],
+        writes: &[Write],
+    ) -> Result<(), Refusal> {
         for (field, count) in [("conditions", conditions.len()), ("writes", writes.len())] {
             if count > TRANSACTION_MAX {
                 return Err(rules::invalid(
@@ -60,37 +75,35 @@ impl State {
                 ));
             }
         }
-        let mut keys = SortedSet::new();
-        for Write { key, value, .. } in writes {
-            value
-                .as_ref()
-                .map_or_else(|| check_key("key", key), |value| check_value(key, value))?;
-            if !keys.insert(key) {
-                return Err(rules::invalid("writes", format!("{key} is there twice")));
+        let mut keys = BTreeSet::new();
+        for write in writes {
+            self.value_limits().check_write(write)?;
+            if !keys.insert(&write.key) {
+                return Err(rules::invalid("writes", format!("{} is there twice", write.key)));
             }
         }
         for Condition { key, revision } in conditions {
-            check_key("key", key)?;
+            self.value_limits().check_key("key", key)?;
             self.check_revision(key, Some(*revision))?;
         }
-        let writes = writes.iter().map(|Write { key, value, binding }| WriteRef {
-            key,
-            value: value.as_ref(),
-            binding: binding.as_ref(),
-        });
-        self.write(&writes.collect::<Vec<_>>())
+        Ok(())
     }
 
     pub(in crate::state) fn delete_prefix(&mut self, prefix: &str) -> Applied {
         // An empty prefix is refused: an unset variable must not delete the whole store.
-        check_key("prefix", prefix)?;
-        let keys: Vec<_> = self.values(prefix, "").map(|record| record.key.clone()).collect();
-        self.delete_all(&keys);
-        Ok(Outcome::Deleted { count: keys.len() as u64 })
+        self.value_limits().check_key("prefix", prefix)?;
+        let records: Vec<_> = self.values(prefix, "").cloned().collect();
+        self.delete_all(&records);
+        Ok(Outcome::Deleted { count: records.len() as u64 })
     }
 
-    /// Apply a write of values if the lock is held with this fence. A waiter's fence does not count.
-    pub(in crate::state) fn write_if_held(&mut self, lock: &HeldLock, write: &Command) -> Applied {
+    /// Apply a write of values if each lock is held with its fence.
+    pub(in crate::state) fn write_if_held(
+        &mut self,
+        lock: &HeldLock,
+        also_held: &[HeldLock],
+        write: &Command,
+    ) -> Applied {
         let (Command::Put { .. }
         | Command::Delete { .. }
         | Command::Transact { .. }
@@ -98,16 +111,22 @@ impl State {
         else {
             return Err(rules::invalid("write", "must be a write of values"));
         };
-        check_key("if_held", &lock.name)?;
-        if self.lock(&lock.name).is_none_or(|held| held.fence != lock.fence) {
-            return Err(Refusal::LockNotHeld { name: lock.name.clone(), fence: lock.fence });
-        }
+        std::iter::once(lock).chain(also_held).try_for_each(|lock| self.check_held(lock))?;
         self.apply_command(write, "")
     }
 
+    /// Check that a lock is held with this fence. A waiter's fence does not count.
+    pub(super) fn check_held(&self, HeldLock { name, fence }: &HeldLock) -> Result<(), Refusal> {
+        self.value_limits().check_key("if_held", name)?;
+        if self.lock(name).is_none_or(|lock| !lock.is_held_with(*fence)) {
+            return Err(Refusal::LockNotHeld { name: name.clone(), fence: *fence });
+        }
+        Ok(())
+    }
+
     /// Return a key's revision, or a refusal if it differs from `expected`.
-    fn check_revision(&self, key: &str, expected: Option<u64>) -> Result<u64, Refusal> {
-        let revision = self.value(key).map_or(0, |record| record.revision);
+    pub(super) fn check_revision(&self, key: &str, expected: Option<u64>) -> Result<u64, Refusal> {
+        let revision = self.value(key).map_or(0, ValueRecord::revision);
         if expected.is_some_and(|expected| expected != revision) {
             return Err(Refusal::RevisionMismatch { key: key.to_owned(), revision });
         }
@@ -116,17 +135,17 @@ impl State {
 
     /// Apply all writes, or none if a limit would be exceeded or a binding's lease or lock has
     /// ended.
-    fn write(&mut self, writes: &[WriteRef<'_>]) -> Applied {
+    pub(super) fn write(&mut self, writes: &[WriteRef<'_>]) -> Applied {
         let mut count = self.values.records.len();
         let mut bytes = self.values.bytes;
-        for WriteRef { key, value, binding } in writes {
-            if let Some(before) = self.value(key) {
+        for WriteRef { key, value, binding, .. } in writes {
+            if let Some(before) = self.values.stored(key) {
                 count -= 1;
-                bytes -= size(before);
+                bytes -= before.size();
             }
             if let Some(value) = value {
                 count += 1;
-                bytes += key.len() + value.0.len();
+                bytes += key.len() + value.len();
             }
             if let Some(binding) = binding
                 && !self.is_binding_alive(binding)
@@ -138,7 +157,8 @@ impl State {
                 return Err(Refusal::BindingEnded { key: (*key).to_owned(), to: target });
             }
         }
-        if (count > VALUES_MAX || bytes > VALUES_BYTES_MAX)
+        let limits = self.value_limits();
+        if (count > limits.keys || bytes > limits.bytes)
             && let Some(first) = writes.iter().find(|write| write.value.is_some())
         {
             self.check_value_capacity(self.project_of_key(first.key), count, bytes)?;
@@ -156,39 +176,45 @@ impl State {
         count: usize,
         bytes: usize,
     ) -> Result<(), Refusal> {
+        let limits = self.value_limits();
+        let keys = SharedStore { what: "keys", limit: limits.keys, used: self.value_count() };
+        let sizes =
+            SharedStore { what: "bytes of values", limit: limits.bytes, used: self.values.bytes };
+        let more_keys = count.saturating_sub(keys.used);
+        let more_bytes = bytes.saturating_sub(sizes.used);
+        if self.projects.is_empty() {
+            // `default` has all keys, so a refusal needs no search.
+            keys.admit(self.feature_level, more_keys, [keys.used])?;
+            return sizes.admit(self.feature_level, more_bytes, [sizes.used]);
+        }
         let prefix = if project == DEFAULT { "" } else { project };
-        let held =
-            || self.values(prefix, "").filter(|record| self.project_of_key(&record.key) == project);
-        let store = SharedStore { what: "keys", limit: VALUES_MAX, used: self.value_count() };
-        store.admit(self.feature_level, count.saturating_sub(store.used), held().map(|_| 1))?;
-        let store = SharedStore {
-            what: "bytes of values",
-            limit: VALUES_BYTES_MAX,
-            used: self.values.bytes,
+        let held = || {
+            let records = self.values.stored_with_prefix(prefix);
+            records.filter(|record| self.project_of_key(record.key()) == project)
         };
-        store.admit(self.feature_level, bytes.saturating_sub(store.used), held().map(size))
+        keys.admit(self.feature_level, more_keys, held().map(|_| 1))?;
+        sizes.admit(self.feature_level, more_bytes, held().map(ValueRecord::size))
     }
 
-    fn write_one(&mut self, WriteRef { key, value, binding }: &WriteRef<'_>) {
+    fn write_one(&mut self, &WriteRef { key, value, binding, deadline_ms }: &WriteRef<'_>) {
         let revision = self.applied_index;
-        let before = self.value(key).map(|before| (before.revision, before.created_revision));
         let Some(value) = value else {
-            if let Some((before, _)) = before {
-                self.digest.fold(&(key, before));
-                self.values.remove(key, revision);
+            if let Some(before) = self.values.stored(key).cloned() {
+                self.digest.fold(&(key, before.revision()));
+                self.values.remove(&before, revision);
             }
             return;
         };
-        let record = ValueRecord {
-            key: (*key).to_owned(),
-            value: (*value).clone(),
+        let meta = ValueMeta {
             revision,
-            created_revision: before.map_or(revision, |(_, created)| created),
+            created_revision: self.value(key).map_or(revision, ValueRecord::created_revision),
             changed_ms: self.now,
             binding: binding.cloned(),
+            deadline_ms,
         };
+        let record = ValueRecord::new(key, value, &meta);
         self.digest.fold(&record);
-        self.values.insert(record);
+        self.values.insert(&record);
     }
 
     /// Whether the lease or lock still exists, so that a value can be bound to it.
@@ -198,7 +224,7 @@ impl State {
                 .node(*id)
                 .is_some_and(|node| matches!(node.liveness, Liveness::Ready | Liveness::Suspect)),
             Binding::Lock { name, fence } => {
-                self.lock(name).is_some_and(|lock| lock.fence == *fence)
+                self.lock(name).is_some_and(|lock| lock.is_held_with(*fence))
             }
         }
     }
@@ -208,16 +234,17 @@ impl State {
         self.delete_all(&self.values.bound_to(ended));
     }
 
-    /// Delete any number of keys, which must be sorted.
-    fn delete_all(&mut self, keys: &[String]) {
-        for record in self.values.remove_all(keys, self.applied_index) {
-            self.digest.fold(&(&record.key, record.revision));
+    /// Delete any number of stored records, which must be sorted.
+    pub(super) fn delete_all(&mut self, records: &[ValueRecord]) {
+        self.values.remove_all(records, self.applied_index);
+        for record in records {
+            self.digest.fold(&(record.key(), record.revision()));
         }
     }
 
     /// Return a key's record.
     pub fn value(&self, key: &str) -> Option<&ValueRecord> {
-        self.values.records.get(key).map(AsRef::as_ref)
+        self.values.stored(key).filter(|record| !record.is_due(self.values.time.now_ms))
     }
 
     /// Return the records whose key begins with `prefix` and is after `after`, in order.
@@ -227,10 +254,11 @@ impl State {
         after: &'a str,
     ) -> impl Iterator<Item = &'a ValueRecord> {
         let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
-        let records = self.values.records.range_from(from);
+        let records = self.values.records.range_from(from.map(str::as_bytes));
         records
-            .map(|(_, record)| record.as_ref())
-            .take_while(move |record| record.key.starts_with(prefix))
+            .map(|(record, ())| record)
+            .take_while(move |record| record.has_prefix(prefix))
+            .filter(|record| !record.is_due(self.values.time.now_ms))
     }
 
     /// Return the index of the last entry that changed the values. After a restart, the result may
@@ -249,7 +277,7 @@ impl State {
         self.values.changes.since(prefix, revision)
     }
 
-    /// Return the number of keys.
+    /// Return the number of stored keys.
     pub fn value_count(&self) -> usize {
         self.values.records.len()
     }

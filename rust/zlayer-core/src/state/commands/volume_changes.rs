@@ -1,9 +1,8 @@
 //! Commands that move, import or adopt volumes. A slot's data changes only while the slot has no
 //! replica, and an operation's `Hold` keeps it that way.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::command::{Outcome, Refusal};
 use crate::project::{local_name, project_of};
@@ -115,7 +114,7 @@ impl State {
         node_id: NodeId,
         slots: &[SlotCopies],
     ) -> Applied {
-        let mut seen = SortedSet::new();
+        let mut seen = BTreeSet::new();
         for SlotCopies { service, slot, token, ids } in slots {
             let volumes =
                 self.volumes.of_slot(service, *slot).filter(|_| seen.insert((service, slot)));
@@ -145,7 +144,7 @@ impl State {
         &self,
         (service, slot): (&str, u32),
         node_id: NodeId,
-        ids: &SortedMap<String, u64>,
+        ids: &BTreeMap<String, u64>,
     ) -> Result<(), Refusal> {
         let is_valid = |name: &str| is_volume_name(name) && may_hold(service, slot, name);
         if ids.is_empty() || !ids.iter().all(|(name, id)| is_valid(name) && *id != 0) {
@@ -168,6 +167,6 @@ impl State {
 }
 
 /// Whether a slot has already been switched to these copies.
-fn is_switched(volumes: &SlotVolumes, node_id: NodeId, ids: &SortedMap<String, u64>) -> bool {
+fn is_switched(volumes: &SlotVolumes, node_id: NodeId, ids: &BTreeMap<String, u64>) -> bool {
     volumes.node == node_id && ids.iter().all(|(name, id)| volumes.id_of(name) == *id)
 }

@@ -12,10 +12,12 @@ use crate::events::record::EventKind;
 use crate::names::qualified::{DEFAULT, QualifiedName, project_of};
 use crate::record::NodeId;
 use crate::service::{
-    Intent, Kind, NewReplica, ServiceRecord, ServiceStep, ServiceVerb, ServiceVolumes, SlotVolumes,
-    Spec, VOLUME_IDENTITY_LEVEL, VolumeNote, Volumes, shared_key, shared_name, volume_name,
+    ImpliedVolumes, Intent, KEPT_PATHS_LEVEL, Kind, NewReplica, ServiceRecord, ServiceStep,
+    ServiceVerb, ServiceVolumes, SlotVolumes, Spec, VolumeNote, Volumes, shared_key, shared_name,
+    volume_name,
 };
 use crate::state::control_state::{Applied, State};
+use crate::state::legacy_rules::LegacyRule;
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 
@@ -44,13 +46,23 @@ impl State {
         &self.volumes
     }
 
+    /// Return the volumes that a service uses without declaring them: in one slot, or in any.
+    pub fn implied_volumes(&self, service: &ServiceRecord, slot: Option<u32>) -> ImpliedVolumes {
+        if self.feature_level < KEPT_PATHS_LEVEL || self.volumes.is_empty() {
+            return ImpliedVolumes::default();
+        }
+        ImpliedVolumes::find(service, slot, &self.volumes)
+    }
+
     /// Return whether a named volume is needed.
     pub fn volume_use(&self, service: &str, slot: u32, name: &str) -> VolumeUse {
         if shared_name(service).is_some() {
             return self.shared_use(service, name);
         }
         let Some(service) = self.service(service) else { return VolumeUse::Unused };
-        let declares_volume = |spec: &Spec| spec.named_volumes().any(|declared| declared == name);
+        let implied = self.implied_volumes(service, Some(slot));
+        let declares_volume =
+            |spec: &Spec| implied.add_to(spec).named_volumes().any(|declared| declared == name);
         let mut replicas = service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
         let is_wanted = service.intent == Intent::Run && slot < service.wanted;
         if replicas.any(|replica| service.spec(replica.version).is_ok_and(declares_volume)) {
@@ -65,7 +77,8 @@ impl State {
     fn shared_use(&self, key: &str, name: &str) -> VolumeUse {
         let mut is_wanted = false;
         for user in self.users_of(key) {
-            let declares_volume = |spec: &Spec| spec.shares(name);
+            let implied = self.implied_volumes(user, None);
+            let declares_volume = |spec: &Spec| implied.add_to(spec).shares(name);
             if user
                 .replicas()
                 .any(|(_, replica)| user.spec(replica.version).is_ok_and(declares_volume))
@@ -84,11 +97,12 @@ impl State {
         service: &'a str,
         name: &'a str,
     ) -> impl Iterator<Item = &'a ServiceRecord> {
-        let declares_volume = move |spec: &Spec| match shared_name(service) {
-            Some(_) => spec.shares(name),
-            None => spec.named_volumes().any(|declared| declared == name),
-        };
         self.users_of(service).map(AsRef::as_ref).filter(move |user: &&ServiceRecord| {
+            let implied = self.implied_volumes(user, None);
+            let declares_volume = |spec: &Spec| match shared_name(service) {
+                Some(_) => implied.add_to(spec).shares(name),
+                None => implied.add_to(spec).named_volumes().any(|declared| declared == name),
+            };
             user.current_specs().any(declares_volume)
                 || user
                     .replicas()
@@ -107,6 +121,8 @@ impl State {
         {
             let Some(service) = self.service_by_id(item.service) else { continue };
             let spec = service.spec(item.version).ok().filter(|spec| spec.kind == Kind::Service);
+            let spec = spec.map(|spec| self.implied_volumes(service, Some(item.slot)).add_to(spec));
+            let spec = spec.as_deref();
             let slot_volumes = spec.into_iter().flat_map(Spec::named_volumes);
             names.extend(slot_volumes.map(|name| format!("{}.{}.{name}", service.name, item.slot)));
             let shared = spec.into_iter().flat_map(Spec::shared_volumes);
@@ -199,7 +215,7 @@ impl State {
     /// Whether removing this node is rejected while it has volumes. The node of a removed server is
     /// exempt.
     pub(super) fn guards_volumes_on(&self, node: NodeId) -> bool {
-        self.feature_level() >= VOLUME_IDENTITY_LEVEL
+        !self.follows(LegacyRule::VolumesDoNotBlockRemoval)
             && self.server(node).is_none_or(|server| !server.removed)
     }
 
@@ -272,10 +288,18 @@ impl State {
                 }
             }
         }
-        for VolumeNote { slot, name, node, identity, .. } in
+        for VolumeNote { slot, name, node, identity, is_of_image, .. } in
             step.volumes.iter().filter(|note| !note.shared)
         {
             let by_slot = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
+            if *is_of_image {
+                let slot_volumes = by_slot.entry(*slot).or_insert(SlotVolumes::on(*node));
+                if slot_volumes.node == *node {
+                    slot_volumes.names.entry(name.clone()).or_insert(self.now);
+                    let spec = service.spec(service.rollout.target()).ok();
+                    slot_volumes.set_owner(name, spec.and_then(Spec::volume_owner));
+                }
+            }
             if let Some(slot_volumes) = by_slot.get_mut(slot)
                 && slot_volumes.node == *node
                 && slot_volumes.names.contains_key(name)
@@ -315,6 +339,7 @@ impl State {
         if let Some(slot_volumes) = by_slot.get_mut(&slot) {
             slot_volumes.identities.remove(name);
             slot_volumes.owners.remove(name);
+            slot_volumes.origins.remove(name);
         }
         by_slot.retain(|_, slot_volumes| !slot_volumes.names.is_empty());
         self.volumes.set(service, by_slot);

@@ -5,8 +5,9 @@ use serde_json::json;
 
 use super::super::{State, ValueCursor};
 use super::{Log, jti};
-use crate::command::batch::{BATCH_BYTES_MAX, BATCH_LEVEL, BATCH_WRITES_MAX, batches};
+use crate::command::batch::{BATCH_BYTES_MAX, BATCH_WRITES_MAX, batches};
 use crate::command::{Command, Condition, Outcome, Refusal, Write};
+use crate::feature_level::MIN_RUNNING;
 use crate::record::Value;
 use crate::time::UnixMs;
 
@@ -48,8 +49,8 @@ proptest! {
     fn outcomes_fences_and_the_hash_are_those_of_one_entry_for_each_write(
         runs in prop::collection::vec(prop::collection::vec(any_write(), 1..6), 1..5),
     ) {
-        let mut batched = Log::at_level(BATCH_LEVEL);
-        let mut single = Log::at_level(BATCH_LEVEL);
+        let mut batched = Log::at_level(MIN_RUNNING);
+        let mut single = Log::at_level(MIN_RUNNING);
         for (number, run) in runs.into_iter().enumerate() {
             let expected: Vec<_> = run.iter().map(|write| single.apply(write.clone())).collect();
             prop_assert_eq!(outcomes(&mut batched, run), expected);
@@ -67,7 +68,7 @@ proptest! {
 
 #[test]
 fn a_watch_can_begin_after_any_write_of_a_batch() {
-    let mut log = Log::at_level(BATCH_LEVEL);
+    let mut log = Log::at_level(MIN_RUNNING);
     let written = outcomes(&mut log, ["a", "b", "c"].map(|key| put(key, None)).into());
     let Outcome::Written { revision } = written[0] else { panic!("{written:?}") };
     let mut cursor = ValueCursor::new(&log.state, String::new(), revision, 0);
@@ -79,7 +80,7 @@ fn a_watch_can_begin_after_any_write_of_a_batch() {
 
 #[test]
 fn a_resumed_cluster_keeps_the_offset_between_entry_and_applied_index() {
-    let mut log = Log::at_level(BATCH_LEVEL);
+    let mut log = Log::at_level(MIN_RUNNING);
     outcomes(&mut log, vec![put("a", None); 5]);
     let state: State = log.state.resumed(1, UnixMs(log.now)).unwrap();
     assert_eq!(state.applied_index(), state.entry_index() + 4);
@@ -88,9 +89,7 @@ fn a_resumed_cluster_keeps_the_offset_between_entry_and_applied_index() {
 #[test]
 fn a_batch_that_breaks_a_rule_is_refused_as_a_whole() {
     let batch = |writes| Command::Batch { writes };
-    let too_early = Log::at_level(BATCH_LEVEL - 1).refused(batch(vec![put("a", None); 2]));
-    assert!(matches!(too_early, Refusal::FeatureLevelTooLow { .. }), "{too_early:?}");
-    let mut log = Log::at_level(BATCH_LEVEL);
+    let mut log = Log::at_level(MIN_RUNNING);
     for command in [
         batch(Vec::new()),
         batch(vec![put("a", None); BATCH_WRITES_MAX + 1]),

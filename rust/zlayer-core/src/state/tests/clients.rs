@@ -1,6 +1,6 @@
 //! Tests of clients, which are identities without a lease, and of the grants of clients and nodes.
 
-use super::{Log, Token, jti, redeem, renew};
+use super::{Log, Token, redeem, renew};
 use crate::access::grant::{GRANTS_MAX, Grant};
 use crate::command::{Command, Outcome, Refusal};
 use crate::events::record::EventKind;
@@ -79,14 +79,4 @@ fn grants_come_from_the_token_and_can_be_changed() {
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     assert!(matches!(log.refused(set(id, &many, &[])), Refusal::Invalid { .. }));
     assert_eq!(log.refused(set(1_500, &[], &[])), Refusal::NodeNotFound { node_id: 1_500 });
-}
-
-#[test]
-fn tokens_for_clients_and_with_grants_need_the_third_level() {
-    let mut log = Log::new();
-    for command in [token(1, TokenRole::Client, &[]), token(1, TokenRole::Worker, &["lock:"])] {
-        assert!(matches!(log.refused(command), Refusal::FeatureLevelTooLow { needed: 3, .. }));
-    }
-    assert_eq!(log.apply(token(1, TokenRole::Worker, &[])), Outcome::Done);
-    assert!(log.state.token(&jti(1)).is_some());
 }

@@ -47,7 +47,7 @@ fn future_timestamps_are_corrected_however_far_ahead() {
         }
         assert!(log.state.events_after(0, 100).events.iter().all(|event| event.at_ms <= now));
         assert!(log.state.locks().all(|lock| lock.since_ms <= now));
-        assert!(log.state.values("", "").all(|value| value.changed_ms <= now));
+        assert!(log.state.values("", "").all(|value| value.changed_ms() <= now));
         // Tokens can be created and used again. The token from the future keeps its lifetime.
         log.token(3, 1);
         log.enrol(3, 3);

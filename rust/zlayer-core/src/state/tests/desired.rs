@@ -1,6 +1,6 @@
 //! Tests of the desired state that nodes copy to each other in mode `static`.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::Log;
 use crate::access::api_token::{ApiScope, ApiSecret};
@@ -38,7 +38,7 @@ fn scale(log: &mut Log, leader: NodeId, replicas: u32, node_id: NodeId) {
 
 /// All desired state of a node.
 fn all(log: &Log) -> Vec<DesiredState> {
-    log.state.desired_state_missing_from(&SortedMap::new()).collect()
+    log.state.desired_state_missing_from(&BTreeMap::new()).collect()
 }
 
 fn copy(from: &Log, to: &mut Log) {
@@ -181,7 +181,7 @@ fn a_snapshot_keeps_the_lineages() {
     let json = serde_json::to_string(&node1.state).unwrap();
     let read: crate::state::State = serde_json::from_str(&json).unwrap();
     assert_eq!(read.desired_digest(), node1.state.desired_digest());
-    assert_eq!(read.desired_state_missing_from(&SortedMap::new()).collect::<Vec<_>>(), all(&node1));
+    assert_eq!(read.desired_state_missing_from(&BTreeMap::new()).collect::<Vec<_>>(), all(&node1));
     assert_eq!(read.assignments_hash(2), node1.state.assignments_hash(2));
 }
 
@@ -190,7 +190,6 @@ fn an_api_token_is_copied_and_its_revocation_wins_over_rotations_in_the_majority
     let secret = |digit: u8| ApiSecret { hash: digit.to_string().repeat(64), expires_ms: None };
     let decide = |log: &mut Log, leader, is_backed, command| {
         let command = Command::ByLeader { leader, is_backed, command: Box::new(command) };
-        assert_eq!(command.min_level(), 4);
         assert_eq!(log.apply(command), Outcome::Done);
     };
     let name = || "ci".to_owned();

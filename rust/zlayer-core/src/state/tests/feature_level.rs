@@ -8,7 +8,8 @@ use super::servers::{join, joined, server_token};
 use super::{Log, certificate, jti, labels, redeem, transition};
 use crate::command::{Command, Entry, HeldLock, Outcome, Refusal};
 use crate::events::record::EventKind;
-use crate::feature_level::{LevelRange, MAX, MIN};
+use crate::feature_level::{LevelRange, MAX, MIN, MIN_RUNNING};
+use crate::project::ProjectRecord;
 use crate::record::{Liveness, NodeId, Profile, Reason, TokenRole, Value as Bytes};
 use crate::time::UnixMs;
 
@@ -108,15 +109,16 @@ fn each_command_has_its_name_and_a_level_of_this_version() {
 fn a_command_above_the_active_level_is_refused_by_name() {
     let mut log = Log::new();
     assert_eq!(log.state.feature_level(), MIN);
-    let correct = Command::CorrectClock { to_ms: UnixMs(7) };
-    let refusal = log.refused(correct.clone());
+    log.raise_level(MIN_RUNNING);
+    let project = Box::new(ProjectRecord { trusted: true, ..ProjectRecord::new("lab") });
+    let put = Command::PutProject { project, if_revision: None };
     let wanted =
-        Refusal::FeatureLevelTooLow { command: "correct_clock".into(), needed: 2, level: 1 };
-    assert_eq!(refusal, wanted);
-    let signed = Command::By { actor: "ops".into(), command: Box::new(correct.clone()) };
+        Refusal::FeatureLevelTooLow { command: "put_project".into(), needed: 10, level: 9 };
+    assert_eq!(log.refused(put.clone()), wanted);
+    let signed = Command::By { actor: "ops".into(), command: Box::new(put.clone()) };
     assert_eq!(log.refused(signed), wanted);
-    assert_eq!(log.apply(Command::RaiseFeatureLevel { to: 2 }), Outcome::Done);
-    assert_eq!(log.apply(correct), Outcome::Done);
+    log.raise_level(10);
+    assert!(!matches!(log.apply(put), Outcome::Refused { .. }));
 }
 
 #[test]

@@ -151,6 +151,29 @@ fn an_event_carries_time_name_reason_and_a_bounded_detail() {
 }
 
 #[test]
+fn an_undrain_and_a_cordon_begin_a_new_state_from_level_10() {
+    for (level, expected) in [(9, [1_000; 4]), (10, [1_000, 3_000, 4_000, 5_000])] {
+        let (mut log, node_id) = Log::with_node();
+        log.raise_level(level);
+        log.shift(node_id, Liveness::Ready, SessionOpened, 11);
+        let drain = |draining| Command::SetDraining {
+            node_id,
+            draining,
+            force: false,
+            keep_serving: false,
+            reason: String::new(),
+        };
+        let cordon = |cordoned| Command::SetCordoned { node_id, cordoned };
+        let since = [drain(true), drain(false), cordon(true), cordon(false)].map(|command| {
+            log.now += 1_000;
+            assert_eq!(log.apply(command), Outcome::Done);
+            log.state.node(node_id).unwrap().since_ms.0
+        });
+        assert_eq!(since, expected);
+    }
+}
+
+#[test]
 fn repeated_drains_and_undrains_record_one_event_each() {
     let (mut log, id) = Log::with_node();
     let drain = |draining| Command::SetDraining {

@@ -1,14 +1,14 @@
 //! Machines that claim a node, and nodes that come back with a token.
 
 use super::*;
-use crate::node::machine::{MACHINES_LEVEL, Machine, MachineChoice};
+use crate::node::machine::{Machine, MachineChoice};
 
 const FIRST: Machine = Machine { id: 1, boot: 1, folder: 1, address: 1 };
 const SECOND: Machine = Machine { id: 2, boot: 2, folder: 1, address: 2 };
 
 fn claimed() -> (Log, NodeId) {
     let (mut log, node_id) = Log::with_node();
-    log.raise_level(MACHINES_LEVEL);
+    log.raise_level(crate::feature_level::MIN_RUNNING);
     log.apply(Command::ClaimNode { node_id, epoch: 0, holder: None, machine: FIRST });
     log.shift(node_id, Liveness::Ready, Reason::SessionOpened, 7);
     (log, node_id)

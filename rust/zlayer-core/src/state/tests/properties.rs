@@ -1,8 +1,9 @@
 //! Property tests with random histories: the invariants hold for any commands in any order.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use proptest::prelude::*;
 use proptest::sample::select;
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::super::State;
 use super::{HOUR, Log, Token, certificate, jti, key_hash, labels, redeem_with, transition};
@@ -95,17 +96,17 @@ fn history() -> impl Strategy<Value = Vec<Entry>> {
 #[derive(Default)]
 struct Model {
     /// For each token: the keys that it admitted, and its limit of uses.
-    admitted: SortedMap<String, (SortedMap<String, NodeId>, u32)>,
-    ids: SortedSet<NodeId>,
-    removed: SortedSet<NodeId>,
-    epochs: SortedMap<NodeId, u64>,
+    admitted: BTreeMap<String, (BTreeMap<String, NodeId>, u32)>,
+    ids: BTreeSet<NodeId>,
+    removed: BTreeSet<NodeId>,
+    epochs: BTreeMap<NodeId, u64>,
 }
 
 impl Model {
     fn record(&mut self, command: &Command, outcome: &Outcome) {
         match (command, outcome) {
             (Command::CreateToken { jti, uses_max, .. }, Outcome::Done) => {
-                let before = self.admitted.insert(jti.clone(), (SortedMap::new(), *uses_max));
+                let before = self.admitted.insert(jti.clone(), (BTreeMap::new(), *uses_max));
                 assert!(before.is_none(), "a token was made twice");
             }
             (

@@ -46,7 +46,7 @@ fn a_snapshot_holds_every_kind_of_record() {
     assert_eq!(read.hash(), log.state.hash());
     assert!(read.is_removed(2));
     assert_eq!(read.lock("l").unwrap().owner, "me");
-    assert_eq!(read.value("k").unwrap().value, Value(vec![0, 255]));
+    assert_eq!(read.value("k").unwrap().value(), [0, 255]);
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_restore_into_a_new_cluster_keeps_data_but_drops_tokens_locks_and_servers() 
     assert_eq!(log.state.node(1_001).unwrap().liveness, Liveness::Left);
     assert_eq!((log.state.tokens().count(), log.state.locks().count()), (0, 0));
     assert_eq!((log.state.servers().count(), log.state.nodes().count()), (0, 2));
-    assert_eq!(log.state.value("k").unwrap().value, Value(vec![0, 255]));
+    assert_eq!(log.state.value("k").unwrap().value(), [0, 255]);
     // Ids continue, keys stay bound to their nodes, and old tokens are invalid.
     assert_eq!(log.refused(redeem(1, 3)), Refusal::TokenInvalid);
     log.token(2, 9);
@@ -138,7 +138,7 @@ fn a_resumed_cluster_reuses_no_id_fence_or_revision() {
     assert_eq!(log.state.cluster_id(), before.state.cluster_id());
     assert_eq!(log.state.node(1_000), before.state.node(1_000), "it is as it was");
     assert!(log.state.is_removed(2), "who was removed stays removed");
-    assert_eq!(log.state.value("k").unwrap().value, Value(vec![0, 255]));
+    assert_eq!(log.state.value("k").unwrap().value(), [0, 255]);
     let serving = log.state.servers().filter(|server| !server.removed).map(|server| server.id);
     assert_eq!(serving.collect::<Vec<_>>(), [1]);
 

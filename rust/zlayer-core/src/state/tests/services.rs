@@ -1,7 +1,8 @@
 //! Tests of services in the log: conditions, fences, assignments and what a snapshot keeps of them.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
-use zlayer_collections::SortedMap;
 
 use super::super::{RESUME_MARGIN, State};
 use super::{Log, labels, redeem};
@@ -107,15 +108,13 @@ fn a_node_that_runs_a_singleton_is_drained_before_it_is_removed() {
 }
 
 #[test]
-fn a_forced_removal_takes_a_singleton_from_its_node_from_level_4_on() {
+fn a_forced_removal_takes_a_singleton_from_its_node() {
     let mut log = log();
     let spec = Spec { singleton: true, ..Spec::new(Run::Exec(vec!["a".into()])) };
     let verb = ServiceVerb::Apply { replicas: Some(1), spec: Box::new(spec) };
     let first = ServiceStep { start: vec![start(0, 1, 1_000)], ..ServiceStep::default() };
     written(log.apply(change(0, Some(verb), first)));
     let forced = Command::RemoveNode { node_id: 1_000, force: true };
-    assert!(log.refused(forced.clone()).to_string().contains("level 4"));
-    log.raise_level(4);
     assert_eq!(log.apply(forced), Outcome::Done);
     assert_eq!(log.state.service("web").unwrap().replicas().count(), 0);
 }
@@ -354,7 +353,7 @@ fn wild_change() -> impl Strategy<Value = (bool, Option<ServiceVerb>, ServiceSte
         job: None,
         needs: Vec::new(),
         volumes: Vec::new(),
-        lost: SortedMap::new(),
+        lost: BTreeMap::new(),
         leave: Vec::new(),
         forget,
         stop,

@@ -6,7 +6,7 @@ use super::Log;
 use crate::command::{Command, Entry, Outcome, Refusal};
 use crate::project::{ProjectRecord, qualify};
 use crate::record::secret::{SealedSecret, SecretRecord};
-use crate::record::{Value, ValueRecord};
+use crate::record::{Value, ValueMeta, ValueRecord};
 use crate::state::{SharedStore, share_of_disk};
 use crate::time::UnixMs;
 
@@ -90,14 +90,12 @@ fn values_have_a_reserve() {
     for (count, bytes) in [(100_000, 0), (1_024, (1 << 16) - "lab/00000".len())] {
         let mut log = cluster();
         for number in 0..count {
-            log.state.values.insert(ValueRecord {
-                key: format!("lab/{number:05}"),
-                value: Value(vec![0; bytes]),
-                revision: log.index,
-                created_revision: log.index,
-                changed_ms: UnixMs(log.now),
-                binding: None,
-            });
+            let key = format!("lab/{number:05}");
+            log.state.values.insert(&ValueRecord::new(
+                &key,
+                &vec![0; bytes],
+                &ValueMeta::default(),
+            ));
         }
         check_reserve(log, |project| Command::Put {
             key: format!("{project}/new"),

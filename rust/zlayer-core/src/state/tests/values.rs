@@ -1,13 +1,14 @@
 //! Keys and values: revisions, conditions, limits.
 
-use super::super::{
-    KEY_BYTES_MAX, State, TRANSACTION_MAX, VALUE_BYTES_MAX, ValueCursor, ValueListing,
-};
+use super::super::{KEY_BYTES_MAX, State, TRANSACTION_MAX, ValueCursor, ValueListing};
 use super::Log;
 use crate::command::{Command, Condition, HeldLock, Outcome, Refusal, Write};
-use crate::record::{Binding, Liveness, Reason, Value};
+use crate::record::{Binding, Liveness, Reason, Value, ValueRecord};
 
-fn put(key: &str, value: &str, if_revision: Option<u64>) -> Command {
+/// The limit of a value below feature level 10.
+const SMALL_VALUE_BYTES: usize = 64 * 1024;
+
+pub(super) fn put(key: &str, value: &str, if_revision: Option<u64>) -> Command {
     Command::Put { key: key.into(), value: Value(value.into()), if_revision }
 }
 
@@ -38,13 +39,13 @@ fn a_revision_is_the_index_of_the_write_and_conditions_compare_it() {
     assert_eq!(log.refused(delete("a", Some(first))), mismatch("a", second));
     assert_eq!(log.refused(put("b", "1", Some(9))), mismatch("b", 0));
     let record = log.state.value("a").unwrap().clone();
-    assert_eq!((record.revision, record.created_revision), (second, first));
-    assert_eq!(record.value, Value("2".into()));
+    assert_eq!((record.revision(), record.created_revision()), (second, first));
+    assert_eq!(record.value(), b"2");
     assert_eq!(written(&mut log, delete("a", Some(second))), second);
     assert_eq!(log.state.value("a"), None);
     assert_eq!(written(&mut log, delete("a", None)), 0);
     let third = written(&mut log, put("a", "4", Some(0)));
-    assert_eq!(log.state.value("a").unwrap().created_revision, third, "made anew");
+    assert_eq!(log.state.value("a").unwrap().created_revision(), third, "made anew");
 }
 
 #[test]
@@ -54,7 +55,7 @@ fn keys_are_listed_in_order_by_prefix() {
         log.apply(put(key, key, None));
     }
     let listed = |prefix, after| -> Vec<_> {
-        log.state.values(prefix, after).map(|record| record.key.as_str()).collect()
+        log.state.values(prefix, after).map(ValueRecord::key).collect()
     };
     assert_eq!(listed("b/", ""), ["b/1", "b/2", "b/3"]);
     assert_eq!(listed("b/", "b/1"), ["b/2", "b/3"]);
@@ -72,15 +73,15 @@ fn an_invalid_key_or_oversized_value_is_refused_by_name() {
         assert!(matches!(refusal, Refusal::Invalid { field, .. } if field == "key"));
         assert!(matches!(log.refused(delete(key, None)), Refusal::Invalid { .. }));
     }
-    written(&mut log, put(&endless[1..], &"v".repeat(VALUE_BYTES_MAX), None));
-    let refusal = log.refused(put("a", &"v".repeat(VALUE_BYTES_MAX + 1), None));
+    written(&mut log, put(&endless[1..], &"v".repeat(SMALL_VALUE_BYTES), None));
+    let refusal = log.refused(put("a", &"v".repeat(SMALL_VALUE_BYTES + 1), None));
     assert!(matches!(refusal, Refusal::Invalid { field, .. } if field == "value"));
 }
 
 #[test]
 fn all_values_together_have_a_limit() {
     let mut log = Log::new();
-    let value = "v".repeat(VALUE_BYTES_MAX - 8);
+    let value = "v".repeat(SMALL_VALUE_BYTES - 8);
     for number in 0..1_024 {
         written(&mut log, put(&format!("{number:08}"), &value, None));
     }
@@ -103,7 +104,7 @@ fn arbitrary_bytes_survive_serialization() {
     assert_eq!(serde_json::from_value::<Command>(json).unwrap(), command);
 }
 
-fn written_to(key: &str, value: Option<&str>, binding: Option<Binding>) -> Write {
+pub(super) fn written_to(key: &str, value: Option<&str>, binding: Option<Binding>) -> Write {
     Write { key: key.into(), value: value.map(|value| Value(value.into())), binding }
 }
 
@@ -124,7 +125,7 @@ fn a_transaction_writes_all_or_nothing() {
     let second = written(&mut log, transact(&[("a", first), ("b", 0)], both()));
     assert_eq!(second, log.index);
     assert_eq!(log.state.value("a"), None);
-    assert_eq!(log.state.value("b").unwrap().revision, second);
+    assert_eq!(log.state.value("b").unwrap().revision(), second);
     let twice = vec![written_to("a", Some("1"), None), written_to("a", None, None)];
     assert!(matches!(log.refused(transact(&[], twice)), Refusal::Invalid { .. }));
     let many = (0..=TRANSACTION_MAX).map(|n| written_to(&n.to_string(), Some(""), None)).collect();
@@ -151,10 +152,7 @@ fn a_value_is_deleted_with_the_lock_that_it_is_bound_to() {
     written(&mut log, put("b", "2", None));
     written(&mut log, delete("c", None));
     log.apply(Command::ReleaseLocks { items: vec![HeldLock { name: "l".into(), fence }] });
-    assert_eq!(
-        log.state.values("", "").map(|record| record.key.as_str()).collect::<Vec<_>>(),
-        ["b"]
-    );
+    assert_eq!(log.state.values("", "").map(ValueRecord::key).collect::<Vec<_>>(), ["b"]);
 }
 
 #[test]
@@ -245,7 +243,7 @@ fn a_watch_resumes_only_if_the_history_of_its_values_matches() {
 }
 
 /// Acquire the lock `l` or join its queue; return the claim.
-fn claim_lock(log: &mut Log, holder: u32) -> HeldLock {
+pub(super) fn claim_lock(log: &mut Log, holder: u32) -> HeldLock {
     let acquire = Command::AcquireLock {
         name: "l".into(),
         holder: format!("{holder:032x}"),
@@ -263,8 +261,8 @@ fn delete_prefix(prefix: &str) -> Command {
     Command::DeletePrefix { prefix: prefix.into() }
 }
 
-fn keys(log: &Log) -> Vec<&str> {
-    log.state.values("", "").map(|record| record.key.as_str()).collect()
+pub(super) fn keys(log: &Log) -> Vec<&str> {
+    log.state.values("", "").map(ValueRecord::key).collect()
 }
 
 /// Write keys in transactions.
@@ -301,12 +299,38 @@ fn only_the_current_holder_of_a_lock_can_write_under_it() {
 }
 
 #[test]
-fn fenced_writes_and_prefix_deletions_need_level_9_and_are_never_batched() {
-    let mut log = Log::at_level(8);
+fn a_write_under_several_locks_needs_each_of_them() {
+    let mut log = Log::at_level(10);
+    let held = claim_lock(&mut log, 1);
+    let ended = HeldLock { name: "ended".into(), fence: 7 };
+    written(&mut log, put("a", "1", None).if_held([held.clone(), held.clone()]));
+    for locks in [[held.clone(), ended.clone()], [ended.clone(), held.clone()]] {
+        let refusal = Refusal::LockNotHeld { name: "ended".into(), fence: 7 };
+        assert_eq!(log.refused(put("b", "2", None).if_held(locks)), refusal);
+    }
+    assert_eq!(keys(&log), ["a"]);
+}
+
+#[test]
+fn level_9_records_only_the_innermost_lock_of_a_write() {
+    let mut log = Log::at_level(9);
+    let inner = claim_lock(&mut log, 1);
+    let outer = HeldLock { name: "outer".into(), fence: 7 };
+    let mut write = put("a", "1", None).if_held([inner.clone(), outer]);
+    write.fit_locks_to_level(|| 10);
+    assert!(matches!(log.refused(write.clone()), Refusal::FeatureLevelTooLow { needed: 10, .. }));
+    write.fit_locks_to_level(|| 9);
+    assert_eq!(write, put("a", "1", None).if_held([inner]));
+    assert!(serde_json::to_value(&write).unwrap().get("also_held").is_none());
+    written(&mut log, write);
+}
+
+#[test]
+fn fenced_writes_and_prefix_deletions_are_never_batched() {
+    let mut log = Log::at_level(9);
     let lock = claim_lock(&mut log, 1);
     for write in [put("a", "1", None).if_held(Some(lock)), delete_prefix("a")] {
-        assert_eq!(write.write_bytes(), None, "a batch has level 4, whatever it holds");
-        assert!(matches!(log.refused(write), Refusal::FeatureLevelTooLow { needed: 9, .. }));
+        assert_eq!(write.write_bytes(), None);
     }
 }
 
@@ -351,9 +375,10 @@ fn a_listing_keeps_its_revision_while_the_state_changes() {
     written(&mut log, put("b", "1", None));
     let revision = log.index;
     let mut listing = ValueListing::new(&log.state, "a/");
-    let first = listing.take_part(|record| (record.key == "a/0").then(|| record.key.clone()));
+    let first =
+        listing.take_part(|record| (record.key() == "a/0").then(|| record.key().to_owned()));
     assert_eq!((first, listing.is_finished()), (vec!["a/0".to_owned()], false));
     log.apply(delete_prefix("a/"));
-    assert_eq!(listing.take_part(|record| Some(record.key.clone())), ["a/1", "a/2"]);
+    assert_eq!(listing.take_part(|record| Some(record.key().to_owned())), ["a/1", "a/2"]);
     assert_eq!((listing.revision(), listing.is_finished()), (revision, true));
 }

@@ -7,17 +7,13 @@ use crate::application::{ApplicationRecord, NewPart, Part, ReleaseState};
 use crate::command::Refusal;
 use crate::events::record::EventKind;
 use crate::job::{JobRecord, JobVerb};
-use crate::level_range::FeatureLevel;
 use crate::names::qualified::{local_name, sibling};
 use crate::rollout::{Phase, Rollout};
 use crate::service::{Intent, Kind, ServiceRecord, ServiceStep, ServiceVerb, Spec};
 use crate::state::commands::services::refusal;
 use crate::state::control_state::State;
+use crate::state::legacy_rules::LegacyRule;
 use crate::state::rules;
-
-/// Feature level from which a release's version is rolled out again when it gets its first
-/// replicas.
-const FIRST_REPLICAS_LEVEL: FeatureLevel = 7;
 
 impl State {
     /// Return a service or job of an application, by its name within the project. The member may be
@@ -177,7 +173,7 @@ impl State {
         existing: &ServiceRecord,
         service: &mut ServiceRecord,
     ) {
-        if self.feature_level >= FIRST_REPLICAS_LEVEL
+        if !self.follows(LegacyRule::FirstReplicasAreNotProven)
             && !existing.wants_replicas()
             && service.wants_replicas()
             && service.waiting.is_none()

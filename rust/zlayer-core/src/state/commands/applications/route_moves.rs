@@ -3,20 +3,16 @@
 //! Both services have the route for a while, like two versions of one service. The old owner keeps
 //! its version until the new owner has rolled out, as if it depended on the new owner.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zlayer_collections::SortedSet;
-
 use crate::command::Refusal;
-use crate::level_range::FeatureLevel;
 use crate::names::qualified::{local_name, sibling};
 use crate::service::{ServiceRecord, ServiceVerb};
 use crate::state::commands::routes::check_path;
 use crate::state::control_state::State;
+use crate::state::legacy_rules::LegacyRule;
 use crate::workload::needs::{Bound, Needs, WaitingVersion};
-
-/// Level from which a release may move a route.
-const ROUTE_MOVES_LEVEL: FeatureLevel = 7;
 
 impl State {
     /// Check the route of one service of a release. Conflicts over paths are checked for the
@@ -29,7 +25,7 @@ impl State {
         service: &ServiceRecord,
         verb: &ServiceVerb,
     ) -> Result<(), Refusal> {
-        self.check_routes_among(service, verb, |_| self.feature_level < ROUTE_MOVES_LEVEL)
+        self.check_routes_among(service, verb, |_| self.follows(LegacyRule::RoutesDoNotMove))
     }
 
     /// Reject a release after which two services would have the same path. Make each service that
@@ -39,7 +35,7 @@ impl State {
         released: &mut [ServiceRecord],
         prune: &[String],
     ) -> Result<(), Refusal> {
-        if self.feature_level < ROUTE_MOVES_LEVEL {
+        if self.follows(LegacyRule::RoutesDoNotMove) {
             return Ok(());
         }
         for service in &*released {
@@ -86,7 +82,7 @@ impl State {
     /// Whether a service of a release waits for the one with this name, directly or through others.
     fn waits_for(&self, service: &ServiceRecord, name: &str, released: &[ServiceRecord]) -> bool {
         let mut stack = vec![service];
-        let mut seen = SortedSet::new();
+        let mut seen = BTreeSet::new();
         while let Some(next) = stack.pop() {
             let bound = next.waiting.iter().flat_map(|waiting| waiting.needs.bound.keys());
             for need in next.needs_of(next.declared()).iter().chain(bound) {
