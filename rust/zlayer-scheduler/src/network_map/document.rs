@@ -1,7 +1,8 @@
 //! The network map that a node's worker receives.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use core::net::{Ipv4Addr, SocketAddr};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use serde::Serialize;
 use zlayer_core::record::NodeId;
@@ -16,7 +17,7 @@ pub struct NetworkMap {
     /// Its replicas that are in a network.
     pub replicas: Vec<LocalReplica>,
     /// Their networks, by qualified name.
-    pub networks: SortedMap<String, NetworkMembers>,
+    pub networks: BTreeMap<String, NetworkMembers>,
     /// The services in those networks.
     pub services: Vec<ServiceAddress>,
     /// Replicas on lost nodes whose services have other targets. Connections to them are ended.
@@ -70,15 +71,15 @@ pub struct LocalReplica {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NetworkMembers {
     /// The replicas, on all nodes. Each may reach all others.
-    pub members: SortedSet<Ipv4Addr>,
+    pub members: BTreeSet<Ipv4Addr>,
     /// The address of each service, by its names.
-    pub names: SortedMap<String, Ipv4Addr>,
+    pub names: BTreeMap<String, Ipv4Addr>,
     /// The addresses of replicas, by host name.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub hosts: SortedMap<String, Vec<Ipv4Addr>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hosts: BTreeMap<String, Vec<Ipv4Addr>>,
     /// The addresses that `tasks.NAME` resolves to, by each name of a service.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub tasks: SortedMap<String, Vec<Ipv4Addr>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tasks: BTreeMap<String, Vec<Ipv4Addr>>,
 }
 
 /// The stable address of a service.
@@ -123,7 +124,7 @@ pub struct OpenPort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TunnelPeer {
-    /// The peer's node id. A server of 0.4.0 does not send it.
+    /// The peer's node id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<NodeId>,
     /// The peer's display name.
@@ -135,7 +136,7 @@ pub struct TunnelPeer {
     /// Its own private addresses.
     pub node: NodeAddresses,
     /// Its replicas that this node may exchange packets with.
-    pub replicas: SortedSet<Ipv4Addr>,
+    pub replicas: BTreeSet<Ipv4Addr>,
     /// Fences of this node's replicas that rely on the tunnel; none while the peer is not `Ready`.
-    pub fences: SortedSet<u64>,
+    pub fences: BTreeSet<u64>,
 }

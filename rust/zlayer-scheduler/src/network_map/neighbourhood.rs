@@ -1,7 +1,8 @@
 //! Finds the replicas that are relevant to one node, and builds the node's network map from them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use core::net::{Ipv4Addr, SocketAddr};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use zlayer_core::node::network_support::{NetworkSupport, NodeNetwork};
 use zlayer_core::project::{DEFAULT, project_of, sibling};
@@ -79,7 +80,7 @@ pub struct Neighbourhood<'a> {
     state: &'a State,
     node: NodeId,
     /// Fences (unique numbers) of the node's replicas, by the qualified names of their networks.
-    networks: SortedMap<String, Vec<u64>>,
+    networks: BTreeMap<String, Vec<u64>>,
     /// Fences of the node's replicas that have a route. `ingresses` has those of the replicas that
     /// proxy requests for routes.
     routed: Vec<u64>,
@@ -89,7 +90,7 @@ pub struct Neighbourhood<'a> {
 impl<'a> Neighbourhood<'a> {
     /// Build the neighbourhood from a node's assignments.
     pub fn new(state: &'a State, node: NodeId) -> Self {
-        let mut networks = SortedMap::new();
+        let mut networks = BTreeMap::new();
         let mut routed = Vec::new();
         let mut ingresses = Vec::new();
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
@@ -113,7 +114,7 @@ impl<'a> Neighbourhood<'a> {
     }
 
     /// Build the map, given the fences of the endpoints of [`Self::services`].
-    pub fn map(&self, endpoints: &SortedSet<u64>) -> NetworkMap {
+    pub fn map(&self, endpoints: &BTreeSet<u64>) -> NetworkMap {
         let mut map = NetworkMap::default();
         let replicas = self.state.network_users().flat_map(|service| placed(service));
         let near = replicas.map(|other| (other, self.local_peers_of(other.service, other.spec)));
@@ -125,7 +126,7 @@ impl<'a> Neighbourhood<'a> {
         let (local, addresses) = match self.network_settings(self.node) {
             Ok(settings) => settings,
             Err(reason) => {
-                let fences: SortedSet<u64> =
+                let fences: BTreeSet<u64> =
                     near.into_iter().flat_map(|(_, fences)| fences).collect();
                 map.faults = fences.into_iter().map(|fence| (fence, reason.to_owned())).collect();
                 return map;
@@ -136,11 +137,11 @@ impl<'a> Neighbourhood<'a> {
         let fences = near.iter().map(|(other, _)| other.newest_fence());
         let fences = fences.chain(tested.iter().map(|(_, fence)| *fence));
         map.newest_fence = fences.chain(self.ingresses.iter().copied()).max();
-        let mut peers = SortedMap::new();
+        let mut peers = BTreeMap::new();
         for (node, _) in tested.into_iter().filter(|(node, _)| *node != self.node) {
             peers.entry(node).or_insert_with(|| self.peer(local, node));
         }
-        let mut faults = SortedMap::new();
+        let mut faults = BTreeMap::new();
         for (other, mut fences) in near {
             let node = other.replica.grant.node;
             let fence = other.replica.fence;
@@ -276,8 +277,8 @@ impl<'a> Neighbourhood<'a> {
             key: remote.key.clone(),
             endpoint: SocketAddr::new(address, remote.port),
             node,
-            replicas: SortedSet::new(),
-            fences: SortedSet::new(),
+            replicas: BTreeSet::new(),
+            fences: BTreeSet::new(),
         })
     }
 
@@ -286,7 +287,7 @@ impl<'a> Neighbourhood<'a> {
         map: &mut NetworkMap,
         local: &NodeNetwork,
         service: &ServiceRecord,
-        endpoints: &SortedSet<u64>,
+        endpoints: &BTreeSet<u64>,
     ) {
         let Some(address) = service.host_number.map(|number| local.address(number)) else { return };
         for spec in service.live_specs() {
@@ -311,7 +312,7 @@ impl<'a> Neighbourhood<'a> {
             map.lost
                 .extend(reached.iter().filter(|other| self.is_lost(other)).filter_map(address_of));
         }
-        let chosen: SortedSet<u64> = targets.iter().map(|target| target.replica.fence).collect();
+        let chosen: BTreeSet<u64> = targets.iter().map(|target| target.replica.fence).collect();
         let others = reached.into_iter().filter(|other| !chosen.contains(&other.replica.fence));
         let standby =
             self.targets(others.collect(), endpoints).iter().filter_map(address_of).collect();
@@ -325,7 +326,7 @@ impl<'a> Neighbourhood<'a> {
         map: &mut NetworkMap,
         local: &NodeNetwork,
         service: &ServiceRecord,
-        endpoints: &SortedSet<u64>,
+        endpoints: &BTreeSet<u64>,
     ) {
         let is_near = |other: &Placed<'_>| !self.shared_networks(service, other.spec).is_empty();
         let replicas: Vec<_> = placed(service).filter(is_near).collect();
@@ -358,12 +359,12 @@ impl<'a> Neighbourhood<'a> {
         map: &mut NetworkMap,
         settings: &NodeNetwork,
         service: &ServiceRecord,
-        endpoints: &SortedSet<u64>,
+        endpoints: &BTreeSet<u64>,
     ) {
         let mut local: Vec<_> =
             placed(service).filter(|other| other.replica.grant.node == self.node).collect();
         local.sort_by_key(|other| other.replica.fence);
-        let taken: SortedSet<_> = map.published.iter().map(|open| open.declared.claim()).collect();
+        let taken: BTreeSet<_> = map.published.iter().map(|open| open.declared.claim()).collect();
         for &declared in local.iter().flat_map(|other| other.spec.published()) {
             let has_claim = |port: &PublishedPort| port.claim() == declared.claim();
             let is_same =
@@ -404,7 +405,7 @@ impl<'a> Neighbourhood<'a> {
     fn targets<'s>(
         &self,
         mut candidates: Vec<Placed<'s>>,
-        endpoints: &SortedSet<u64>,
+        endpoints: &BTreeSet<u64>,
     ) -> Vec<Placed<'s>> {
         let serves =
             |replica: &ReplicaRecord| endpoints.contains(&replica.fence) && !replica.stopping;

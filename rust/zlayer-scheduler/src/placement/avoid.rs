@@ -1,8 +1,7 @@
 //! Tracks the nodes on which replicas failed recently, so that placement can avoid them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 
@@ -26,7 +25,7 @@ const EXCLUSION_MS_MAX: u64 = 960_000;
 /// a new leader starts with none.
 #[derive(Debug, Clone, Default)]
 pub struct Failures {
-    nodes: SortedMap<NodeId, History>,
+    nodes: BTreeMap<NodeId, History>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -101,7 +100,7 @@ impl Failures {
     }
 
     /// Which nodes are avoided at this time, and how.
-    pub fn avoided(&self, now: MonoMs) -> SortedMap<NodeId, Avoid> {
+    pub fn avoided(&self, now: MonoMs) -> BTreeMap<NodeId, Avoid> {
         let avoided = self.nodes.iter().filter_map(|(node, history)| {
             let counts = |at: &&MonoMs| now.since(**at) <= FAILURE_WINDOW_MS;
             let failures = history.recent.iter().filter(counts).count() as u32;

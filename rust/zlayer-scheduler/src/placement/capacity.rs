@@ -1,8 +1,8 @@
 //! Checks whether work could fit on the fleet's total capacity, regardless of current use.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Amounts, Demand, ServiceId};
 
@@ -85,7 +85,7 @@ impl Fleet {
     ) -> bool {
         let limit = |max: u32| if max == 0 { u64::MAX } else { max.into() };
         let mut places = 0_u64;
-        let mut in_zone = SortedMap::<&str, u64>::new();
+        let mut in_zone = BTreeMap::<&str, u64>::new();
         for class in self.classes.iter().filter(|class| class.key.lacks(demand).is_none()) {
             let in_zone = in_zone.entry(class.key.zone(&demand.over)).or_default();
             let entries = class

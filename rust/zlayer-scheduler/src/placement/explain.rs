@@ -1,6 +1,7 @@
 //! Explains why each node cannot take one more replica.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
@@ -13,12 +14,12 @@ use super::reason::PlacementReason;
 struct ExplainContext<'a> {
     demand: &'a Demand,
     pinned: Option<NodeId>,
-    avoid: &'a SortedMap<NodeId, Avoid>,
+    avoid: &'a BTreeMap<NodeId, Avoid>,
     avoids_stalled: bool,
     /// Replicas by node.
-    counts: SortedMap<u32, u32>,
+    counts: BTreeMap<u32, u32>,
     /// Replicas by zone.
-    in_zone: SortedMap<&'a str, u32>,
+    in_zone: BTreeMap<&'a str, u32>,
 }
 
 impl Fleet {
@@ -32,11 +33,11 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         pinned: Option<NodeId>,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<(NodeId, PlacementReason)> {
         let context = self.context(service, demand, pinned, avoid);
         // If a class does not match the demand, the same reason applies to all nodes of that class.
-        let mut class_reason: SortedMap<u32, Option<PlacementReason>> = SortedMap::new();
+        let mut class_reason: BTreeMap<u32, Option<PlacementReason>> = BTreeMap::new();
         self.indexes()
             .map(|index| {
                 let entry = &self.entries[index as usize];
@@ -64,7 +65,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         node: NodeId,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Result<Allocation, PlacementReason> {
         let index = self.check_on(service, demand, node, avoid)?;
         let grant = self.entries[index as usize].room.take(node, demand);
@@ -79,7 +80,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         node: NodeId,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Result<u32, PlacementReason> {
         let index = self.index(node).ok_or(PlacementReason::Pinned { to: node })?;
         let class_reason =
@@ -102,8 +103,8 @@ impl Fleet {
         &self,
         service: ServiceId,
         demand: &Demand,
-    ) -> SortedMap<NodeId, (u32, u32)> {
-        let avoid = SortedMap::new();
+    ) -> BTreeMap<NodeId, (u32, u32)> {
+        let avoid = BTreeMap::new();
         let ExplainContext { counts, in_zone, .. } = self.context(service, demand, None, &avoid);
         let of_node = |(index, count): (u32, u32)| {
             let in_zone = in_zone.get(self.zone(index, demand)).copied().unwrap_or(count);
@@ -117,10 +118,10 @@ impl Fleet {
         service: ServiceId,
         demand: &'a Demand,
         pinned: Option<NodeId>,
-        avoid: &'a SortedMap<NodeId, Avoid>,
+        avoid: &'a BTreeMap<NodeId, Avoid>,
     ) -> ExplainContext<'a> {
-        let counts: SortedMap<u32, u32> = self.held(service).collect();
-        let mut in_zone = SortedMap::new();
+        let counts: BTreeMap<u32, u32> = self.held(service).collect();
+        let mut in_zone = BTreeMap::new();
         for (index, count) in &counts {
             *in_zone.entry(self.zone(*index, demand)).or_default() += count;
         }

@@ -1,6 +1,7 @@
 //! A cache of the node classes that match each demand.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::node::container_support::ContainerDemand;
 use zlayer_core::resources::{Demand, NodeTraits};
 
@@ -27,7 +28,7 @@ struct FilterKey {
 pub(super) struct Filter {
     /// The index of each matching class, with the index of its zone.
     pub(super) classes: Vec<(u32, u32)>,
-    zones: SortedMap<String, u32>,
+    zones: BTreeMap<String, u32>,
     classes_checked: usize,
 }
 
@@ -61,7 +62,7 @@ impl Filter {
 
 /// The cached filters.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Filters(SortedMap<FilterKey, Filter>);
+pub(super) struct Filters(BTreeMap<FilterKey, Filter>);
 
 impl Filters {
     /// Return the filter for a demand. Classes are only ever added, so cached results stay valid.

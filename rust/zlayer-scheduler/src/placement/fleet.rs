@@ -1,6 +1,7 @@
 //! Placement state: the nodes with their free capacity, and where each service has replicas.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
@@ -48,19 +49,19 @@ pub(crate) struct Reserved {
 #[derive(Debug, Clone, Default)]
 pub struct Fleet {
     pub(super) entries: Vec<NodeEntry>,
-    by_id: SortedMap<NodeId, u32>,
+    by_id: BTreeMap<NodeId, u32>,
     unused: Vec<u32>,
     pub(super) classes: Vec<Class>,
-    class_index: SortedMap<ClassKey, u32>,
+    class_index: BTreeMap<ClassKey, u32>,
     stale_classes: Vec<u32>,
     pub(super) filters: Filters,
     /// Replicas of each service by node, where it has some.
-    services: SortedMap<ServiceId, SortedMap<u32, u32>>,
+    services: BTreeMap<ServiceId, BTreeMap<u32, u32>>,
     /// Capacity that services keep for their updates.
-    pub(super) reserved: SortedMap<ServiceId, Vec<Reserved>>,
+    pub(super) reserved: BTreeMap<ServiceId, Vec<Reserved>>,
     /// Nodes whose workers are stalled (alive, but making no progress). They get only the work that
     /// suits no other node.
-    pub(super) stalled: SortedSet<NodeId>,
+    pub(super) stalled: BTreeSet<NodeId>,
     pub(super) scratch: Scratch,
 }
 
@@ -123,7 +124,7 @@ impl Fleet {
     }
 
     /// Exclude the stalled nodes from a search, even if no other node suits.
-    pub(crate) fn exclude_stalled(&self, avoid: &mut SortedMap<NodeId, Avoid>) {
+    pub(crate) fn exclude_stalled(&self, avoid: &mut BTreeMap<NodeId, Avoid>) {
         avoid.extend(self.stalled.iter().map(|id| (*id, Avoid { failures: 0, retry_in_ms: 1 })));
     }
 

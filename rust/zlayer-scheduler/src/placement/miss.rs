@@ -2,8 +2,8 @@
 //! closest.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::resources::{Demand, ServiceId};
 
@@ -88,7 +88,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         pinned: Option<NodeId>,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<Miss> {
         let reasons = self.explain(service, demand, pinned, avoid);
         let miss = |(index, (node, reason)): (u32, (NodeId, PlacementReason))| {

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation, Demand, ServiceId};
 
@@ -35,7 +35,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         wanted: u32,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<Allocation> {
         let placements = self.search(service, demand, wanted, avoid, &[], &[]);
         placements.into_iter().map(|placement| placement.grant).collect()
@@ -52,7 +52,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         wanted: u32,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
         going: &[NodeId],
         homes: &[NodeId],
     ) -> Vec<Placement> {
@@ -121,7 +121,7 @@ struct Search<'a> {
     entries: &'a mut [NodeEntry],
     classes: &'a [Class],
     demand: &'a Demand,
-    avoid: &'a SortedMap<NodeId, Avoid>,
+    avoid: &'a BTreeMap<NodeId, Avoid>,
     scratch: &'a mut Scratch,
 }
 

@@ -1,6 +1,7 @@
 //! The place that a slot must have before its replica stops ahead of its successor.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Demand, ServiceId};
 
@@ -24,7 +25,7 @@ impl HeldSeat {
 pub(crate) struct SeatDemand<'a> {
     pub(crate) service: ServiceId,
     pub(crate) demand: &'a Demand,
-    pub(crate) avoid: &'a SortedMap<NodeId, Avoid>,
+    pub(crate) avoid: &'a BTreeMap<NodeId, Avoid>,
     /// The replicas that exit before the next one starts.
     pub(crate) freed: &'a [Outgoing<'a>],
     /// Number of such replicas that the project's quota allows once `freed` have exited.

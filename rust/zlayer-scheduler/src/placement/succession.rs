@@ -5,7 +5,8 @@
 //! good node for the spread has room. Otherwise the caller learns which replicas have to exit
 //! first.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
@@ -54,7 +55,7 @@ pub struct Succession {
 struct Trial<'a> {
     service: ServiceId,
     demand: &'a Demand,
-    avoid: &'a SortedMap<NodeId, Avoid>,
+    avoid: &'a BTreeMap<NodeId, Avoid>,
     outgoing: &'a [Outgoing<'a>],
     homes: &'a [NodeId],
 }
@@ -70,7 +71,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         wanted: u32,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
         outgoing: &[Outgoing<'_>],
         homes: &[NodeId],
     ) -> Succession {
@@ -100,7 +101,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         node: NodeId,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
         gone: &[Outgoing<'_>],
     ) -> bool {
         self.without(service, gone, |fleet| fleet.check_on(service, demand, node, avoid).is_ok())
@@ -113,7 +114,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         limit: u32,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
         gone: &[Outgoing<'_>],
     ) -> usize {
         let trial = Trial { service, demand, avoid, outgoing: gone, homes: &[] };
@@ -126,7 +127,7 @@ impl Fleet {
         &mut self,
         service: ServiceId,
         demand: &Demand,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
         gone: &[Outgoing<'_>],
         home: Option<NodeId>,
     ) -> Option<NodeId> {
@@ -209,7 +210,7 @@ impl Fleet {
 fn count_equally_good_placements(placements: &[Placement], best: &[Placement]) -> usize {
     let pairs = placements.iter().zip(best);
     let equal = pairs.take_while(|(placement, best)| placement.spread <= best.spread).count();
-    let mut on_node: SortedMap<u32, u32> = SortedMap::new();
+    let mut on_node: BTreeMap<u32, u32> = BTreeMap::new();
     for best in best {
         *on_node.entry(best.index).or_default() += 1;
     }

@@ -5,7 +5,8 @@ mod golden;
 mod properties;
 mod reference;
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::record::{Device, Labels, NodeId, PortRange};
@@ -50,7 +51,7 @@ fn fleet(nodes: &[Node]) -> Fleet {
 
 /// Place replicas without avoiding any node.
 fn place(fleet: &mut Fleet, service: u64, demand: &Demand, wanted: u32) -> Vec<Allocation> {
-    fleet.place(service, demand, wanted, &SortedMap::new())
+    fleet.place(service, demand, wanted, &BTreeMap::new())
 }
 
 fn nodes_of(grants: &[Allocation]) -> Vec<NodeId> {

@@ -44,8 +44,9 @@ impl Plan<'_> {
             _ if self.view.forced.contains(&node) => StopCause::ForcedDrain,
             _ if self.is_surplus(slot) => StopCause::ScaleDown,
             _ if self.loses_volume(slot, replica.version, node) => StopCause::VolumeCopy,
+            (_, StopReason::AfterOtherWork) => StopCause::Drain,
             _ if reason != StopReason::Ordered && !self.leaves(replica) => {
-                self.replacement_cause(replica.version, rollout)
+                self.replacement_cause(replica, rollout)
             }
             _ if self.view.shutting_down.contains(&node) => StopCause::WorkerShutdown,
             _ if self.view.draining.contains(&node) => StopCause::Drain,
@@ -53,11 +54,17 @@ impl Plan<'_> {
         }
     }
 
-    /// Return the stop cause that describes how the rollout's target differs from this version.
-    fn replacement_cause(&self, version: u64, rollout: &Rollout) -> StopCause {
+    /// Return the stop cause that describes how a replica's successor differs from it.
+    fn replacement_cause(&self, replica: &ReplicaRecord, rollout: &Rollout) -> StopCause {
+        let version = replica.version;
         let versions = &self.service.versions;
         let target = rollout.target();
+        let stale = self.service.stale.get(&replica.fence).filter(|_| self.keeps_version(version));
         match versions.get(&version).zip(versions.get(&target)) {
+            Some((own, _)) if stale.is_some_and(|stale| stale.secrets != own.secrets) => {
+                StopCause::Secret
+            }
+            _ if stale.is_some() => StopCause::Restart,
             _ if version == target => StopCause::Replaced,
             _ if rollout.goes_back || target < version => StopCause::Rollback,
             Some((old, new)) if old.spec == new.spec => {

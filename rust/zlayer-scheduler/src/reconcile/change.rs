@@ -1,7 +1,8 @@
 //! The changes that reconciliation produces for the log and the workers.
 
-use zlayer_collections::Entry;
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
 use zlayer_core::job::JobStep;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Rollout, Wait};
@@ -27,16 +28,14 @@ pub struct Change {
     pub stop: Vec<u64>,
     /// Stop causes by fence: for the replicas in `stop`, and for replicas that are given up without
     /// having been asked to stop.
-    pub causes: SortedMap<u64, StopCause>,
+    pub causes: BTreeMap<u64, StopCause>,
     /// Fences of replicas to replace by others on other nodes, at a user's request.
     pub leave: Vec<u64>,
-    /// Fences of replicas to kill, which have not stopped in time.
-    pub kill: Vec<u64>,
     /// Fences of replicas to forget, because they have exited or were lost for too long.
     pub give_up: Vec<u64>,
     /// Lost nodes that have replicas in `give_up`, with their epochs. The nodes must still be lost
     /// when the entry is applied.
-    pub lost: SortedMap<NodeId, u64>,
+    pub lost: BTreeMap<NodeId, u64>,
     /// Slots (numbered positions in the service) that need a replica, but have to wait for a node
     /// with capacity or for their old replica to exit.
     pub pending: Vec<u32>,
@@ -48,6 +47,8 @@ pub struct Change {
     pub timed_out: Vec<NodeId>,
     /// Fence of a replica whose failure counts against the version.
     pub culprit: Option<u64>,
+    /// Fences of the replicas that were to replace stale ones, and have failed.
+    pub failed_repairs: Vec<u64>,
     /// Changes of the network maps that precede a stop.
     pub network: NetworkStep,
     /// The replacements that begin, change or end.
@@ -71,7 +72,7 @@ pub struct JobChange {
     /// has capacity for.
     pub missing: Vec<(u64, u32)>,
     /// The nodes that get no more tasks, by run.
-    pub avoided: SortedMap<u64, Vec<NodeId>>,
+    pub avoided: BTreeMap<u64, Vec<NodeId>>,
     /// Time until the next back-off ends, the schedule is due or a run expires, milliseconds.
     pub reconcile_in_ms: Option<u64>,
 }
@@ -83,15 +84,15 @@ impl Change {
             start: Vec::new(),
             later: Vec::new(),
             stop: Vec::new(),
-            causes: SortedMap::new(),
+            causes: BTreeMap::new(),
             leave: Vec::new(),
-            kill: Vec::new(),
             give_up: Vec::new(),
-            lost: SortedMap::new(),
+            lost: BTreeMap::new(),
             pending: Vec::new(),
             awaited_homes: Vec::new(),
             timed_out: Vec::new(),
             culprit: None,
+            failed_repairs: Vec::new(),
             network: NetworkStep::default(),
             replacements: ReplacementChanges::new(),
             rollout: service.rollout.clone(),
@@ -107,7 +108,7 @@ impl Change {
         let mut change = Self::none(service);
         let mut later = later.into_iter();
         let versions = service.versions.iter();
-        let demands: SortedMap<_, _> =
+        let demands: BTreeMap<_, _> =
             versions.map(|(number, version)| (*number, version.spec.demand())).collect();
         while change.start.len() < STARTS_MAX
             && let Some(new) = later.next()
@@ -148,11 +149,10 @@ impl Change {
 
     /// Whether there is nothing to write to the log.
     pub fn is_empty(&self, service: &ServiceRecord) -> bool {
-        let Self { start, stop, leave, kill, give_up, network, rollout, .. } = self;
+        let Self { start, stop, leave, give_up, network, rollout, .. } = self;
         start.is_empty()
             && stop.is_empty()
             && leave.is_empty()
-            && kill.is_empty()
             && give_up.is_empty()
             && network.is_empty()
             && self.replacements.is_empty()

@@ -1,6 +1,7 @@
 //! Finds the replicas of a service that are being stopped or replaced.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::rollout::Stage;
 use zlayer_core::service::ReplicaRecord;
 
@@ -15,9 +16,9 @@ use super::slots::Plan;
 #[derive(Default)]
 pub(super) struct Departures<'a> {
     /// The resources that these replicas hold, by slot.
-    pub(super) outgoing: SortedMap<u32, Vec<Outgoing<'a>>>,
+    pub(super) outgoing: BTreeMap<u32, Vec<Outgoing<'a>>>,
     /// The replica that runs in each slot that is about to get a new one.
-    pub(super) predecessors: SortedMap<u32, &'a ReplicaRecord>,
+    pub(super) predecessors: BTreeMap<u32, &'a ReplicaRecord>,
 }
 
 impl<'a> Departures<'a> {
@@ -25,9 +26,9 @@ impl<'a> Departures<'a> {
     /// a new replica.
     pub(super) fn find(plan: &Plan<'a>, fleet: &Fleet, change: &Change, renewed: &[u32]) -> Self {
         let Plan { service, view, .. } = *plan;
-        let renewed: SortedSet<u32> = renewed.iter().copied().collect();
-        let started: SortedSet<u32> = change.start.iter().map(|new| new.slot).collect();
-        let ending: SortedSet<u64> = change.stop.iter().chain(&change.give_up).copied().collect();
+        let renewed: BTreeSet<u32> = renewed.iter().copied().collect();
+        let started: BTreeSet<u32> = change.start.iter().map(|new| new.slot).collect();
+        let ending: BTreeSet<u64> = change.stop.iter().chain(&change.give_up).copied().collect();
         let ends = |replica: &ReplicaRecord| replica.stopping || ending.contains(&replica.fence);
         let target = change.rollout.target();
         let is_active = change.rollout.is_active();
@@ -43,7 +44,11 @@ impl<'a> Departures<'a> {
                     if is_overdue(plan, replica) { Departure::Unknown } else { Departure::Soon }
                 } else if renewed.contains(slot) {
                     departures.predecessors.insert(*slot, replica);
-                    if is_active { Departure::OnDemand } else { Departure::Unknown }
+                    if is_active || plan.is_stale(replica) {
+                        Departure::OnDemand
+                    } else {
+                        Departure::Unknown
+                    }
                 } else if kept == Some(replica.fence) {
                     continue;
                 } else if is_active {

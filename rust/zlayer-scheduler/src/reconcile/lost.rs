@@ -7,8 +7,8 @@
 //! together, once the replacement starts.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Standing, Wait, WaitFor};
 use zlayer_core::service::{Kind, ReplicaRecord, Spec, StopCause};
@@ -116,12 +116,12 @@ impl<'a> Plan<'a> {
         stops: &mut Stops,
         change: &mut Change,
     ) {
-        let started: SortedMap<u32, NodeId> =
+        let started: BTreeMap<u32, NodeId> =
             change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
         let quota = self.view.quotas.beside(self.service, &change.start, &[]);
         let holder = Holder::charged_for(self.service, self.service.rollout.target(), 0);
         let is_at_quota = quota.places(holder, &self.spec.place) == 0;
-        let mut forgotten: SortedSet<u64> = change.give_up.iter().copied().collect();
+        let mut forgotten: BTreeSet<u64> = change.give_up.iter().copied().collect();
         // Of two lost replicas in one slot, the older is likelier to serve, unless it is stopping.
         due.sort_by_key(|(_, replica)| (!replica.stopping, Reverse(replica.fence)));
         for (slot, replica) in due {
@@ -129,7 +129,7 @@ impl<'a> Plan<'a> {
             let view = self.replica(replica, fleet);
             let zone_of = |node: NodeId| fleet.zone_of(node, &self.spec.place);
             let collides = started.get(&slot).is_some_and(|new_node| {
-                self.is_exclusive()
+                self.is_exclusive
                     || !self.service.has_room(slot, self.spec, &forgotten)
                     || is_at_quota
                     || self.spec.place.max_per_zone != 0 && zone_of(*new_node) == zone_of(node)
@@ -166,7 +166,7 @@ pub(super) fn keep_room_for(
     starts: &mut Vec<(u32, u64)>,
     stops: &mut Stops,
 ) {
-    let due: SortedSet<u32> = due.iter().map(|(slot, _)| *slot).collect();
+    let due: BTreeSet<u32> = due.iter().map(|(slot, _)| *slot).collect();
     starts.retain(|(slot, _)| {
         if !due.contains(slot) {
             return true;

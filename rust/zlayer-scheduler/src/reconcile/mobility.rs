@@ -9,12 +9,15 @@ use crate::rollout::{Mobility, ReplicaView, SlotView};
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
-/// Record for each failing replica of the target version whether it could move to another node.
+/// Record for each failing replica that keeps its version whether it could move to another node.
 /// Only nodes on which the version has not failed count as destinations.
 pub(super) fn set_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut Fleet) {
     let Plan { service, spec, view, now, .. } = *plan;
+    // A first version that is held starts nothing in an empty slot.
+    let is_refilled = service.rollout.is_active() || service.rollout.from.is_some();
     let fails = |replica: &&mut ReplicaView| {
-        replica.version == service.rollout.target()
+        is_refilled
+            && plan.keeps_version(replica.version)
             && match replica.stage {
                 Stage::Stopping { .. } => false,
                 Stage::Failed => true,

@@ -17,6 +17,8 @@
 //! * A successor goes where a fresh placement would put it. If it needs the resources that its
 //!   predecessor holds there, the predecessor stops first.
 //! * A replica whose program fails only on its node goes to another one.
+//! * A replica with a stale address or secret is replaced in the order and at the pace of an
+//!   update, but in its own version.
 //! * No other running replica is moved.
 
 mod after_restore;
@@ -34,6 +36,7 @@ mod places;
 mod plan;
 mod planted_bug;
 mod rebalance;
+mod repairs;
 mod replacements;
 mod reservations;
 mod retire;

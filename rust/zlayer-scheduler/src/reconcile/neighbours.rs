@@ -1,9 +1,9 @@
 //! The leader's index of the nodes in each private network, from which it derives the [`Reach`] of
 //! a service.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::project::{DEFAULT, project_of, sibling};
 use zlayer_core::record::network_report::{NETWORK_REPORTS_LEVEL, NetworkReport};
@@ -22,22 +22,22 @@ enum Group {
     Ingresses(String),
 }
 
-type Nodes = SortedMap<NodeId, Neighbour>;
+type Nodes = BTreeMap<NodeId, Neighbour>;
 
 /// The nodes in each private network, with their reports.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Neighbours {
-    reports: SortedMap<NodeId, Arc<NetworkReport>>,
-    groups: SortedMap<Group, Nodes>,
+    reports: BTreeMap<NodeId, Arc<NetworkReport>>,
+    groups: BTreeMap<Group, Nodes>,
     /// The nodes in `groups` whose leases have expired.
-    lost: SortedSet<NodeId>,
+    lost: BTreeSet<NodeId>,
     /// The nodes whose workers report the maps that they load.
-    pub(super) reporting: SortedSet<NodeId>,
+    pub(super) reporting: BTreeSet<NodeId>,
     /// The feature level at which the index was built; `None` if the index is out of date.
     built_at_level: Option<u32>,
     /// Services for which an operator has overridden the waits for network nodes. The value is the
     /// service's newest version at that time; a later version waits again.
-    pub(crate) overridden: SortedMap<ServiceId, u64>,
+    pub(crate) overridden: BTreeMap<ServiceId, u64>,
 }
 
 impl Neighbours {
@@ -70,10 +70,10 @@ impl Neighbours {
         &mut self,
         state: &State,
         is_in_contact: impl Fn(NodeId) -> bool,
-    ) -> SortedSet<String> {
+    ) -> BTreeSet<String> {
         let level = state.feature_level();
         if self.built_at_level.replace(level) == Some(level) || level < NETWORK_REPORTS_LEVEL {
-            return SortedSet::new();
+            return BTreeSet::new();
         }
         self.reports.retain(|node, _| state.node(*node).is_some());
         self.overridden.retain(|id, _| state.service_by_id(*id).is_some());
@@ -82,7 +82,7 @@ impl Neighbours {
         for service in state.network_users() {
             self.add_replicas(state, service, &is_in_contact);
         }
-        let changed: SortedSet<&Group> = (self.groups.keys().chain(groups_before.keys()))
+        let changed: BTreeSet<&Group> = (self.groups.keys().chain(groups_before.keys()))
             .filter(|group| {
                 self.lost != lost_before || self.groups.get(*group) != groups_before.get(*group)
             })
@@ -131,8 +131,8 @@ impl Neighbours {
             return Reach::default();
         }
         let running = service.replicas().map(|(_, replica)| replica.version);
-        let versions: SortedSet<u64> = running.chain([service.rollout.target()]).collect();
-        let groups: SortedMap<u64, Vec<Group>> = (versions.into_iter())
+        let versions: BTreeSet<u64> = running.chain([service.rollout.target()]).collect();
+        let groups: BTreeMap<u64, Vec<Group>> = (versions.into_iter())
             .filter_map(|version| {
                 Some((version, groups_around(service, service.spec(version).ok()?)))
             })
@@ -174,7 +174,7 @@ fn reports_map(node: &NodeRecord) -> bool {
 
 /// Whether all of a service's nodes (`hosts`) have a tunnel to the lost node, and get no answer. If
 /// the lost node answers, only its daemon is down, and its replicas still send requests.
-fn is_silent(lost: NodeId, nodes: &Nodes, hosts: &SortedSet<NodeId>) -> bool {
+fn is_silent(lost: NodeId, nodes: &Nodes, hosts: &BTreeSet<NodeId>) -> bool {
     let hosts = hosts.iter().filter_map(|node| nodes.get(node));
     let mut witnesses = hosts.filter(|host| host.is_in_contact).peekable();
     witnesses.peek().is_none()

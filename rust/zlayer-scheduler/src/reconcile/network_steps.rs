@@ -1,7 +1,8 @@
 //! Prepares private networks for a stop: withdraws the replica from the nodes' maps, or has the
 //! tunnels to its successor's node tested.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Barrier, NetworkMember, WaitFor};
 
@@ -64,8 +65,8 @@ impl Plan<'_> {
     pub(super) fn check_tunnels(
         &self,
         old: NetworkMember,
-        avoid: &SortedMap<NodeId, Avoid>,
-        mut choose: impl FnMut(&SortedMap<NodeId, Avoid>) -> Option<NodeId>,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        mut choose: impl FnMut(&BTreeMap<NodeId, Avoid>) -> Option<NodeId>,
     ) -> Option<HeldStop> {
         let Plan { service, view, .. } = *self;
         // A worker of 0.4.0 opens no tunnel before it has a replica, so it can't be tested.

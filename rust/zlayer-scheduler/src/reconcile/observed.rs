@@ -1,8 +1,8 @@
 //! The leader's view of nodes and replicas.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::TaskOutcome;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Demand, ServiceId};
@@ -59,10 +59,10 @@ const NOWHERE: NodeId = 0;
 pub struct SharedView {
     /// Volumes that are being copied. The replicas that use them stop, and stay stopped until the
     /// copy ends.
-    pub held: SortedSet<String>,
+    pub held: BTreeSet<String>,
     /// Volumes that have no record yet, each with the node chosen for it; `None` if the volume must
     /// not be created now.
-    pub new: SortedMap<String, Option<NodeId>>,
+    pub new: BTreeMap<String, Option<NodeId>>,
 }
 
 /// The leader's view of the fleet.
@@ -70,66 +70,69 @@ pub struct SharedView {
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct View {
     /// Replicas by fence. A replica without a report counts as starting.
-    pub replicas: SortedMap<u64, Observed>,
+    pub replicas: BTreeMap<u64, Observed>,
     /// Fences of replicas whose processes have all exited, and will not be restarted.
-    pub ended: SortedSet<u64>,
+    pub ended: BTreeSet<u64>,
     /// Why a replica is not running, by fence, if its version is not at fault.
-    pub causes: SortedMap<u64, Cause>,
+    pub causes: BTreeMap<u64, Cause>,
     /// Each replica's recent exits, by fence. An entry may be out of date, because the replica may
     /// have stayed healthy for long enough since: see [`View::exits_since_healthy`].
-    pub exits: SortedMap<u64, Exits>,
+    pub exits: BTreeMap<u64, Exits>,
     /// Fences of replicas that are still being fetched or installed, without errors. Their deadline
     /// for becoming healthy has not started.
-    pub preparing: SortedSet<u64>,
+    pub preparing: BTreeSet<u64>,
     /// Fences of healthy replicas whose last probe has failed. They serve, but are on trial until a
     /// probe succeeds.
-    pub failing_probes: SortedSet<u64>,
+    pub failing_probes: BTreeSet<u64>,
     /// The versions that workers are preparing as replacements, with their progress. The key is the
     /// fence of the replica to replace.
-    pub successors: SortedMap<u64, (u64, Preparation)>,
+    pub successors: BTreeMap<u64, (u64, Preparation)>,
     /// Fences of the service's replicas whose state is uncertain: their workers are out of contact,
     /// are stalled, or have not reported since they came back.
-    pub in_doubt: SortedSet<u64>,
+    pub in_doubt: BTreeSet<u64>,
     /// Fences of the service's replicas that a stalled worker has not started.
-    pub missed_starts: SortedSet<u64>,
+    pub missed_starts: BTreeSet<u64>,
     /// Which replicas keep crashing.
     pub crashes: Crashes,
     /// Nodes whose replicas can't be counted on.
-    pub not_ready: SortedSet<NodeId>,
+    pub not_ready: BTreeSet<NodeId>,
     /// Nodes whose lease has ended. If implausibly many leases end at once, the leader delays their
     /// expiry, and so the nodes appear here later too.
-    pub lost: SortedMap<NodeId, Loss>,
+    pub lost: BTreeMap<NodeId, Loss>,
     /// Nodes that an operator drains.
-    pub draining: SortedSet<NodeId>,
+    pub draining: BTreeSet<NodeId>,
     /// Draining nodes whose replicas stop immediately.
-    pub forced: SortedSet<NodeId>,
-    /// Draining nodes that wait for replicas that have no other place: `--keep-serving`.
-    pub keep_serving: SortedSet<NodeId>,
+    pub forced: BTreeSet<NodeId>,
+    /// Draining nodes that wait for replicas that have no other place.
+    pub keep_serving: BTreeSet<NodeId>,
+    /// The nodes in `keep_serving` that the `per_node` service which is being decided on may not
+    /// leave yet, because they have other work.
+    pub(crate) with_other_work: BTreeSet<NodeId>,
     /// Nodes whose workers are shutting down.
-    pub shutting_down: SortedSet<NodeId>,
+    pub shutting_down: BTreeSet<NodeId>,
     /// The nodes in `shutting_down` that no operator drains. They are expected back.
-    pub rebooting: SortedSet<NodeId>,
+    pub rebooting: BTreeSet<NodeId>,
     /// [`zlayer_core::state::State::volumes`].
     pub volumes: Volumes,
     /// Number of replicas that the service had before the request that is being decided.
     pub replicas_before: u32,
     /// Slots of the service that stop, and stay empty, while their volumes are copied.
-    pub held: SortedSet<u32>,
+    pub held: BTreeSet<u32>,
     /// Slots of the service that must not make new volumes: their data may be on some node already.
-    pub withheld: SortedSet<u32>,
+    pub withheld: BTreeSet<u32>,
     /// State of the service's shared volumes.
     pub shared: SharedView,
     /// Nodes on which this version of the service failed recently, or that are cut off from its
     /// networks.
-    pub avoid: SortedMap<NodeId, Avoid>,
+    pub avoid: BTreeMap<NodeId, Avoid>,
     /// [`zlayer_core::state::State::first_service_since_restore`].
     pub first_service_since_restore: ServiceId,
     /// After a restore, the nodes that may still run unassigned replicas. A node is listed until it
     /// reports otherwise to this leader.
-    pub unconfirmed: SortedMap<NodeId, Unconfirmed>,
+    pub unconfirmed: BTreeMap<NodeId, Unconfirmed>,
     /// Task outcomes that workers have reported and that may not be in the log yet. They are listed
     /// by the fence of the replica that ran the tasks, in order of sequence numbers.
-    pub outcomes: SortedMap<u64, Vec<TaskOutcome>>,
+    pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
     /// Whether every server can read the histories of runs.
     pub keeps_history: bool,
     /// Whether every server can read the fields of [`zlayer_core::job::OWNERS_LEVEL`].

@@ -1,6 +1,7 @@
 //! Places the replicas that a rollout starts, and stops the predecessors whose resources they need.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation, Demand};
 use zlayer_core::rollout::{Standing, WaitFor};
@@ -25,7 +26,7 @@ pub(super) struct Places<'a> {
     stops: &'a mut Stops,
     change: &'a mut Change,
     /// Nodes of the replicas that this change forgets. Their resources are free once it is committed.
-    freed_nodes: SortedSet<NodeId>,
+    freed_nodes: BTreeSet<NodeId>,
 }
 
 /// A slot that needs a node for its next replica.
@@ -52,7 +53,7 @@ impl<'a> Places<'a> {
     pub(super) fn place(&mut self, version: u64, slots: &[u32]) {
         let service = self.plan.service;
         let Ok(spec) = service.spec(version) else { return };
-        let gone: SortedSet<u64> = self.change.give_up.iter().copied().collect();
+        let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
         self.pause_deadlines();
         // A stopping replica occupies its slot until it has exited.
         let (slots, full): (Vec<u32>, Vec<u32>) = slots.iter().partition(|slot| {
@@ -130,7 +131,7 @@ impl<'a> Places<'a> {
         candidate: &Unplaced<'_>,
         version: u64,
         demand: &Demand,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> bool {
         let service = self.plan.service;
         let slot = candidate.slot;
@@ -142,7 +143,7 @@ impl<'a> Places<'a> {
         if candidate.predecessor.is_some_and(|old| self.plan.replica(old, self.fleet).serves()) {
             failed_on.clear();
         }
-        let mut excluded: SortedMap<NodeId, Avoid> =
+        let mut excluded: BTreeMap<NodeId, Avoid> =
             failed_on.into_iter().map(|node| (node, Avoid::FOR_THE_RUN)).collect();
         // Placement itself prefers an open seat to a stalled node.
         if !self.fleet.is_available(back.node) && self.plan.takes_back(back.node, self.fleet) {
@@ -172,7 +173,7 @@ impl<'a> Places<'a> {
         home: NodeId,
         candidate: &Unplaced<'_>,
         demand: &Demand,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
         held: &[Outgoing<'_>],
     ) -> bool {
         let is_served = candidate.predecessor.is_some_and(|replica| {
@@ -180,7 +181,7 @@ impl<'a> Places<'a> {
         });
         (is_served || !avoid.contains_key(&home))
             && held.iter().all(|leaving| leaving.departure != Departure::Unknown)
-            && self.fleet.fits_after(self.plan.service.id, demand, home, &SortedMap::new(), held)
+            && self.fleet.fits_after(self.plan.service.id, demand, home, &BTreeMap::new(), held)
     }
 
     /// Return the slots that the project's quota has room for. Each remaining slot returns to its
@@ -189,8 +190,8 @@ impl<'a> Places<'a> {
         &mut self,
         mut slots: Vec<u32>,
         (version, demand): (u64, &Demand),
-        predecessors: &SortedMap<u32, &'a ReplicaRecord>,
-        outgoing: &SortedMap<u32, Vec<Outgoing<'_>>>,
+        predecessors: &BTreeMap<u32, &'a ReplicaRecord>,
+        outgoing: &BTreeMap<u32, Vec<Outgoing<'_>>>,
     ) -> Vec<u32> {
         let Plan { service, view, now, .. } = *self.plan;
         let mut quota = view.quotas.beside(service, &self.change.start, &[]);
@@ -238,9 +239,11 @@ impl<'a> Places<'a> {
 
     /// Return the nodes that a version avoids, including those that time out in this change.
     /// Failures of the target version do not count against other versions.
-    fn avoided(&self, version: u64) -> SortedMap<NodeId, Avoid> {
+    fn avoided(&self, version: u64) -> BTreeMap<NodeId, Avoid> {
         if version != self.plan.service.rollout.target() {
-            return SortedMap::new();
+            let moves = self.change.rollout.memory.moves.values();
+            let left = moves.filter(|_| self.plan.is_halted());
+            return left.map(|(node, _)| (*node, Avoid::RANKED_LAST)).collect();
         }
         let mut avoid = self.plan.view.avoid.clone();
         for node in &self.change.timed_out {
@@ -254,9 +257,9 @@ impl<'a> Places<'a> {
     fn retries_on_failed_node(
         &mut self,
         demand: &Demand,
-        avoid: &SortedMap<NodeId, Avoid>,
-        predecessors: &SortedMap<u32, &ReplicaRecord>,
-        outgoing: &SortedMap<u32, Vec<Outgoing<'_>>>,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        predecessors: &BTreeMap<u32, &ReplicaRecord>,
+        outgoing: &BTreeMap<u32, Vec<Outgoing<'_>>>,
     ) -> bool {
         let service = self.plan.service;
         let rollout = &self.change.rollout;
@@ -281,8 +284,8 @@ impl<'a> Places<'a> {
         &self,
         candidate: &Unplaced<'_>,
         demand: &Demand,
-        avoid: &SortedMap<NodeId, Avoid>,
-        gone: &SortedSet<u64>,
+        avoid: &BTreeMap<NodeId, Avoid>,
+        gone: &BTreeSet<u64>,
     ) -> bool {
         let Plan { service, view, .. } = *self.plan;
         let (Some(home), Some(record)) = (candidate.home, service.slots.get(&candidate.slot))
@@ -305,7 +308,7 @@ impl<'a> Places<'a> {
         node: NodeId,
         version: u64,
         demand: &Demand,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
         candidate: &Unplaced<'_>,
         held: &[Outgoing<'_>],
     ) {
@@ -334,7 +337,7 @@ impl<'a> Places<'a> {
         candidates: Vec<Unplaced<'a>>,
         grants: Vec<Allocation>,
     ) -> Vec<Unplaced<'a>> {
-        let mut on_node: SortedMap<NodeId, Vec<usize>> = SortedMap::new();
+        let mut on_node: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
         if candidates.iter().any(|candidate| candidate.home.is_some()) {
             for (index, grant) in grants.iter().enumerate().rev() {
                 on_node.entry(grant.node).or_default().push(index);
@@ -375,8 +378,8 @@ impl<'a> Places<'a> {
     ) {
         let Succession { soon, mut on_demand, ref best, .. } = *succession;
         let zone_of = |node: &NodeId| self.fleet.zone_of(*node, demand);
-        let nodes: SortedSet<NodeId> = best.iter().copied().collect();
-        let zones: SortedSet<_> = best.iter().map(zone_of).collect();
+        let nodes: BTreeSet<NodeId> = best.iter().copied().collect();
+        let zones: BTreeSet<_> = best.iter().map(zone_of).collect();
         let is_in_the_way = |candidate: &Unplaced<'_>| {
             candidate.predecessor.is_some_and(|replica| {
                 let node = &replica.grant.node;
@@ -458,6 +461,7 @@ impl<'a> Places<'a> {
             // A new leader does not know which slots the rollout had reached.
             None => {
                 service.rollout.is_begun(slot)
+                    || self.plan.replacements.get(&slot).is_some_and(Replacement::is_repair)
                     || service.rollout.is_updating() && service.rollout.from.is_some()
             }
         };

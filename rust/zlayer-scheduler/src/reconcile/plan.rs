@@ -1,6 +1,7 @@
 //! The next change of a service.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Order, Phase, UpdatePolicy};
 use zlayer_core::service::{Intent, Kind, ReplacementStep, ReplicaRecord, ServiceRecord};
@@ -54,7 +55,7 @@ fn decide(
     if service.waits_to_begin() {
         return change;
     }
-    let Some(version) = service.versions.get(&service.rollout.target()) else { return change };
+    let Some(version) = service.versions.get(&service.rollout.in_force()) else { return change };
     let versions = service.versions.keys();
     let start_allowances =
         &versions.map(|number| (*number, service.start_allowance_ms(*number))).collect();
@@ -64,9 +65,11 @@ fn decide(
         view,
         now,
         start_allowances,
-        staying: &SortedSet::new(),
+        staying: &BTreeSet::new(),
         replacements: &service.replacements,
+        is_exclusive: false,
     };
+    let plan = Plan { is_exclusive: plan.forbids_two_replicas(), ..plan };
     if let Some(wait) = wait_after_restore(&plan) {
         change.waits.push(wait);
         return change;
@@ -84,7 +87,7 @@ fn decide(
     let next_steps = if due.is_empty() {
         advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports)
     } else {
-        let fences: SortedSet<u64> = due.iter().map(|(_, replica)| replica.fence).collect();
+        let fences: BTreeSet<u64> = due.iter().map(|(_, replica)| replica.fence).collect();
         for slot in &mut slots {
             let had_replicas = !slot.replicas.is_empty();
             slot.replicas.retain(|replica| !fences.contains(&replica.fence));
@@ -132,7 +135,7 @@ fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
         Kind::PerNode => {
             let nodes = slots.iter().map(|slot| NodeId::from(slot.slot));
             let nodes = nodes.chain(service.former.iter().map(|former| former.node));
-            let suited: SortedSet<NodeId> =
+            let suited: BTreeSet<NodeId> =
                 nodes.filter(|node| fleet.suits(*node, &spec.place)).collect();
             let stays =
                 |node: &&NodeId| !view.draining.contains(node) || view.rebooting.contains(node);
@@ -182,17 +185,17 @@ fn advance(
     set_mobility(plan, &mut slots, fleet);
 
     let mut seats = SeatSearch { plan, fleet, occupied: Vec::new() };
-    let Actions { mut starts, kills, waits, timed_out, culprit, steps } =
+    let Actions { mut starts, waits, timed_out, culprit, steps } =
         Round::new(&mut change.rollout, now, &policy, &slots, stops, &mut seats).run();
     release(service, &seats.occupied, seats.fleet);
-    change.kill = kills;
     change.timed_out = timed_out;
     change.culprit = culprit;
     keep_room_for(due, &slots, &mut starts, stops);
     plan.stop_on_unsuited_nodes(&mut unsuited, stops);
     plan.record_stops(stops, change);
+    change.failed_repairs = plan.failed_repairs(&slots, change);
 
-    let mut wanted: SortedMap<u64, Vec<u32>> = SortedMap::new();
+    let mut wanted: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
     for (slot, version) in starts {
         let version = plan.version_after_move(slot, change.rollout.target()).unwrap_or(version);
         wanted.entry(version).or_default().push(slot);
@@ -216,7 +219,7 @@ fn advance(
     }
     let held = stops.take_waits(&mut change.rollout, now, &policy);
     change.waits = held.into_iter().map(|wait| plan.attribute_to_volumes(wait, fleet)).collect();
-    change.waits.extend(plan.waits_for_destinations().chain(waits));
+    change.waits.extend(plan.waits_for_destinations(fleet).chain(waits));
     change.waits.extend(plan.waits_for_nodes().chain(vacant));
     steps
 }
@@ -244,7 +247,7 @@ fn update_policy(plan: &Plan<'_>) -> UpdatePolicy {
 /// A replica that only moves shares no port or device with its successor, which is on another node.
 fn order(plan: &Plan<'_>) -> Order {
     let Plan { service, spec, .. } = *plan;
-    if plan.is_exclusive() {
+    if plan.is_exclusive {
         return Order::StopFirst;
     }
     let rollout = &service.rollout;

@@ -1,6 +1,7 @@
 //! Chooses the replicas to move so that a service is spread more evenly.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation};
 use zlayer_core::service::{Kind, ReplicaRecord, ServiceRecord};
@@ -14,7 +15,7 @@ use crate::placement::{Avoid, Fleet};
 pub fn rebalance(
     service: &ServiceRecord,
     fleet: &mut Fleet,
-    avoid: &SortedMap<NodeId, Avoid>,
+    avoid: &BTreeMap<NodeId, Avoid>,
     max_moves: usize,
 ) -> Vec<u64> {
     let Ok(spec) = service.spec(service.rollout.target()) else { return Vec::new() };

@@ -4,20 +4,26 @@
 //! Below feature level 9, only the leader keeps the replacements. A new leader then derives them
 //! from the replica that each slot has stopped last.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Cause, Rollout, Stage, Standing, Wait, WaitFor};
-use zlayer_core::service::ReplacementReason::{self, Eviction, Move, Restart};
+use zlayer_core::service::ReplacementReason::{self, Eviction, Move, Restart, Stale};
 use zlayer_core::service::ReplacementStep::{self, Idle, Repairing, Trial, Vacating};
 use zlayer_core::service::{
     Kind, NewReplica, REPLACEMENTS_MAX, Replacement, ReplicaRecord, Seat, StopCause,
 };
+use zlayer_core::time::MonoMs;
 
 use crate::placement::Fleet;
 use crate::rollout::{ReplicaView, SlotEvent, StopReason, Stops, transition};
 
 use super::change::Change;
 use super::slots::Plan;
+
+/// Time for which a slot that has returned stays away from the nodes on which its move has failed,
+/// as a multiple of `update.healthy_within`. Each further try may take the slot down for that long.
+const FAILURE_EXPIRY_FACTOR: u64 = 10;
 
 /// What one change does to a slot.
 #[derive(Default)]
@@ -39,7 +45,7 @@ impl Plan<'_> {
         change: &mut Change,
     ) {
         let service = self.service;
-        let mut slots: SortedMap<u32, SlotChange<'_>> =
+        let mut slots: BTreeMap<u32, SlotChange<'_>> =
             self.replacements.keys().map(|slot| (*slot, SlotChange::default())).collect();
         for (slot, step) in next_steps {
             slots.entry(*slot).or_default().step = Some(*step);
@@ -53,7 +59,7 @@ impl Plan<'_> {
             }
         }
         let mut count = service.replacements.len();
-        let mut changes = SortedMap::new();
+        let mut changes = BTreeMap::new();
         for (slot, of_slot) in slots {
             let next = self.next_replacement(slot, &of_slot, stops, fleet, change);
             let current = service.replacements.get(&slot);
@@ -104,15 +110,28 @@ impl Plan<'_> {
             };
             step = transition(step, event).0;
         }
-        let beside_old =
-            |old: &ReplicaView| replacement_of(if old.leaves { Move } else { Restart }, old);
+        let beside_old = |old: &ReplicaView| {
+            let is_repair = old.standing == Standing::Proven && self.is_repaired(old);
+            replacement_of(
+                if old.leaves {
+                    Move
+                } else if is_repair {
+                    Stale
+                } else {
+                    Restart
+                },
+                old,
+            )
+        };
         let replacement = replacement
             .or_else(|| remaining.first().filter(|_| step.has_turn()).map(beside_old))?;
         let back = replacement.back;
         fleet.availability(back.node).and(self.service.spec(back.version).ok())?;
         let remembers_failures = !replacement.failed_on.is_empty()
             && self.view.draining.contains(&back.node)
-            && remaining.iter().any(|replica| seat_of(replica) == back);
+            && remaining.iter().any(|replica| {
+                seat_of(replica) == back && self.now < self.failures_expire_at(replica)
+            });
         match step {
             _ if self.is_surplus(slot) => None,
             Idle if !remembers_failures => (replacement.seats())
@@ -155,10 +174,15 @@ impl Plan<'_> {
         let is_idle = current.as_ref().is_none_or(|current| current.step == Idle);
         let is_proven = replica.standing == Standing::Proven || replica.serves() && is_idle;
         let fallback = self.service.rollout.fallback().filter(|other| *other != seat.version);
+        // A move or a repair keeps the version, and an untried version has no claim to that.
+        let is_tried = is_proven || fallback.is_none();
+        let is_broken = replica.is_broken(&self.spec.update, self.now);
         let reason = match self.reason_for(cause?, seat.node)? {
             Eviction if replica.keeps_exiting() => Eviction,
-            // A move keeps the version, and an untried version has no claim to that.
-            Eviction | Move if is_proven || fallback.is_none() => Move,
+            // A slot returns only to a seat in which it served.
+            Move if is_broken && cause == Some(StopCause::Drain) => Eviction,
+            Eviction | Move if is_tried => Move,
+            Restart if is_tried && self.is_repaired(replica) => Stale,
             _ => Restart,
         };
         let Some(mut current) = current else { return Some(replacement_of(reason, replica)) };
@@ -166,11 +190,12 @@ impl Plan<'_> {
         // A move returns to the place that it has left, not to one where the slot failed earlier.
         let replaces_failed_seat = reason == Move && is_same_version && !current.is_reversible();
         if seat == current.back || reason == Eviction {
+            current.failed_on.retain(|_| !is_broken);
             // If the replica fails in its old place, the slot is still moving and keeps its version.
             // During an update it restarts instead, so that it can get the former version.
             let is_still_moving = reason == Restart && !is_proven && fallback.is_none();
             current.reason = if is_still_moving { current.reason } else { reason };
-        } else if is_proven && (reason == Move || is_same_version) || replaces_failed_seat {
+        } else if is_proven && (reason != Restart || is_same_version) || replaces_failed_seat {
             let before_update = current.seats().find(|seat| Some(seat.version) == fallback);
             return Some(Replacement { before_update, ..replacement_of(reason, replica) });
         } else if current.is_reversible()
@@ -184,7 +209,7 @@ impl Plan<'_> {
     }
 
     /// Return the stored replacements, and those that follow from the stops of an older leader.
-    pub(super) fn known_replacements(&self, fleet: &Fleet) -> SortedMap<u32, Replacement> {
+    pub(super) fn known_replacements(&self, fleet: &Fleet) -> BTreeMap<u32, Replacement> {
         let Plan { service, spec, view, now, .. } = *self;
         let mut known = service.replacements.clone();
         let stopping = service.replicas().filter(|(_, replica)| replica.stopping);
@@ -244,11 +269,12 @@ impl Plan<'_> {
         }
     }
 
-    /// Return the version that an empty slot gets if that is not the rollout's choice: a move
-    /// changes no version, although the rollout would refill the slot with another one.
+    /// Return the version that an empty slot gets if that is not the rollout's choice: a move or a
+    /// repair changes no version, although the rollout would refill the slot with another one.
     pub(super) fn version_after_move(&self, slot: u32, target: u64) -> Option<u64> {
         let Replacement { reason, back, .. } = self.replacements.get(&slot)?;
-        let is_kept = *reason == Move && (self.is_halted() || back.version == target);
+        let is_kept =
+            matches!(reason, Move | Stale) && (self.is_halted() || back.version == target);
         (is_kept && self.running(slot).next().is_none()).then_some(back.version)
     }
 
@@ -257,29 +283,40 @@ impl Plan<'_> {
         self.replacements.get(&slot).filter(|replacement| replacement.is_reversible())
     }
 
-    /// Return the nodes that a slot must not try again. A slot that can't return has nothing to
-    /// lose, and tries them anyway.
+    /// Return the nodes that a slot must not try again. A slot that can't return, or is broken in
+    /// its seat too, has nothing to lose, and tries them anyway.
     pub(super) fn failed_destinations(
         &self,
         slot: u32,
         version: u64,
         fleet: &Fleet,
     ) -> Vec<NodeId> {
-        let applies = |replacement: &&Replacement| {
-            replacement.back.version == version && self.takes_back(replacement.back.node, fleet)
+        let applies = |Replacement { back, .. }: &&Replacement| {
+            let in_seat = self.running(slot).filter(|replica| replica.grant.node == back.node);
+            let mut in_seat = in_seat.map(|replica| self.replica(replica, fleet));
+            back.version == version
+                && self.takes_back(back.node, fleet)
+                && !in_seat.any(|replica| replica.is_broken(&self.spec.update, self.now))
         };
         let replacement = self.reversible(slot).filter(applies);
         replacement.into_iter().flat_map(|replacement| &replacement.failed_on).copied().collect()
     }
 
     /// Return a wait for each slot that has returned to its draining node after a failed move.
-    pub(super) fn waits_for_destinations(&self) -> impl Iterator<Item = Wait> {
+    pub(super) fn waits_for_destinations(&self, fleet: &Fleet) -> impl Iterator<Item = Wait> {
         self.replacements.iter().filter_map(|(&slot, Replacement { back, failed_on, .. })| {
             let what = WaitFor::OtherDestination { slot, failed_on: *failed_on.first()? };
             let replica = self.running(slot).find(|replica| replica.grant.node == back.node)?;
-            let since = self.view.replicas.get(&replica.fence)?.placed;
-            self.leaves(replica).then_some(Wait { what, since, deadline: None })
+            let replica = self.replica(replica, fleet);
+            let deadline = Some(self.failures_expire_at(&replica));
+            replica.leaves.then_some(Wait { what, since: replica.placed, deadline })
         })
+    }
+
+    /// Return when a slot may try all nodes again, given the replica with which it has returned.
+    fn failures_expire_at(&self, replica: &ReplicaView) -> MonoMs {
+        let healthy_within_ms = replica.healthy_within_ms(&self.spec.update);
+        replica.placed.plus(healthy_within_ms.saturating_mul(FAILURE_EXPIRY_FACTOR))
     }
 }
 

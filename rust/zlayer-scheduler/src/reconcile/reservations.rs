@@ -1,8 +1,8 @@
 //! Capacity and quota that are reserved for waiting runs and services.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::project::project_of;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -82,18 +82,18 @@ impl Claim {
 #[derive(Debug, Clone, Default)]
 pub struct Reservations {
     /// For each node with reserved capacity: the queue position and name of the first waiter.
-    pub holders: SortedMap<NodeId, (QueuePosition, String)>,
+    pub holders: BTreeMap<NodeId, (QueuePosition, String)>,
     /// For each project with reserved quota: the queue position and name of the first waiter.
-    pub(crate) quota_holders: SortedMap<String, (QueuePosition, String)>,
+    pub(crate) quota_holders: BTreeMap<String, (QueuePosition, String)>,
     /// The claim of each waiter, by job id and run number.
-    pub(crate) claims: SortedMap<(ServiceId, u64), Claim>,
+    pub(crate) claims: BTreeMap<(ServiceId, u64), Claim>,
     /// Fences of job replicas whose capacity is needed by waiting work. They get no further task.
-    pub yielding: SortedSet<u64>,
+    pub yielding: BTreeSet<u64>,
     /// Fences of job replicas that are stopped to make room for a run with a higher priority.
-    pub preempted: SortedSet<u64>,
+    pub preempted: BTreeSet<u64>,
     /// The replicas in `yielding` that were allowed to backfill, but took too long to prepare. They
     /// give back even their first task.
-    pub(crate) late: SortedSet<u64>,
+    pub(crate) late: BTreeSet<u64>,
     /// A new leader has yet to compute the reservations. No task that reserves capacity is handed
     /// out meanwhile, because it could take what the previous leader had kept free.
     pub(crate) are_unknown: bool,
@@ -117,8 +117,8 @@ impl Reservations {
 
     /// Return how many replicas the run at `position` may start on each node that earlier work in
     /// the queue has reserved.
-    pub(crate) fn shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
-        let mut shares: SortedMap<_, _> =
+    pub(crate) fn shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
+        let mut shares: BTreeMap<_, _> =
             self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
         for node in self.claim(position).into_iter().flat_map(|claim| &claim.nodes) {
             shares.entry(*node).and_modify(|share| *share += 1);
@@ -128,12 +128,12 @@ impl Reservations {
 
     /// Return the part of [`Self::shares`] that is free now, without waiting for another job
     /// replica to exit.
-    pub(crate) fn free_shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
+    pub(crate) fn free_shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
         self.shares_without(position, |claim| &claim.occupied)
     }
 
     /// Return the part of [`Self::shares`] that is free, or can be freed by preemption.
-    pub(crate) fn obtainable_shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
+    pub(crate) fn obtainable_shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
         self.shares_without(position, |claim| &claim.blocked)
     }
 
@@ -141,7 +141,7 @@ impl Reservations {
         &self,
         position: QueuePosition,
         unusable: fn(&Claim) -> &Vec<NodeId>,
-    ) -> SortedMap<NodeId, u32> {
+    ) -> BTreeMap<NodeId, u32> {
         let mut shares = self.shares(position);
         for node in self.claim(position).into_iter().flat_map(unusable) {
             shares.entry(*node).and_modify(|share| *share = share.saturating_sub(1));
@@ -205,8 +205,8 @@ impl Reservations {
 
     /// Remove the nodes that these waiters have reserved from the claims of all later waiters.
     pub(crate) fn make_exclusive(&mut self, positions: &[QueuePosition]) {
-        let mut first = SortedMap::<NodeId, usize>::new();
-        let mut exempt = SortedSet::new();
+        let mut first = BTreeMap::<NodeId, usize>::new();
+        let mut exempt = BTreeSet::new();
         for claim in positions.iter().filter_map(|position| self.claim(*position)) {
             exempt.insert(claim.turn);
             for node in &claim.nodes {

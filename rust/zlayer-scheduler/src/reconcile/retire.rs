@@ -1,9 +1,9 @@
 //! Requests the stops that are not part of a rollout: those ordered by a user, of surplus slots,
 //! and on nodes that no longer match.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
-use zlayer_core::resources::Affinity;
 use zlayer_core::rollout::{Order, Phase, Stage, Standing};
 use zlayer_core::service::{Intent, Kind, Spec};
 
@@ -16,12 +16,22 @@ use super::slots::Plan;
 
 impl Plan<'_> {
     /// Whether a slot must never run two replicas, not even on two nodes.
-    pub(super) fn is_exclusive(&self) -> bool {
-        self.spec.update.order == Order::StopFirst
-            || self.spec.has_named_volumes()
-            || self.service.versions.values().any(|version| version.spec.singleton)
-                && self.spec.order().0 == Order::StopFirst
-            || self.view.planted.is(PlanBug::PredecessorStoppedEarly)
+    pub(super) fn forbids_two_replicas(&self) -> bool {
+        let Plan { service, spec, view, .. } = *self;
+        let has_singleton = service.versions.values().any(|version| version.spec.singleton);
+        let versions: BTreeSet<u64> =
+            service.replicas().map(|(_, replica)| replica.version).collect();
+        let mut specs = versions.into_iter().filter_map(|version| self.both_specs(version));
+        let is_exclusive = |[own, next]: [&Spec; 2]| {
+            next.update.order == Order::StopFirst
+                || next.has_named_volumes()
+                || has_singleton && next.order().0 == Order::StopFirst
+                // The new user gets the volume, which the old replica could then not write to.
+                || own.user != next.user && next.shared_volumes().any(|name| own.shares(name))
+        };
+        is_exclusive([spec, spec])
+            || specs.any(is_exclusive)
+            || view.planted.is(PlanBug::PredecessorStoppedEarly)
     }
 
     /// Return the stop policy for a service that should have this many replicas.
@@ -50,7 +60,7 @@ impl Plan<'_> {
         };
         let forbids_gap = !spec.singleton
             && (replicas > parallel || had_more && self.changes_version() && has_outdated());
-        StopPolicy { replicas, forbids_gap, parallel, is_exclusive: self.is_exclusive() }
+        StopPolicy { replicas, forbids_gap, parallel, is_exclusive: self.is_exclusive }
     }
 
     /// Whether an update or a rollback is in progress, paused or held.
@@ -81,23 +91,22 @@ impl Plan<'_> {
     /// Return why a replica should stop without waiting for a successor, if it should.
     pub(super) fn reason_to_retire(&self, slot: u32, replica: &ReplicaView) -> Option<StopReason> {
         let Plan { service, spec, view, .. } = *self;
+        let is_last = view.with_other_work.contains(&replica.node);
         let is_ordered = self.is_surplus(0)
             || self.is_surplus(slot) && self.has_singleton()
-            || spec.kind == Kind::PerNode && view.draining.contains(&replica.node)
+            || spec.kind == Kind::PerNode && view.draining.contains(&replica.node) && !is_last
             || view.forced.contains(&replica.node)
             || self.loses_volume(slot, replica.version, replica.node);
         if is_ordered {
             return Some(StopReason::Ordered);
         }
         if !replica.leaves {
-            return None;
+            return is_last.then_some(StopReason::AfterOtherWork);
         }
-        // A slot that is only now given a shared volume goes to that volume's node.
-        let had_shared = || service.spec(replica.version).is_ok_and(Spec::has_shared_volumes);
-        let is_pinned = spec.place.affinity == Affinity::Pin
-            || spec.has_named_volumes()
-            || spec.has_shared_volumes() && had_shared();
-        if is_pinned {
+        if self
+            .both_specs(replica.version)
+            .is_some_and(|specs| specs.into_iter().all(Spec::is_pinned))
+        {
             // If the drain can wait, the rollout chooses between two replicas of a slot: the newer
             // one may be untried.
             let has_two = service.slots.get(&slot).is_some_and(|record| {
@@ -144,7 +153,7 @@ impl Plan<'_> {
         let stops_first = |replica: &ReplicaView| {
             order == Order::StopFirst
                 && !self.spec.singleton
-                && (replica.version != target || replica.leaves)
+                && (replica.version != target || replica.is_outgoing())
         };
         let reliable = remaining.iter().filter_map(|slot| slot.replicas.iter().find(is_reliable));
         let parallel = self.spec.update.parallel.max(1);
@@ -169,10 +178,10 @@ impl Plan<'_> {
             .filter(|(slot, replica)| self.is_surplus(*slot) || replica.stopping)
             .collect();
         let demand = view.demand(service, spec);
-        let bound_nodes: SortedSet<NodeId> = (remaining.iter())
+        let bound_nodes: BTreeSet<NodeId> = (remaining.iter())
             .filter_map(|slot| bound_node(service, slot.slot, spec, fleet, view))
             .collect();
-        let avoid = &SortedMap::new();
+        let avoid = &BTreeMap::new();
         fleet.without(service.id, &self.holdings(&leaving), |fleet| {
             fleet.room_after(service.id, &demand, 1, avoid, &[]) > 0
                 && (bound_nodes.iter())

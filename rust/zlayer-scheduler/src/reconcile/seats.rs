@@ -4,8 +4,8 @@
 //! other place than its seat, unless the user has asked for the downtime.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand};
 use zlayer_core::rollout::Standing;
@@ -35,7 +35,7 @@ impl Plan<'_> {
         let is_waited_for = spec.has_named_volumes()
             || spec.has_shared_volumes()
             || view.keep_serving.contains(&node)
-            || !(spec.is_pinned() || self.is_exclusive() && service.wanted == 1);
+            || !(spec.is_pinned() || self.is_exclusive && service.wanted == 1);
         is_waited_for
             && spec.kind == Kind::Service
             && !view.forced.contains(&node)
@@ -82,7 +82,7 @@ impl Plan<'_> {
     ) -> Option<(HeldSeat, Cow<'_, Demand>)> {
         let Plan { service, view, .. } = *self;
         let spec = service.spec(version).ok()?;
-        let no_failures = SortedMap::<NodeId, Avoid>::new();
+        let no_failures = BTreeMap::<NodeId, Avoid>::new();
         let avoid = if version == service.rollout.target() { &view.avoid } else { &no_failures };
         self.seats(slot, version, fleet).into_iter().find_map(|seat| {
             let mut demand = view.demand(service, spec);
@@ -115,7 +115,7 @@ impl Plan<'_> {
         let (seat, relaxed) = self.fitting_seat(slot, version, fleet)?;
         let node = seat.node();
         let demand = self.view.demand(self.service, self.service.spec(version).ok()?);
-        let is_admitted = fleet.fits_after(self.service.id, &demand, node, &SortedMap::new(), &[])
+        let is_admitted = fleet.fits_after(self.service.id, &demand, node, &BTreeMap::new(), &[])
             && self.quota_left(version, &demand) > 0;
         (!is_admitted).then_some((node, relaxed))
     }
@@ -129,7 +129,7 @@ impl Plan<'_> {
     ) -> Option<Allocation> {
         let (node, demand) = self.restricted_seat(slot, version, fleet)?;
         let place =
-            |fleet: &mut Fleet| fleet.place_on(self.service.id, &demand, node, &SortedMap::new());
+            |fleet: &mut Fleet| fleet.place_on(self.service.id, &demand, node, &BTreeMap::new());
         fleet.reopened(node, place).ok()
     }
 
@@ -149,10 +149,10 @@ impl Plan<'_> {
     /// Return the fences of the replicas that stay on their draining nodes, because their slots
     /// have no other place. That applies to a replica that is down, which would otherwise be
     /// stopped, and to a replica of a version that is being rolled out, which has to be judged.
-    pub(super) fn staying(&self, fleet: &mut Fleet) -> SortedSet<u64> {
+    pub(super) fn staying(&self, fleet: &mut Fleet) -> BTreeSet<u64> {
         let Plan { service, view, .. } = *self;
         let rollout = &service.rollout;
-        let mut staying = SortedSet::new();
+        let mut staying = BTreeSet::new();
         if view.draining.is_empty() {
             return staying;
         }

@@ -1,8 +1,10 @@
 //! Builds the view of a service's slots that its rollout works on.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Cause, Exits, Phase, Preparation, Stage, Standing, Wait, WaitFor};
+use zlayer_core::service::ReplacementStep::Idle;
 use zlayer_core::service::{Intent, Kind, Replacement, ReplicaRecord, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
 
@@ -16,16 +18,18 @@ use super::planted_bug::PlanBug;
 /// The inputs of one decision about a service.
 pub(super) struct Plan<'a> {
     pub(super) service: &'a ServiceRecord,
-    /// Spec of the rollout's target version.
+    /// Spec of the version that is in force: see [`zlayer_core::rollout::Rollout::in_force`].
     pub(super) spec: &'a Spec,
     pub(super) view: &'a View,
     pub(super) now: MonoMs,
     /// [`ServiceRecord::start_allowance_ms`] of each version.
-    pub(super) start_allowances: &'a SortedMap<u64, u64>,
+    pub(super) start_allowances: &'a BTreeMap<u64, u64>,
     /// Fences of the replicas that stay on their draining nodes, for lack of another place.
-    pub(super) staying: &'a SortedSet<u64>,
+    pub(super) staying: &'a BTreeSet<u64>,
     /// [`Plan::known_replacements`].
-    pub(super) replacements: &'a SortedMap<u32, Replacement>,
+    pub(super) replacements: &'a BTreeMap<u32, Replacement>,
+    /// [`Plan::forbids_two_replicas`].
+    pub(super) is_exclusive: bool,
 }
 
 impl Plan<'_> {
@@ -41,13 +45,16 @@ impl Plan<'_> {
             }
             Kind::PerNode => self.slots_per_node(fleet, change).into_iter().collect(),
         };
-        let gone: SortedSet<u64> = change.give_up.iter().copied().collect();
+        let gone: BTreeSet<u64> = change.give_up.iter().copied().collect();
         let view = |slot| {
             let replicas = service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
             let replicas = replicas.iter().filter(|replica| !gone.contains(&replica.fence));
             let replicas = replicas.map(|replica| self.replica(replica, fleet)).collect();
-            let step = self.replacements.get(&slot).map(|replacement| replacement.step);
-            SlotView { slot, step: step.unwrap_or_default(), replicas }
+            let replacement = self.replacements.get(&slot);
+            let step = replacement.map_or_default(|replacement| replacement.step);
+            let repair = replacement.filter(|other| other.is_repair() && step != Idle);
+            let repaired_version = repair.map(|repair| repair.back.version);
+            SlotView { slot, step, repaired_version, replicas }
         };
         let mut slots: Vec<SlotView> = numbers.into_iter().map(view).collect();
         let gives_up_seat = |slot: u32, node: NodeId| {
@@ -60,14 +67,14 @@ impl Plan<'_> {
 
     /// Return the slots of a `per_node` service. Slots on nodes without capacity are only marked as
     /// pending.
-    fn slots_per_node(&self, fleet: &Fleet, change: &mut Change) -> SortedSet<u32> {
+    fn slots_per_node(&self, fleet: &Fleet, change: &mut Change) -> BTreeSet<u32> {
         let Plan { service, spec, view, .. } = *self;
         let former = service.former.iter().map(|former| former.slot);
         let returning = former.filter(|slot| {
             let seats = self.seats(*slot, service.rollout.target(), fleet);
             seats.iter().any(|seat| !fleet.is_available(seat.node))
         });
-        let mut slots: SortedSet<u32> = service.slots.keys().copied().chain(returning).collect();
+        let mut slots: BTreeSet<u32> = service.slots.keys().copied().chain(returning).collect();
         let has_room = |reason: &PlacementReason| {
             matches!(reason, PlacementReason::NotChosen | PlacementReason::Stalled)
         };
@@ -85,9 +92,9 @@ impl Plan<'_> {
         if let Some(Ok(former)) = former.map(|version| service.spec(version))
             && !change.pending.is_empty()
         {
-            let nodes = fleet.explain(service.id, &former.demand(), None, &SortedMap::new());
+            let nodes = fleet.explain(service.id, &former.demand(), None, &BTreeMap::new());
             let fitting = nodes.into_iter().filter(|(_, reason)| has_room(reason));
-            let fitting: SortedSet<NodeId> = fitting.map(|(node, _)| node).collect();
+            let fitting: BTreeSet<NodeId> = fitting.map(|(node, _)| node).collect();
             change
                 .pending
                 .retain(|slot| !(fitting.contains(&(*slot).into()) && slots.insert(*slot)));
@@ -123,6 +130,7 @@ impl Plan<'_> {
             start_allowance_ms: self.start_allowances.get(&replica.version).copied().unwrap_or(0),
             stage,
             leaves,
+            is_stale: self.is_stale(replica),
             eviction: if leaves { self.eviction_urgency(node) } else { Eviction::Waits },
             cause: cause.unwrap_or(Cause::Version),
             successor: self.successor_preparation(replica, fleet),
@@ -144,7 +152,7 @@ impl Plan<'_> {
     /// A replica with volumes keeps serving until its node would take the successor.
     fn successor_preparation(&self, replica: &ReplicaRecord, fleet: &Fleet) -> Preparation {
         let is_blocked = self.keeps_volumes(replica)
-            && replica.version != self.service.rollout.target()
+            && !self.keeps_version(replica.version)
             && !self.accepts_target(replica.grant.node, fleet);
         let version = self.service.successor_of(replica);
         if version.is_none() && !is_blocked {
@@ -172,9 +180,21 @@ impl Plan<'_> {
 
     /// Whether both a replica and its successor use volumes that tie them to the replica's node.
     pub(super) fn keeps_volumes(&self, replica: &ReplicaRecord) -> bool {
-        let current = || self.service.spec(replica.version);
-        self.spec.has_named_volumes() && current().is_ok_and(Spec::has_named_volumes)
-            || self.spec.shared_volumes().any(|name| current().is_ok_and(|spec| spec.shares(name)))
+        self.both_specs(replica.version).is_some_and(|[own, next]| {
+            next.has_named_volumes() && own.has_named_volumes()
+                || next.shared_volumes().any(|name| own.shares(name))
+        })
+    }
+
+    /// Whether the successor of a replica of this version has the same version.
+    pub(super) fn keeps_version(&self, version: u64) -> bool {
+        version == self.service.rollout.target() || self.is_halted()
+    }
+
+    /// Return the spec of a replica of this version, and that of its successor.
+    pub(super) fn both_specs(&self, version: u64) -> Option<[&Spec; 2]> {
+        let own = self.service.spec(version).ok()?;
+        Some([own, if self.keeps_version(version) { own } else { self.spec }])
     }
 
     fn accepts_target(&self, node: NodeId, fleet: &Fleet) -> bool {

@@ -1,6 +1,7 @@
 //! Finds the seat in which the successor of a replica can start once the replica has stopped.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Cause, NetworkMember};
 use zlayer_core::service::NewReplica;
@@ -30,7 +31,7 @@ impl Seats for SeatSearch<'_> {
         let Plan { service, view, .. } = *self.plan;
         let Ok(spec) = service.spec(version) else { return };
         let demand = view.demand(service, spec);
-        let grant = self.fleet.place_on(service.id, &demand, seat.node(), &SortedMap::new());
+        let grant = self.fleet.place_on(service.id, &demand, seat.node(), &BTreeMap::new());
         self.occupied.extend(grant.map(|grant| NewReplica { slot, version, grant }));
     }
 
@@ -74,14 +75,8 @@ impl Plan<'_> {
         if view.volumes_block(slot, spec) || quota == 0 {
             return Err(HeldStop::NoPlace);
         }
-        // A stop also needs a way back, so a seat that is gone must have a substitute.
-        if let Some(fallback) = self.unseated_fallback(slot, version, fleet)
-            && self.find_seat(slot, node, fallback, fleet) == Err(HeldStop::NoPlace)
-        {
-            return Err(HeldStop::NoPlace);
-        }
         let is_target = version == service.rollout.target();
-        let mut avoid = if is_target { view.avoid.clone() } else { SortedMap::new() };
+        let mut avoid = if is_target { view.avoid.clone() } else { BTreeMap::new() };
         // A stalled worker would not start the successor.
         fleet.exclude_stalled(&mut avoid);
         let failed_on = self.failed_destinations(slot, version, fleet);
@@ -100,7 +95,7 @@ impl Plan<'_> {
             return seat.ok_or(HeldStop::NoPlace);
         };
         let old = record.replicas.iter().find(|replica| replica.grant.node == node);
-        if let Some(old) = old.filter(|_| !view.reach.is_empty() && self.is_exclusive()) {
+        if let Some(old) = old.filter(|_| !view.reach.is_empty() && self.is_exclusive) {
             let home = (!self.leaves(old)).then_some(node);
             let old = NetworkMember { version, ..network_member((slot, old)) };
             // A replica that moves must leave its node, so check the tunnels to another node.
@@ -111,19 +106,5 @@ impl Plan<'_> {
             obstacle.map_or(Ok(()), Err)?;
         }
         Ok(seat)
-    }
-
-    /// Return the version to which a failure of `version` would take a serving slot back, if the
-    /// node with the slot's seat for that version is shutting down or is not ready.
-    fn unseated_fallback(&self, slot: u32, version: u64, fleet: &Fleet) -> Option<u64> {
-        let Plan { service, view, .. } = *self;
-        let fallback = service.rollout.fallback().filter(|fallback| *fallback != version)?;
-        let seat = self.replacements.get(&slot)?.seats().find(|seat| seat.version == fallback)?;
-        let is_gone =
-            view.not_ready.contains(&seat.node) || view.shutting_down.contains(&seat.node);
-        let serves_elsewhere = self.running(slot).any(|replica| {
-            replica.grant.node != seat.node && self.replica(replica, fleet).serves()
-        });
-        (is_gone && serves_elsewhere).then_some(fallback)
     }
 }

@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
+use std::collections::BTreeMap;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
-use zlayer_collections::SortedMap;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::record::node_names::NodeNames;
@@ -127,7 +128,7 @@ impl World {
 
     /// Roll out the same declaration with another environment.
     fn update(&mut self) {
-        let env = SortedMap::from([("N".to_owned(), self.service.newest().to_string())]);
+        let env = BTreeMap::from([("N".to_owned(), self.service.newest().to_string())]);
         let spec = self.service.spec(self.service.newest()).unwrap().clone();
         self.service.update(version(Spec { env, ..spec })).unwrap();
     }
@@ -341,7 +342,7 @@ fn per_node_service_runs_on_every_available_node() {
     assert_eq!(world.settle(), 2);
     assert_eq!(world.nodes(), [1_000, 1_001]);
     let next = Spec {
-        env: SortedMap::from([("N".to_owned(), "2".to_owned())]),
+        env: BTreeMap::from([("N".to_owned(), "2".to_owned())]),
         ..world.service.versions[&1].spec.clone()
     };
     world.service.update(version(next)).unwrap();
@@ -360,7 +361,7 @@ fn a_pinned_slot_waits_for_its_node_while_it_is_updated() {
     let before = world.nodes();
     let next = Spec {
         singleton: false,
-        env: SortedMap::from([("N".to_owned(), "2".to_owned())]),
+        env: BTreeMap::from([("N".to_owned(), "2".to_owned())]),
         ..world.service.versions[&1].spec.clone()
     };
     world.service.update(version(next)).unwrap();
@@ -390,7 +391,7 @@ fn rebalance_moves_only_replicas_on_crowded_nodes() {
     world.bring_back(1_002);
     assert_eq!(world.settle(), 0, "nothing moves by itself");
     let moves = |world: &mut World, max_moves| {
-        let moves = rebalance(&world.service, &mut world.fleet, &SortedMap::new(), max_moves);
+        let moves = rebalance(&world.service, &mut world.fleet, &BTreeMap::new(), max_moves);
         world.check_fleet();
         moves
     };
@@ -441,7 +442,7 @@ proptest! {
                 Op::Drain(node) => world.set(1_000 + node, Availability::Draining),
                 Op::Scale(wanted) => drop(world.service.scale(wanted)),
                 Op::Update(number) => {
-                    let env = SortedMap::from([("N".to_owned(), number.to_string())]);
+                    let env = BTreeMap::from([("N".to_owned(), number.to_string())]);
                     world.service.update(version(Spec { singleton, env, ..spec() })).unwrap();
                 }
                 Op::Steps(steps) => (0..steps).for_each(|_| drop(world.step())),

@@ -10,7 +10,8 @@
 //! Reservations follow from the service's record, so they need no log entries, and a new leader
 //! computes the same ones. They are lifted while the service itself is decided on.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_DEVICE};
 use zlayer_core::rollout::{Phase, Rollout};
@@ -71,7 +72,7 @@ pub(crate) fn reserve(
     // A slot with a volume has no other place, whatever has stopped its replica.
     let has_volumes = service.spec(rollout.target()).is_ok_and(Spec::has_named_volumes);
     // For each version, the number of slots that need capacity on a node other than their own.
-    let mut homeless: SortedMap<u64, u32> = SortedMap::new();
+    let mut homeless: BTreeMap<u64, u32> = BTreeMap::new();
     for (slot, slot_use) in changing_slots(service, rollout, change) {
         let keeps_place = |stopped: Stopped| {
             has_successor(stopped.cause)
@@ -153,8 +154,8 @@ fn unsuitable_destinations(
     version: u64,
     fleet: &Fleet,
     view: &View,
-) -> SortedMap<NodeId, Avoid> {
-    let mut nodes = SortedMap::new();
+) -> BTreeMap<NodeId, Avoid> {
+    let mut nodes = BTreeMap::new();
     fleet.exclude_stalled(&mut nodes);
     let failed = service.replacements.values().flat_map(|replacement| &replacement.failed_on);
     let reach = view.neighbours.reach(service);
@@ -189,8 +190,8 @@ fn changing_slots<'a>(
     service: &'a ServiceRecord,
     rollout: &Rollout,
     change: Option<&'a Change>,
-) -> SortedMap<u32, SlotUse<'a>> {
-    let mut slots: SortedMap<u32, SlotUse<'a>> = SortedMap::new();
+) -> BTreeMap<u32, SlotUse<'a>> {
+    let mut slots: BTreeMap<u32, SlotUse<'a>> = BTreeMap::new();
     for former in service.former.iter().filter(|former| !service.slots.contains_key(&former.slot)) {
         let FormerReplica { slot, node, version, stop_cause: cause, .. } = *former;
         slots.entry(slot).or_default().stopped = Some(Stopped { node, version, cause });

@@ -1,7 +1,8 @@
 //! Sets aside empty slots that can't be filled now. They block no update and no move, unless that
 //! change has emptied them itself.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Wait, WaitFor};
 use zlayer_core::service::{Kind, Replacement, ReplacementReason, ReplicaRecord, Spec};
@@ -28,12 +29,13 @@ pub(super) fn set_aside_vacant(
     let rollout = &plan.service.rollout;
     let is_empty = |slot: &u32| !service.slots.contains_key(slot);
     let mut empty: Vec<u32> = slots.iter().map(|view| view.slot).filter(is_empty).collect();
-    let is_replaced =
-        |replica: &ReplicaRecord| replica.version != rollout.target() || plan.leaves(replica);
+    let is_replaced = |replica: &ReplicaRecord| {
+        replica.version != rollout.target() || plan.leaves(replica) || plan.is_stale(replica)
+    };
     let is_change = rollout.is_updating() && rollout.from.is_some()
         || service.replicas().any(|(_, replica)| is_replaced(replica));
     let is_first = rollout.is_updating() && !service.slots.is_empty();
-    let mut vacant = SortedSet::new();
+    let mut vacant = BTreeSet::new();
     if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
         empty.retain(|slot| {
             !plan.relies_on_seat(*slot, fleet) || plan.view.volumes_block(*slot, plan.spec)
@@ -69,7 +71,7 @@ pub(super) fn set_aside_vacant(
                     service.id,
                     &plan.view.demand(service, spec),
                     wanted as u32,
-                    &SortedMap::new(),
+                    &BTreeMap::new(),
                     &outgoing,
                 )
                 .min(allowed)
@@ -105,7 +107,7 @@ pub(super) fn set_aside_vacant(
 fn keeps_turn(plan: &Plan<'_>, slot: u32, replacement: &Replacement) -> bool {
     let is_stranded = replacement.reason != ReplacementReason::Restart
         && plan.view.draining.contains(&replacement.back.node)
-        && plan.is_exclusive()
+        && plan.is_exclusive
         && !plan.spec.is_pinned();
     replacement.step.has_turn() && (is_stranded || plan.view.held.contains(&slot))
 }

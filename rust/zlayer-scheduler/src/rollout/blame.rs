@@ -8,9 +8,10 @@
 //!   node. A service with a single replica gets that trial only if its program is missing: it could
 //!   otherwise succeed there just because its directory is empty.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Exits, Stage, Standing, Suspect};
+use zlayer_core::rollout::{Exits, Rollout, Stage, Standing, Suspect};
 use zlayer_core::time::MonoMs;
 
 use super::round::Round;
@@ -43,13 +44,13 @@ pub(super) enum Blame {
     Stuck,
 }
 
-/// The nodes on which the target version works, and those on which it fails.
+/// The nodes on which a version works, and those on which it fails.
 pub(super) struct Evidence {
     /// Nodes with a healthy replica that has no recent exits. The value is when that replica became
     /// healthy.
-    healthy: SortedMap<NodeId, MonoMs>,
+    healthy: BTreeMap<NodeId, MonoMs>,
     /// Nodes with a replica that is down after an exit.
-    failing: SortedSet<NodeId>,
+    failing: BTreeSet<NodeId>,
     slots: usize,
     /// Whether a slot has no replica of the version yet.
     has_old_slot: bool,
@@ -57,12 +58,20 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    pub(super) fn gather(slots: &[SlotView], version: u64) -> Self {
-        let mut healthy = SortedMap::new();
-        let mut failing = SortedSet::new();
+    /// Return the evidence on each version that has a replica.
+    pub(super) fn gather(slots: &[SlotView]) -> BTreeMap<u64, Self> {
+        let replicas = slots.iter().flat_map(|view| &view.replicas);
+        let versions: BTreeSet<u64> = replicas.map(|replica| replica.version).collect();
+        versions.into_iter().map(|version| (version, Self::on_version(slots, version))).collect()
+    }
+
+    fn on_version(slots: &[SlotView], version: u64) -> Self {
+        let mut healthy = BTreeMap::new();
+        let mut failing = BTreeSet::new();
         let replicas = || slots.iter().flat_map(|view| &view.replicas);
-        for replica in replicas().filter(|replica| replica.version == version && replica.node_ready)
-        {
+        // A stale replica says nothing about the present addresses and secrets.
+        let is_evidence = |replica: &&ReplicaView| replica.node_ready && !replica.is_stale;
+        for replica in replicas().filter(|replica| replica.version == version).filter(is_evidence) {
             match (replica.stage, replica.exits) {
                 (Stage::Healthy { since }, None) if replica.standing != Standing::Unknown => {
                     let earliest = healthy.entry(replica.node).or_insert(since);
@@ -159,8 +168,21 @@ impl Round<'_> {
         Blame::Version
     }
 
-    /// Whether a crash-looping replica should try another node. This is used outside updates and
-    /// for a service's first version, where the answer can't cause a rollback.
+    /// Decide what is to blame for a failure that a slot's worker has put down to its node. An
+    /// update retries that for `healthy_within`: the version may ask for what no node can get.
+    pub(super) fn blame_for_retries(&self, slot: u32) -> Blame {
+        let Rollout { from, memory, .. } = &*self.rollout;
+        let is_overdue = |since: &MonoMs| self.now.since(*since) > self.policy.healthy_within_ms;
+        let can_fail = self.rollout.is_updating() && from.is_some();
+        match memory.failed_by_node.get(&slot).is_some_and(is_overdue) && can_fail {
+            false => Blame::Node,
+            true if memory.proven.is_empty() => Blame::Version,
+            true => Blame::Stuck,
+        }
+    }
+
+    /// Whether a crash-looping replica should try another node. This rule applies to every version
+    /// in every phase, unless the replica's failure could roll an update back.
     pub(super) fn should_move(
         &self,
         slot: u32,

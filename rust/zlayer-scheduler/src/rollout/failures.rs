@@ -2,8 +2,8 @@
 //! slots.
 
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::rollout::{
     Cause, HoldReason, OnFailure, Order, Phase, Preparation, Stage, Wait, WaitFor,
 };
@@ -40,13 +40,10 @@ impl Round<'_> {
             self.rollout.failures = 0;
         }
         self.rollout.memory.phase_since.get_or_insert(self.now);
-        let mut failed = Failed::default();
+        let failed = self.count_failures(keeps_trying);
+        self.count_unprepared();
         if self.rollout.is_active() {
-            failed = self.count_failures(keeps_trying);
-            self.count_unprepared();
             self.count_overdue();
-        } else if self.rollout.goes_back {
-            self.move_off_broken_nodes();
         }
         if self.rollout.failures > self.policy.max_failures && !self.rollout.paused {
             self.stops.has_new_target = true;
@@ -55,6 +52,8 @@ impl Round<'_> {
         }
         let is_complete = self.advance_slots();
         self.finish_phase(is_complete);
+        let need = self.stops.order.needs.first().map(|name| WaitFor::Need { name: name.clone() });
+        self.actions.waits.extend(need.map(|what| Wait { what, since: self.now, deadline: None }));
         if self.rollout.phase == Phase::Rolling && (keeps_trying || failed.is_first_failing) {
             self.rollout.phase = Phase::Held(HoldReason::NoFormerVersion);
             self.rollout.failures = 1;
@@ -62,31 +61,29 @@ impl Round<'_> {
         self.actions
     }
 
-    /// Count each failure of a replica of the target once, and request the replica's stop.
+    /// Request the stop of each replica that has failed, and count each failure of an update once.
     fn count_failures(&mut self, keeps_trying: bool) -> Failed {
         let Self { now, policy, slots, .. } = *self;
         let mut failed = Failed::default();
         let target = self.rollout.target();
         let is_first = self.rollout.from.is_none() && self.rollout.phase == Phase::Rolling;
-        let evidence = LazyCell::new(|| Evidence::gather(slots, target));
+        let evidence = LazyCell::new(|| Evidence::gather(slots));
         let has_outdated = LazyCell::new(|| {
             let mut replicas = slots.iter().flat_map(|view| &view.replicas);
             replicas.any(|replica| replica.version != target && replica.serves())
         });
-        for view @ SlotView { slot, step, replicas } in slots {
+        for view @ SlotView { slot, step, repaired_version, replicas } in slots {
             // Outside an update, a replica that has to be replaced has failed by itself. That does
             // not count against the version, but the replica's node is avoided for a while.
             // A slot whose node was lost during the rollout is updated when the node returns. A
             // failure then still counts against the version.
-            let is_update = self.rollout.is_updating()
+            let is_changing = self.rollout.is_updating()
                 || replicas.iter().any(|other| other.version != target)
                 || step.has_turn() && *has_outdated;
-            let is_awaited = is_update
+            let is_awaited = is_changing
                 || step.has_turn()
                 || replicas.iter().any(|other| other.leaves || other.serves());
-            for replica in
-                replicas.iter().filter(|replica| replica.version == target && !replica.leaves)
-            {
+            for replica in replicas.iter().filter(|replica| !replica.is_outgoing()) {
                 // The successor of a move that can be undone says nothing about its version.
                 if *step != ReplacementStep::Idle
                     && replica.fails_trial(policy, now)
@@ -94,15 +91,20 @@ impl Round<'_> {
                 {
                     continue;
                 }
+                let is_rolled_out = self.rolls_out(replica);
+                let is_update = is_changing && is_rolled_out && *repaired_version != Some(target);
+                let evidence = || &evidence[&replica.version];
                 let is_young = now.since(replica.placed) <= policy.healthy_within_ms;
                 let has_ended = replica.stage == Stage::Failed;
                 let has_exits = replica.exits.is_some() && replica.cause == Cause::Version;
                 let should_move =
-                    |round: &Self| has_exits && round.should_move(*slot, replica, &evidence);
+                    |round: &Self| has_exits && round.should_move(*slot, replica, evidence());
                 let is_lost = !replica.node_ready && !has_ended;
                 let cause = match replica.stage {
-                    Stage::Failed => replica.cause,
                     Stage::Stopping { .. } => continue,
+                    Stage::Failed if is_rolled_out => replica.cause,
+                    _ if !is_update && !is_lost && !has_ended && should_move(self) => replica.cause,
+                    _ if !is_rolled_out => continue,
                     _ if is_lost && is_young && is_update && self.rollout.from.is_some() => {
                         self.cause_of_loss(replica)
                     }
@@ -112,16 +114,16 @@ impl Round<'_> {
                     {
                         replica.cause
                     }
-                    _ if is_update && has_exits && self.has_crashed(replica, &evidence) => {
+                    _ if is_update && has_exits && self.has_crashed(replica, evidence()) => {
                         Cause::Version
                     }
-                    _ if !is_update && should_move(self) => Cause::Version,
                     _ => continue,
                 };
                 let is_program_fault = cause == Cause::Version && !is_lost;
                 let mut blame = match cause {
-                    Cause::Node | Cause::Passing => Blame::Node,
-                    _ if is_program_fault && is_update => self.blame(view, replica, &evidence),
+                    _ if is_lost && cause != Cause::Version => Blame::Node,
+                    Cause::Node | Cause::Passing => self.blame_for_retries(*slot),
+                    _ if is_program_fault && is_update => self.blame(view, replica, evidence()),
                     _ if is_program_fault && !has_ended && should_move(self) => Blame::Node,
                     Cause::Version => Blame::Version,
                 };
@@ -154,7 +156,7 @@ impl Round<'_> {
                 self.rollout.memory.counted_failures.remove(&replica.fence);
                 self.actions.timed_out.extend((!has_ended && !is_lost).then_some(replica.node));
                 if blame == Blame::Node {
-                    self.rollout.memory.failed_by_node.insert(*slot);
+                    self.rollout.memory.failed_by_node.entry(*slot).or_insert(now);
                     if is_program_fault {
                         self.record_move(*slot, replica.node);
                     }
@@ -162,25 +164,6 @@ impl Round<'_> {
             }
         }
         failed
-    }
-
-    /// Repair a held rollback: stop each replica that keeps exiting only on its node, once another
-    /// node has room. The hold may have begun just because that other node was away.
-    fn move_off_broken_nodes(&mut self) {
-        let (slots, target) = (self.slots, self.rollout.target());
-        let evidence = LazyCell::new(|| Evidence::gather(slots, target));
-        for SlotView { slot, replicas, .. } in slots {
-            for replica in replicas.iter().filter(|replica| replica.version == target) {
-                if matches!(replica.stage, Stage::Unhealthy { .. })
-                    && replica.keeps_exiting()
-                    && self.should_move(*slot, replica, &evidence)
-                    && self.stops.request(*slot, replica, StopReason::Failed)
-                {
-                    self.actions.timed_out.push(replica.node);
-                    self.record_move(*slot, replica.node);
-                }
-            }
-        }
     }
 
     /// Count it as a failure when a worker can't fetch or install the target version for a slot
@@ -191,9 +174,17 @@ impl Round<'_> {
             |view: &&SlotView| policy.order == Order::StopFirst || self.rollout.is_begun(view.slot);
         let replicas = slots.iter().filter(is_waiting).flat_map(|view| &view.replicas);
         let failed = replicas.filter(|replica| replica.successor == Preparation::Failed);
-        let failed: SortedSet<u64> = failed.map(|replica| replica.fence).collect();
-        self.rollout.failures += failed.difference(&self.rollout.memory.unprepared).count() as u32;
-        self.rollout.memory.unprepared = failed;
+        let is_repair = |replica: &ReplicaView| {
+            !self.rollout.is_active()
+                || self.rolls_out(replica)
+                || self.rollout.paused && replica.is_stale
+        };
+        let failed: Vec<_> = failed.map(|replica| (replica.fence, is_repair(replica))).collect();
+        let known = std::mem::take(&mut self.rollout.memory.unprepared);
+        for (fence, is_repair) in failed {
+            self.rollout.memory.unprepared.insert(fence);
+            self.rollout.failures += u32::from(!is_repair && !known.contains(&fence));
+        }
     }
 
     /// Whether a replica that is not healthy has exceeded its deadline.
@@ -221,7 +212,7 @@ impl Round<'_> {
     fn count_overdue(&mut self) {
         let Self { now, policy, slots, .. } = *self;
         let overdue = |since: &MonoMs| now.since(*since) > policy.healthy_within_ms;
-        let leavers: SortedMap<u32, &ReplicaView> = slots
+        let leavers: BTreeMap<u32, &ReplicaView> = slots
             .iter()
             .filter_map(|view| {
                 Some((view.slot, view.replicas.iter().find(|replica| replica.leaves)?))
@@ -239,7 +230,7 @@ impl Round<'_> {
         {
             *since = now;
             unplaced += u32::from(
-                !is_stranded(*slot) && !self.rollout.memory.failed_by_node.contains(slot),
+                !is_stranded(*slot) && !self.rollout.memory.failed_by_node.contains_key(slot),
             );
         }
         let is_blocked =
@@ -287,13 +278,12 @@ impl Round<'_> {
         // An update must not end before some replica of the new version is proven. Otherwise a
         // version that fails when it first runs would not be rolled back.
         let has_run = !self.rollout.memory.proven.is_empty() || self.stops.policy.replicas == 0;
-        let what = match (self.rollout.phase, self.stops.order.needs.first()) {
-            (Phase::Held(reason), _) => WaitFor::Decision(reason),
-            (Phase::Rolling, _) if is_complete && !has_run => WaitFor::FirstRun,
-            (Phase::Rolling, _) if is_complete => return self.rollout.enter(Phase::Done),
-            (Phase::RollingBack, _) if is_complete => return self.rollout.enter(Phase::RolledBack),
+        let what = match self.rollout.phase {
+            Phase::Held(reason) => WaitFor::Decision(reason),
+            Phase::Rolling if is_complete && !has_run => WaitFor::FirstRun,
+            Phase::Rolling if is_complete => return self.rollout.enter(Phase::Done),
+            Phase::RollingBack if is_complete => return self.rollout.enter(Phase::RolledBack),
             _ if self.rollout.paused && !is_complete => WaitFor::Resume,
-            (_, Some(name)) if !is_complete => WaitFor::Need { name: name.clone() },
             _ => return,
         };
         let since = *self.rollout.memory.phase_since.get_or_insert(self.now);

@@ -25,13 +25,15 @@ pub(super) struct Roles<'a> {
 
 impl<'a> Roles<'a> {
     /// Group a slot's replicas. The successor is the newest replica of the `target` version that
-    /// may stay on its node. If the slot keeps its version, any other version will do too.
+    /// is not outgoing. If the slot keeps its version, any other version will do too.
     pub(super) fn new(view: &'a SlotView, target: u64, keeps_version: bool, stops: &Stops) -> Self {
         let (stopping, mut old): (Vec<_>, Vec<_>) = view.replicas.iter().partition(|replica| {
             replica.stopping_since().is_some() || stops.granted().contains_key(&replica.fence)
         });
         let successor = (old.iter().copied())
-            .filter(|replica| !replica.leaves && (keeps_version || replica.version == target))
+            .filter(|replica| {
+                !replica.is_outgoing() && (keeps_version || replica.version == target)
+            })
             .max_by_key(|replica| (replica.version == target, replica.fence));
         old.retain(|replica| successor.is_none_or(|successor| successor.fence != replica.fence));
         Self { slot: view.slot, step: view.step, keeps_version, successor, old, stopping }
@@ -47,9 +49,9 @@ impl<'a> Roles<'a> {
         self.old_standing().max(self.successor.map_or(Standing::Down, |replica| replica.standing))
     }
 
-    /// Whether an old replica has to leave its node.
-    pub(super) fn has_leaver(&self) -> bool {
-        self.old.iter().any(|old| old.leaves && old.node_ready && old.standing != Standing::Down)
+    /// Whether the slot may serve with an old replica that has this property.
+    pub(super) fn relies_on(&self, property: fn(&ReplicaView) -> bool) -> bool {
+        self.old.iter().any(|old| property(old) && old.node_ready && old.standing != Standing::Down)
     }
 
     /// Whether the slot can only wait for nodes that are not ready.

@@ -41,8 +41,6 @@ pub(crate) trait Seats {
 pub(crate) struct Actions {
     /// Replicas to start, as slot and version. Each start is requested again until it is placed.
     pub(crate) starts: Vec<(u32, u64)>,
-    /// Fences of replicas to kill, because they have not stopped in time.
-    pub(crate) kills: Vec<u64>,
     pub(crate) waits: Vec<Wait>,
     /// Nodes whose replica is abandoned, because it did not become healthy in time or fails only on
     /// that node.
@@ -101,12 +99,13 @@ impl<'a> Round<'a> {
         // but slots whose replica failed because of its node go last, so that they block no others.
         observed.sort_by_key(|(roles, _)| {
             let may_serve = roles.standing() != Standing::Down;
-            let has_failed_by_node = self.rollout.memory.failed_by_node.contains(&roles.slot);
+            let has_failed_by_node = self.rollout.memory.failed_by_node.contains_key(&roles.slot);
             let is_on_trial = self.stops.slots_on_trial.contains(&roles.slot);
             let is_midway = is_on_trial && roles.step.has_turn();
             (may_serve, !is_midway, has_failed_by_node, !is_on_trial, roles.slot)
         });
         let mut is_complete = true;
+        let mut updated = 0;
         for (roles, event) in &observed {
             let (step, action) = transition(roles.step, *event);
             if (roles.step, step) != (Idle, Idle) {
@@ -122,10 +121,13 @@ impl<'a> Round<'a> {
                 _ => {}
             }
             let is_current = roles.successor.is_some_and(|replica| replica.version == target);
-            is_complete &= (*event == SlotEvent::Away || *event == SlotEvent::Proven && is_current)
+            let is_updated = *event == SlotEvent::Proven && is_current;
+            updated += u32::from(is_updated);
+            is_complete &= (*event == SlotEvent::Away || is_updated)
                 && roles.stopping.iter().all(|replica| !replica.node_ready);
         }
-        is_complete
+        // Skipped slots would get the target later, although the operator has paused.
+        is_complete && (!self.rollout.paused || updated >= self.stops.policy.replicas)
     }
 
     /// Return the roles of a slot's replicas, and the event that they amount to.
@@ -163,7 +165,7 @@ impl<'a> Round<'a> {
             let is_on_trial = roles.step != Idle || !roles.old.is_empty() || self.rollout.goes_back;
             successor.stage == Stage::Failed || successor.version != former && is_on_trial
         });
-        !self.rolls_out(successor) && (has_former || roles.has_leaver())
+        !self.rolls_out(successor) && (has_former || roles.relies_on(ReplicaView::is_outgoing))
             || self.seats.can_return(roles.slot, successor)
     }
 
@@ -206,11 +208,11 @@ impl<'a> Round<'a> {
         self.stops.slots_down += u32::from(is_down);
     }
 
-    /// Whether a slot competes for turns with the slots that can change now. Only moves take turns
-    /// during a pause or a hold, and repairs delay no move.
+    /// Whether a slot competes for turns with the slots that can change now. Only outgoing replicas
+    /// take turns during a pause or a hold, and a slot that has failed by itself delays no move.
     fn competes(&self, roles: &Roles<'_>) -> bool {
         if roles.keeps_version {
-            return roles.has_leaver();
+            return roles.relies_on(ReplicaView::is_outgoing);
         }
         !self.is_move || roles.step.has_turn() || !roles.old.is_empty()
     }
@@ -222,23 +224,19 @@ impl<'a> Round<'a> {
             SlotEvent::Empty => is_begun || roles.step.has_turn(),
             // A move that has found no capacity must not block an update.
             SlotEvent::Outdated | SlotEvent::OutdatedUnproven => {
-                is_begun && (self.is_move || !roles.has_leaver())
+                is_begun && (self.is_move || !roles.relies_on(|old| old.leaves))
                     || roles.undecided_trial().is_some()
             }
             _ => true,
         }
     }
 
-    /// Wait for the stopping replicas of a slot, and kill those that take too long.
+    /// Wait for the stopping replicas of a slot. Their workers kill those that take too long.
     fn await_stopping(&mut self, roles: &Roles<'_>) {
         for replica in roles.stopping.iter().filter(|replica| replica.node_ready) {
             // A replica that has just failed has no stop time yet: this round requests its stop.
             let Some(since) = replica.stopping_since() else { continue };
-            let killed_at = since.plus(self.policy.stop_within_ms);
-            let deadline = killed_at.plus(KILLED_WITHIN_MS);
-            if self.now > killed_at && self.rollout.memory.killed.insert(replica.fence) {
-                self.actions.kills.push(replica.fence);
-            }
+            let deadline = since.plus(self.policy.stop_within_ms).plus(KILLED_WITHIN_MS);
             if self.now > deadline && self.rollout.is_active() {
                 self.rollout.enter(Phase::Held(HoldReason::StopOverdue));
             }
@@ -359,7 +357,7 @@ impl<'a> Round<'a> {
     }
 
     /// Carry out [`SlotAction::HandOver`]. A slot that keeps its version stops an old replica of
-    /// another version only if that replica has to leave its node, or has failed.
+    /// another version only if that replica is outgoing, or has failed.
     fn hand_over(&mut self, roles: &Roles<'_>, successor: &ReplicaView) {
         if successor.version == self.rollout.target() {
             self.rollout.memory.proven.extend(successor.serves().then_some(successor.fence));
@@ -369,7 +367,7 @@ impl<'a> Round<'a> {
         self.stop_old(roles, |old| {
             let has_failed = old.stage == Stage::Failed || old.keeps_exiting();
             let is_redundant = is_rolled_out || old.version == successor.version;
-            (is_redundant || old.leaves || has_failed).then_some(StopReason::Superseded)
+            (is_redundant || old.is_outgoing() || has_failed).then_some(StopReason::Superseded)
         });
     }
 
@@ -385,9 +383,11 @@ impl<'a> Round<'a> {
     }
 
     fn start(&mut self, roles: &Roles<'_>, version: u64) {
-        // The rollout is paused after too many failures, so its target starts nowhere until an
-        // operator resumes it.
-        if self.rollout.failures <= self.policy.max_failures || version != self.rollout.target() {
+        // The rollout is paused after too many failures, so no further slot gets its target until
+        // an operator resumes it.
+        let is_new =
+            version == self.rollout.target() && (!roles.keeps_version || roles.old.is_empty());
+        if self.rollout.failures <= self.policy.max_failures || !is_new {
             self.actions.starts.push((roles.slot, version));
             self.wait_for_place(roles);
         }
@@ -429,7 +429,7 @@ impl<'a> Round<'a> {
     }
 
     /// Whether a replica has the version that slots are being brought to.
-    fn rolls_out(&self, replica: &ReplicaView) -> bool {
+    pub(super) fn rolls_out(&self, replica: &ReplicaView) -> bool {
         self.rollout.is_active() && replica.version == self.rollout.target()
     }
 

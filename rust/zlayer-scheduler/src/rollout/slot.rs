@@ -18,6 +18,8 @@ pub(crate) struct SlotView {
     pub(crate) slot: u32,
     /// How far the slot's replacement has come.
     pub(crate) step: ReplacementStep,
+    /// The version whose replica is being replaced only because it was stale.
+    pub(crate) repaired_version: Option<u64>,
     /// Replicas that exist, in no order.
     pub(crate) replicas: Vec<ReplicaView>,
 }
@@ -44,6 +46,8 @@ pub(crate) struct ReplicaView {
     pub(crate) stage: Stage,
     /// The replica has to leave its node, whatever version it runs.
     pub(crate) leaves: bool,
+    /// The replica has an old address or secret, and its needs are ready for its successor.
+    pub(crate) is_stale: bool,
     /// What happens if the replica has to leave, and no other node can take it.
     pub(crate) eviction: Eviction,
     /// What is to blame if the replica does not run.
@@ -59,10 +63,9 @@ pub(crate) struct ReplicaView {
 /// How urgently a replica has to leave its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Eviction {
-    /// The replica can wait for a place: a rebalance, a drain with `--keep-serving`, or no move at
-    /// all.
+    /// The replica can wait for a place: a rebalance, a drain that keeps serving, or no move at all.
     Waits,
-    /// A drain without `--keep-serving`.
+    /// A drain with `--allow-downtime`.
     PlainDrain,
     /// The replica's worker is shutting down, and will stop it anyway.
     Shutdown,
@@ -80,6 +83,20 @@ pub(crate) enum Mobility {
 }
 
 impl ReplicaView {
+    /// Whether the replica has to be replaced, whatever its version and the rollout's phase.
+    pub(crate) fn is_outgoing(&self) -> bool {
+        self.leaves || self.is_stale
+    }
+
+    /// Whether the replica keeps exiting, or has been down for longer than a start may take.
+    pub(crate) fn is_broken(&self, policy: &UpdatePolicy, now: MonoMs) -> bool {
+        let since = if let Stage::Unhealthy { since } = self.stage { since } else { self.placed };
+        self.keeps_exiting()
+            || self.standing == Standing::Down
+                && matches!(self.stage, Stage::Starting | Stage::Unhealthy { .. })
+                && now.since(since) > self.healthy_within_ms(policy)
+    }
+
     /// Whether the replica's worker is shutting down, and so will stop the replica within seconds.
     pub(crate) fn is_shutting_down(&self) -> bool {
         self.eviction == Eviction::Shutdown
@@ -109,7 +126,7 @@ impl ReplicaView {
     }
 
     /// Whether the replica is down, and has ended, keeps exiting or has had its time to start.
-    pub(super) fn fails_trial(&self, policy: &UpdatePolicy, now: MonoMs) -> bool {
+    pub(crate) fn fails_trial(&self, policy: &UpdatePolicy, now: MonoMs) -> bool {
         let is_late = now.since(self.placed) > self.healthy_within_ms(policy);
         self.standing == Standing::Down
             && (self.stage == Stage::Failed || self.keeps_exiting() || is_late)

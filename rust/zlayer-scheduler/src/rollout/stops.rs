@@ -18,9 +18,9 @@
 //!
 //! A rejected stop is a [`HeldStop`]. It is shown as a wait, and requested again in the next step.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{
     Barrier, NetworkMember, Override, Phase, Preparation, Reach, RestartOrder, Rollout, Standing,
@@ -38,6 +38,8 @@ pub(crate) enum StopReason {
     /// The user has requested the stop and accepts the outage: `rm`, `service stop`, scaling to 0,
     /// `--force`, a copy of a volume, or the drain of a `per_node` service's node.
     Ordered,
+    /// The node of a `per_node` replica is drained, and still has other work.
+    AfterOtherWork,
     /// The replica's node is drained, and its slot can't move to another node.
     Pinned,
     /// The node is no longer eligible for the replica's `per_node` service.
@@ -81,6 +83,8 @@ pub(crate) enum HeldStop {
     NoPlace,
     /// The successor goes to another node, so it can start first after all.
     SuccessorFirst,
+    /// The replica leaves its node last.
+    OtherWork,
     /// A dependant still uses the replica's address.
     Dependant,
     /// A node in the service's networks could not follow the change.
@@ -115,9 +119,9 @@ pub(crate) struct Stops {
     /// Replicas that serve, and are not stopped by this step.
     serving: u32,
     /// The `serving` count by slot, for the few slots that have two replicas.
-    serving_in_pair: SortedMap<u32, u32>,
+    serving_in_pair: BTreeMap<u32, u32>,
     /// The slots of the `serving` replicas whose workers are shutting down, by fence.
-    shutting_down: SortedMap<u64, u32>,
+    shutting_down: BTreeMap<u64, u32>,
     /// The needs and dependants that the service waits for.
     pub(crate) order: RestartOrder,
     /// The nodes in the service's private networks.
@@ -125,17 +129,17 @@ pub(crate) struct Stops {
     /// The replicas that served when the step began, in order of slots; empty without a network.
     members: Vec<NetworkMember>,
     /// The fence of each withdrawal in the log, by the fence of its replica.
-    withdrawals: SortedMap<u64, u64>,
+    withdrawals: BTreeMap<u64, u64>,
     /// Fences of the replicas whose stops wait only for their withdrawal. The other stops of this
     /// step do not count on these replicas.
-    pub(crate) withdrawing: SortedSet<u64>,
+    pub(crate) withdrawing: BTreeSet<u64>,
     /// The nodes whose tunnels have to be tested before a replica may stop.
-    pub(crate) untested: SortedSet<NodeId>,
+    pub(crate) untested: BTreeSet<NodeId>,
     /// Slots that count against `update.parallel`.
     pub(crate) slots_down: u32,
     /// Slots that serve only with replicas that may be about to exit. They count against
     /// `update.parallel` for the stops in all steady slots.
-    pub(super) slots_on_trial: SortedSet<u32>,
+    pub(super) slots_on_trial: BTreeSet<u32>,
     /// Whether a slot that remains after a scale-down serves, and will keep serving once the
     /// surplus slots are gone.
     pub(crate) remaining_stay_up: bool,
@@ -143,7 +147,7 @@ pub(crate) struct Stops {
     /// version.
     pub(super) has_new_target: bool,
     /// The stops that are granted, by fence.
-    granted: SortedMap<u64, StopReason>,
+    granted: BTreeMap<u64, StopReason>,
     /// What each stop that was held back is waiting for.
     pub(crate) waits: Vec<WaitFor>,
     /// Slots whose replicas may not stop yet, because no node has capacity for a successor.
@@ -169,14 +173,14 @@ impl Stops {
             order: RestartOrder::default(),
             reach: Reach::default(),
             members: Vec::new(),
-            withdrawals: SortedMap::new(),
-            withdrawing: SortedSet::new(),
-            untested: SortedSet::new(),
+            withdrawals: BTreeMap::new(),
+            withdrawing: BTreeSet::new(),
+            untested: BTreeSet::new(),
             slots_down: 0,
-            slots_on_trial: SortedSet::new(),
+            slots_on_trial: BTreeSet::new(),
             remaining_stay_up: false,
             has_new_target: false,
-            granted: SortedMap::new(),
+            granted: BTreeMap::new(),
             waits: Vec::new(),
             unplaced: Vec::new(),
         }
@@ -188,7 +192,7 @@ impl Stops {
     pub(crate) fn within(
         mut self,
         reach: &Reach,
-        withdrawals: &SortedMap<u64, u64>,
+        withdrawals: &BTreeMap<u64, u64>,
         slots: &[SlotView],
     ) -> Self {
         if !reach.is_empty() {
@@ -215,6 +219,7 @@ impl Stops {
                 require(!is_needed, HeldStop::Dependant)?;
                 self.check_handover(member, slot..=slot)
             }
+            StopReason::AfterOtherWork => Err(HeldStop::OtherWork),
             StopReason::Pinned => require(replica.eviction != Eviction::Waits, HeldStop::NoPlace),
             StopReason::NodeUnsuited => require(self.has_budget(slot), HeldStop::TooFewServe),
             StopReason::Surplus => {
@@ -314,8 +319,7 @@ impl Stops {
             .filter(move |member| !self.withdrawing.contains(&member.fence))
     }
 
-    /// Whether a replica has to leave its node even if no other node can take it. Scripts rely on a
-    /// plain drain finishing.
+    /// Whether a replica has to leave its node even if no other node can take it.
     fn leaves_anyway(&self, replica: &ReplicaView) -> bool {
         match replica.eviction {
             Eviction::Waits => false,
@@ -394,7 +398,7 @@ impl Stops {
     }
 
     /// Return the stops that are granted, by fence.
-    pub(crate) fn granted(&self) -> &SortedMap<u64, StopReason> {
+    pub(crate) fn granted(&self) -> &BTreeMap<u64, StopReason> {
         &self.granted
     }
 
@@ -447,6 +451,7 @@ impl Stops {
                 WaitFor::Network { slot, barrier: Barrier::Tunnel(client, destination) }
             }
             _ if !replica.node_ready => return,
+            HeldStop::OtherWork => WaitFor::OtherWork { node },
             HeldStop::Unreported => WaitFor::Report { slot },
             HeldStop::StandsIn => WaitFor::Remaining { slot },
             HeldStop::Unprepared => WaitFor::Preparation { slot, node },

@@ -17,7 +17,6 @@ mod model;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Action {
     Stop { slot: u32, fence: u64 },
-    Kill { slot: u32, fence: u64 },
     Start { slot: u32, version: u64 },
 }
 
@@ -79,9 +78,8 @@ impl Advance for Rollout {
         };
         let stops =
             stops.granted().keys().map(|&fence| Action::Stop { slot: slot_of(fence), fence });
-        let kills = step.kills.iter().map(|&fence| Action::Kill { slot: slot_of(fence), fence });
         let starts = step.starts.iter().map(|&(slot, version)| Action::Start { slot, version });
-        Outcome { actions: stops.chain(kills).chain(starts).collect(), waits }
+        Outcome { actions: stops.chain(starts).collect(), waits }
     }
 }
 

@@ -10,8 +10,8 @@ pub(crate) enum SlotEvent {
     Away,
     /// The slot's node has been lost for so long that its replica is replaced.
     Lost,
-    /// The slot's replica is proven, but has another version than the target or has to leave its
-    /// node.
+    /// The slot's replica is proven, but has another version than the target, is stale, or has to
+    /// leave its node.
     Outdated,
     /// Like [`Self::Outdated`], for a replica that is not proven.
     OutdatedUnproven,

@@ -25,7 +25,7 @@ pub(crate) fn waive_trials(
     };
     let is_urgent =
         rollout.goes_back && !slots.iter().flat_map(|view| &view.replicas).any(is_serving_other);
-    for SlotView { slot, step, replicas } in slots {
+    for SlotView { slot, step, replicas, .. } in slots {
         let alive = || replicas.iter().filter(|replica| replica.standing != Standing::Down);
         let is_alone = alive().count() == 1;
         let newest = alive().map(|replica| replica.fence).max();

@@ -1,13 +1,13 @@
 //! A timer queue of names, ordered by due time. There may be tens of thousands, so no pass scans
 //! them all.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// When services or jobs have to be reconciled again.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Agenda<Time> {
-    by_name: SortedMap<String, Time>,
-    by_time: SortedSet<(Time, String)>,
+    by_name: BTreeMap<String, Time>,
+    by_time: BTreeSet<(Time, String)>,
 }
 
 impl<Time: Copy + Ord> Agenda<Time> {

@@ -33,7 +33,7 @@ pub struct ApplicationRequest {
     /// Change nothing, and say what would be changed.
     #[serde(default)]
     pub dry_run: bool,
-    /// The apply that the request belongs to. Requires feature level 8.
+    /// The apply that the request belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub submission: Option<Submission>,
 }

@@ -1,14 +1,12 @@
 //! Services that are due, in the order in which they became due.
 
-use std::collections::VecDeque;
-
-use zlayer_collections::SortedSet;
+use std::collections::{BTreeSet, VecDeque};
 
 /// A FIFO queue of names without duplicates.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Backlog {
     order: VecDeque<String>,
-    names: SortedSet<String>,
+    names: BTreeSet<String>,
 }
 
 impl Backlog {

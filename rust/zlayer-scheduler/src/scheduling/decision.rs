@@ -1,12 +1,15 @@
 //! Requests and decisions that change one service.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::command::{Command, Refusal};
 use zlayer_core::project::Member;
+use zlayer_core::record::NodeId;
 use zlayer_core::rollout::RestartOrder;
-use zlayer_core::service::{ServiceRecord, ServiceVerb};
+use zlayer_core::service::{ImpliedVolumes, ServiceRecord, ServiceVerb};
+use zlayer_core::state::State;
 use zlayer_core::workload::needs::NeedsStep;
 
 use super::shared_volumes::Choice;
@@ -41,7 +44,7 @@ pub struct ServiceRequest {
     /// Change it only if it has this revision; 0: only if there is no such service.
     #[serde(default)]
     pub if_revision: Option<u64>,
-    /// The apply that the request belongs to. Requires feature level 8.
+    /// The apply that the request belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub submission: Option<Submission>,
 }
@@ -67,11 +70,37 @@ pub struct Draft {
     pub(super) needs: Vec<NeedsStep>,
     /// The needs and dependants that the service has to wait for.
     pub(super) order: RestartOrder,
+    /// The draining nodes that a `per_node` service may not leave yet.
+    pub(super) with_other_work: BTreeSet<NodeId>,
     /// The job has a schedule that must start no runs, because its version is outdated: see
     /// [`zlayer_core::state::State::outdated`].
     pub(super) is_suspended: bool,
     /// Candidate nodes for its new shared volumes.
     pub(super) choices: Vec<Choice>,
+    /// The volumes that its versions use without declaring them.
+    pub(super) implied: ImpliedVolumes,
+}
+
+impl Draft {
+    /// Refuse a request that would expose a protected path, or give a program other data than its
+    /// own. A rollback is always possible, and a release is checked as a whole instead.
+    ///
+    /// # Errors
+    /// The refusal of [`State::check_exposed_paths`] or [`State::check_volume_changes`].
+    pub fn check_side_effects(&self, state: &State, verb: &ServiceVerb) -> Result<(), Refusal> {
+        let service = &*self.service;
+        let check_route =
+            || state.check_exposed_paths(&[(&*service.name, service.declared_route())].into());
+        match verb {
+            ServiceVerb::Apply { spec, .. } if verb.application().is_none() => {
+                check_route()?;
+                let accepted = spec.note.as_ref().map_or(&[][..], |note| &note.accept_volumes);
+                state.check_volume_changes(service, accepted)
+            }
+            ServiceVerb::Remove => check_route(),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// A decision about one service, to be committed.

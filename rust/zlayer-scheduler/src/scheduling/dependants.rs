@@ -1,6 +1,7 @@
 //! Tracks which services and jobs to reconcile when a service or job in their `needs` changes.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::job::RunTotals;
 use zlayer_core::names::qualified::{local_name, sibling};
 use zlayer_core::resources::ServiceId;
@@ -21,9 +22,9 @@ type Progress = (ServiceId, Intent, u64, RunTotals, usize, Option<UnixMs>);
 /// A dependant is removed when it is marked as due, and added again when it is reconciled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Dependants {
-    by_need: SortedMap<String, (Option<Progress>, SortedSet<String>)>,
+    by_need: BTreeMap<String, (Option<Progress>, BTreeSet<String>)>,
     /// The services that have been given the address of each service. An entry may be out of date.
-    with_address: SortedMap<String, SortedSet<String>>,
+    with_address: BTreeMap<String, BTreeSet<String>>,
     sweep_at: MonoMs,
 }
 
@@ -31,7 +32,7 @@ impl Dependants {
     /// Register `dependant` to be woken when `needed` changes from its current state.
     pub(super) fn add(&mut self, state: &State, needed: &str, dependant: &ServiceRecord) {
         let awaits_tasks = dependant.awaits_tasks_of(local_name(needed));
-        let new = || (progress(state, needed), SortedSet::new());
+        let new = || (progress(state, needed), BTreeSet::new());
         let (last_progress, names) = self.by_need.entry(needed.to_owned()).or_insert_with(new);
         names.insert(dependant.name.clone());
         if awaits_tasks {
@@ -53,10 +54,10 @@ impl Dependants {
     }
 
     /// Add to `due` the dependants of the services that are due.
-    pub(super) fn wake(&mut self, state: &State, due: &mut SortedSet<String>, now: MonoMs) {
+    pub(super) fn wake(&mut self, state: &State, due: &mut BTreeSet<String>, now: MonoMs) {
         let names: Vec<String> = if now >= self.sweep_at {
             self.sweep_at = now.plus(SWEEP_MS);
-            let keeps_any = |names: &mut SortedSet<String>| {
+            let keeps_any = |names: &mut BTreeSet<String>| {
                 names.retain(|name| state.service(name).is_some());
                 !names.is_empty()
             };

@@ -1,8 +1,8 @@
 //! The volumes that workers have reported on their disks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::{NodeId, NodeRecord};
 use zlayer_core::service::{DiskRecords, DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
 use zlayer_core::time::MonoMs;
@@ -11,15 +11,15 @@ use zlayer_core::time::MonoMs;
 /// entry is kept until the node is removed.
 #[derive(Debug, Clone, Default)]
 pub struct Disks {
-    by_node: SortedMap<NodeId, Vec<DiskVolume>>,
+    by_node: BTreeMap<NodeId, Vec<DiskVolume>>,
     /// The nodes that have a copy of any volume of a service.
-    by_service: SortedMap<String, SortedSet<NodeId>>,
+    by_service: BTreeMap<String, BTreeSet<NodeId>>,
     /// Nodes whose workers predate volume identities, and so report no volumes.
-    older: SortedSet<NodeId>,
+    older: BTreeSet<NodeId>,
     /// The log's disk records, as last read.
     records: Arc<DiskRecords>,
     /// Keys of the volumes whose copies have changed since their users were last reconciled.
-    pub(super) changed: SortedSet<String>,
+    pub(super) changed: BTreeSet<String>,
     /// Whether the log is known to list all found data (volume copies that belong to no volume
     /// record). A comparison with the workers' reports sets this flag, and any change clears it.
     pub(super) is_recorded: bool,

@@ -1,7 +1,9 @@
 //! Previews a drain: which replicas have no other place, and whether the drain stops them or waits.
 
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Refusal;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -98,7 +100,8 @@ impl StrandedReason {
 /// The slots of a service that need a new place.
 struct Displaced<'a> {
     service: &'a ServiceRecord,
-    spec: &'a Spec,
+    /// The version in force, with its implied volumes.
+    spec: Cow<'a, Spec>,
     /// Each slot's number, its node, and its replica unless that has exited.
     slots: Vec<(u32, NodeId, Option<&'a ReplicaRecord>)>,
     /// The slots were kept after scaling down, and so get no successors.
@@ -132,8 +135,8 @@ impl Planner {
             let reason = "not possible in a forced drain".into();
             return Err(Refusal::Invalid { field: "keep_serving".into(), why: reason });
         }
-        let requested: SortedSet<NodeId> = query.nodes.iter().copied().collect();
-        let closed: SortedSet<_> = requested.union(&self.fleet().view.draining).copied().collect();
+        let requested: BTreeSet<NodeId> = query.nodes.iter().copied().collect();
+        let closed: BTreeSet<_> = requested.union(&self.fleet().view.draining).copied().collect();
         let mut trial = self.fleet().fleet.clone();
         for node in &requested {
             trial.set_availability(*node, Availability::Draining);
@@ -154,7 +157,7 @@ impl Planner {
                     group.service,
                     slot,
                     node,
-                    StrandedReason::for_spec(group.spec),
+                    StrandedReason::for_spec(&group.spec),
                 ));
             }
         }
@@ -175,8 +178,8 @@ impl Planner {
 
     /// Find the slots that run only on the `closed` (draining) nodes, and those that ran there last
     /// and wait for a place.
-    fn displaced<'a>(&self, state: &'a State, closed: &SortedSet<NodeId>) -> Vec<Displaced<'a>> {
-        let mut assigned: SortedMap<ServiceId, SortedSet<u32>> = SortedMap::new();
+    fn displaced<'a>(&self, state: &'a State, closed: &BTreeSet<NodeId>) -> Vec<Displaced<'a>> {
+        let mut assigned: BTreeMap<ServiceId, BTreeSet<u32>> = BTreeMap::new();
         for item in closed
             .iter()
             .filter_map(|node| state.assignments(*node))
@@ -191,7 +194,7 @@ impl Planner {
         };
         let mut displaced = Vec::new();
         for service in state.services_after("") {
-            let Ok(spec) = service.spec(service.rollout.target()) else { continue };
+            let Ok(spec) = service.spec(service.rollout.in_force()) else { continue };
             if service.job.is_some() || service.intent != Intent::Run || spec.kind != Kind::Service
             {
                 continue;
@@ -222,6 +225,7 @@ impl Planner {
             surplus.retain(|(.., replica)| replica.is_some_and(|replica| !replica.stopping));
             for (slots, is_surplus) in [(wanted, false), (surplus, true)] {
                 if !slots.is_empty() {
+                    let spec = state.implied_volumes(service, None).add_to(spec);
                     displaced.push(Displaced { service, spec, slots, is_surplus });
                 }
             }
@@ -261,7 +265,7 @@ impl Planner {
         let stage = view.replicas.get(&replica.fence).map(|observed| observed.stage);
         let keeps_exiting = matches!(stage, Some(Stage::Failed | Stage::Unhealthy { .. }))
             && view.exits.get(&replica.fence).is_some_and(Exits::is_loop);
-        StrandedReason::for_spec(group.spec) != StrandedReason::Volume
+        StrandedReason::for_spec(&group.spec) != StrandedReason::Volume
             && !query.keep_serving
             && (keeps_exiting || group.stops_without_replacement())
     }

@@ -3,7 +3,8 @@
 //! A follower may apply an entry before a busy leader does, and its worker may have reported by
 //! then. A worker does not repeat a report, so the leader has to process it again later.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
@@ -17,7 +18,7 @@ const KEPT_MS: u64 = 30_000;
 /// Reports that refer to assignments which the leader has not applied yet. Only each node's newest
 /// report is kept, with its arrival time.
 #[derive(Debug, Clone, Default)]
-pub(super) struct EarlyReports(SortedMap<NodeId, (MonoMs, NodeReport)>);
+pub(super) struct EarlyReports(BTreeMap<NodeId, (MonoMs, NodeReport)>);
 
 impl EarlyReports {
     /// Keep a node's newest report if it refers to assignments that the leader has not applied yet.
@@ -33,7 +34,7 @@ impl EarlyReports {
     /// Remove and return the reports whose revision the state has reached.
     pub(super) fn take_due(&mut self, state: &State, now: MonoMs) -> Vec<(NodeId, NodeReport)> {
         self.0.retain(|_, (at, _)| now.since(*at) <= KEPT_MS);
-        let (due, early): (SortedMap<_, _>, _) = std::mem::take(&mut self.0)
+        let (due, early): (BTreeMap<_, _>, _) = std::mem::take(&mut self.0)
             .into_iter()
             .partition(|(_, (_, report))| report.revision <= state.applied_index());
         self.0 = early;

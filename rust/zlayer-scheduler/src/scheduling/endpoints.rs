@@ -1,10 +1,9 @@
 //! Decides a service's endpoints: the replicas that requests may be sent to. DNS, the HTTP API and
 //! Python only display this decision.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use zlayer_collections::{SortedMap, SortedSet};
-use zlayer_core::events::released_texts;
 use zlayer_core::node::network_support::private_address;
 use zlayer_core::record::{Liveness, NodeId, NodeRecord};
 use zlayer_core::rollout::Stage;
@@ -21,11 +20,11 @@ const SILENCE_GRACE_MS: u64 = 5_000;
 /// The address of each node, and whether requests may be sent there.
 #[derive(Debug, Clone, Default)]
 pub struct Reachability {
-    nodes: SortedMap<NodeId, NodeReach>,
+    nodes: BTreeMap<NodeId, NodeReach>,
     /// Number of nodes whose address is not a loopback address.
     off_loopback: usize,
     /// Suspect nodes whose replicas stay endpoints, and until when.
-    graces: SortedMap<NodeId, MonoMs>,
+    graces: BTreeMap<NodeId, MonoMs>,
 }
 
 #[derive(Debug, Clone)]
@@ -65,8 +64,10 @@ impl Reachability {
             let inventory = record.inventory.as_ref()?;
             let is_in_doubt = inventory.address_in_doubt;
             let range = inventory.network.as_ref().map(|network| network.range.0);
-            let is_closed =
-                record.closed_by_peer || released_texts::is_closed_by_peer(&record.detail);
+            let is_closed = record.closed_by_peer
+                // A record from below feature level 6 has only the text.
+                || record.detail.starts_with("connection closed by peer")
+                || record.detail.starts_with("connection reset by peer");
             Some(NodeReach {
                 range,
                 is_in_doubt,
@@ -158,7 +159,7 @@ impl Reachability {
     }
 
     /// Return the fences of a service's endpoints.
-    pub fn endpoints(&self, service: &ServiceRecord, view: &View) -> SortedSet<u64> {
+    pub fn endpoints(&self, service: &ServiceRecord, view: &View) -> BTreeSet<u64> {
         let is_healthy = |replica: &&ReplicaRecord| {
             let stage = view.replicas.get(&replica.fence).map(|observed| observed.stage);
             matches!(stage, Some(Stage::Healthy { .. }))
@@ -182,9 +183,9 @@ impl Reachability {
     /// If a node loses its connection without notice, its replicas are left out once any grace
     /// period has ended. They are kept if fewer than half of the replicas would remain, because the
     /// fault is then more likely in the network between workers and servers.
-    fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> SortedSet<u64> {
-        let mut sure = SortedSet::new();
-        let mut doubtful = SortedSet::new();
+    fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> BTreeSet<u64> {
+        let mut sure = BTreeSet::new();
+        let mut doubtful = BTreeSet::new();
         for (fence, id) in healthy {
             match self.nodes.get(&id).map(|node| (node.liveness, node.is_restarting)) {
                 Some((Liveness::Suspect, false)) if !self.graces.contains_key(&id) => {

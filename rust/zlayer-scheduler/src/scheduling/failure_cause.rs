@@ -1,6 +1,5 @@
 //! Attributes a replica's failure to its version or its node, based on the worker's report.
 
-use zlayer_core::events::released_texts::{self, Trouble};
 use zlayer_core::resources::Demand;
 use zlayer_core::rollout::Cause;
 
@@ -44,7 +43,9 @@ pub(super) fn may_be_version_fault(status: &ReplicaStatus, former: Option<&Deman
 /// Whether a replica's program is missing or not executable: its worker could not start it, or a
 /// shell could not.
 pub(super) fn lacks_program(status: &ReplicaStatus) -> bool {
-    status.cause == Some(ReplicaCause::NoProgram) || released_texts::lacks_program(&status.detail)
+    status.cause == Some(ReplicaCause::NoProgram)
+        || status.detail.starts_with("could not start: ")
+        || matches!(status.detail.as_str(), "exit code 126" | "exit code 127")
 }
 
 /// Count how often a replica's program has exited, by its worker's report.
@@ -59,13 +60,26 @@ fn has_fixed_port(demand: &Demand, port: u16) -> bool {
     demand.ports.iter().any(|wanted| wanted.port == port)
 }
 
+/// Return the cause that a worker reports, or else the one that `docs/protocol.md` infers from the
+/// detail.
 fn reported_cause(status: &ReplicaStatus) -> ReplicaCause {
-    status.cause.unwrap_or_else(|| match released_texts::parse_trouble(&status.detail) {
-        Trouble::PortTaken(port) => ReplicaCause::PortTaken(port),
-        Trouble::Unsupported => ReplicaCause::Unsupported,
-        Trouble::Stopped => ReplicaCause::Node,
-        Trouble::Other => ReplicaCause::Version,
-    })
+    const UNSUPPORTED_PREFIXES: [&str; 3] = [
+        "there is no user ",
+        "only a worker that runs as root",
+        "this worker's version does not know",
+    ];
+    let detail = &status.detail;
+    let taken_port = || {
+        detail.strip_prefix("port ")?.strip_suffix(" is in use by another process")?.parse().ok()
+    };
+    match status.cause.or_else(|| taken_port().map(ReplicaCause::PortTaken)) {
+        Some(cause) => cause,
+        None if UNSUPPORTED_PREFIXES.iter().any(|prefix| detail.starts_with(prefix)) => {
+            ReplicaCause::Unsupported
+        }
+        None if detail.starts_with("stopped") => ReplicaCause::Node,
+        None => ReplicaCause::Version,
+    }
 }
 
 #[cfg(test)]
@@ -104,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_program_is_recognised_by_cause_or_by_an_old_workers_detail() {
+    fn missing_program_is_recognised_by_cause_or_by_detail() {
         let missing = status("in other words", Some(ReplicaCause::NoProgram));
         assert_eq!((lacks_program(&missing), exit_count(&missing)), (true, 1));
         assert!(lacks_program(&status("exit code 127", Some(ReplicaCause::Version))));

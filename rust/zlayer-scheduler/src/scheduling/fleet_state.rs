@@ -6,16 +6,18 @@ mod reports;
 mod serving;
 mod stalled;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::events::record::{EventKind, EventRecord};
 use zlayer_core::job::HISTORY_LEVEL;
 use zlayer_core::record::node_names::NodeNames;
 use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::{Cause, Stage};
-use zlayer_core::service::{Hold, ReplicaRecord, ServiceRecord, VOLUME_IDENTITY_LEVEL};
+use zlayer_core::service::{
+    Hold, KEPT_PATHS_LEVEL, ReplicaRecord, ServiceRecord, VOLUME_IDENTITY_LEVEL,
+};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 
@@ -25,7 +27,7 @@ use crate::reconcile::{Loss, Observed, Unconfirmed, View};
 use super::disks::{Disks, is_older};
 use super::endpoints::Reachability;
 use super::incidents::Incidents;
-use super::report::ReplicaStatus;
+use super::report::{ReplicaStatus, WrittenFiles};
 use super::stalls::{Stalls, reconnect_spread_ms};
 use super::steady_replicas::Steady;
 
@@ -42,6 +44,7 @@ const REQUEST_REPORT_WAIT_MS: u64 = 500;
 
 /// The fleet as the leader sees it.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct FleetState {
     /// The nodes' capacity, and the grants of replicas.
     pub fleet: Fleet,
@@ -49,7 +52,7 @@ pub struct FleetState {
     pub view: View,
     /// The latest reported status of each replica, by fence. A service's replica that was only
     /// reported as healthy has no entry.
-    pub statuses: SortedMap<u64, ReplicaStatus>,
+    pub statuses: BTreeMap<u64, ReplicaStatus>,
     /// The healthy replicas that have no entry in `statuses`.
     steady: Steady,
     /// Workers that hold a lease but make no progress.
@@ -64,45 +67,51 @@ pub struct FleetState {
     pub disks: Disks,
     /// Whether every server supports volume identities.
     pub identifies: bool,
+    /// Whether a new address or secret restarts replicas in their own versions.
+    pub has_repairs: bool,
+    /// Whether every server can record the volumes of an image's `VOLUME`.
+    pub(super) records_image_volumes: bool,
+    /// The files that replicas have written into their own folders, by node.
+    pub(super) written: BTreeMap<NodeId, Vec<WrittenFiles>>,
     /// The holds that stop a volume's users while the volume is copied, by service and slot, as of
     /// the last decision about the service.
-    pub(super) holds: SortedMap<String, SortedMap<u32, ObservedHold>>,
+    pub(super) holds: BTreeMap<String, BTreeMap<u32, ObservedHold>>,
     /// For each new shared volume, by key: the nodes on which it should preferably be created, and
     /// the time at which that preference ends.
-    pub(super) preferred: SortedMap<String, (SortedSet<NodeId>, MonoMs)>,
+    pub(super) preferred: BTreeMap<String, (BTreeSet<NodeId>, MonoMs)>,
     /// New shared volumes for which no node suits all users (services and jobs). Maps the volume's
     /// key to the users' names, as of the last decision about one of those users.
-    pub(super) unplaced: SortedMap<String, String>,
+    pub(super) unplaced: BTreeMap<String, String>,
     /// The services and jobs as they were last committed, for naming the holders of resources.
-    pub(super) records: SortedMap<ServiceId, Arc<ServiceRecord>>,
+    pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker last reported as carried out.
-    reported_revisions: SortedMap<NodeId, u64>,
+    reported_revisions: BTreeMap<NodeId, u64>,
     /// Nodes whose workers have yet to report since this leader took over, or since the node was
     /// lost. Each has the time at which the wait began, and the highest fence (replica number) that
     /// existed at that time.
-    awaited: SortedMap<NodeId, (MonoMs, u64)>,
+    awaited: BTreeMap<NodeId, (MonoMs, u64)>,
     /// Time over which the previous leader's workers spread their reconnects, in milliseconds.
     spread_ms: u64,
     /// The highest fence (replica number) when this leader took over. This leader does not know the
     /// history of replicas up to that fence.
     inherited_fence: u64,
     /// [`NodeRecord::fence_at_start`] of the nodes that have one.
-    fences_at_start: SortedMap<NodeId, u64>,
+    fences_at_start: BTreeMap<NodeId, u64>,
     /// Suspect nodes: they hold a lease, but their workers may be unable to get assignments or to
     /// report.
-    suspect: SortedSet<NodeId>,
+    suspect: BTreeSet<NodeId>,
     /// Nodes whose workers have not reported since the node became Suspect. The value is when the
     /// node last entered or left that state.
-    stale: SortedMap<NodeId, MonoMs>,
+    stale: BTreeMap<NodeId, MonoMs>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
-    confirmed: SortedSet<NodeId>,
+    confirmed: BTreeSet<NodeId>,
     /// A worker that was shutting down has reported that it runs again, so its capacity is
     /// available. No event records this.
     pub(super) has_new_capacity: bool,
     /// Revision of the newest event that was processed.
     last_event: u64,
     /// For each lost node, the `per_node` services that no longer expect to have a replica there.
-    written_off: SortedMap<NodeId, SortedSet<ServiceId>>,
+    written_off: BTreeMap<NodeId, BTreeSet<ServiceId>>,
 }
 
 /// A hold, which stops a volume's users while the volume is copied, as the leader last observed it.
@@ -119,7 +128,7 @@ pub(super) struct Touched {
     /// Events were missed, so everything must be reloaded from the control state.
     pub(super) is_behind: bool,
     pub(super) all: bool,
-    pub(super) names: SortedSet<String>,
+    pub(super) names: BTreeSet<String>,
     /// A node has joined or has capacity again, so work that waits for capacity must be reconciled.
     pub(super) has_new_capacity: bool,
 }
@@ -145,6 +154,7 @@ impl FleetState {
         self.last_event = state.revision();
         self.view.first_service_since_restore = state.first_service_since_restore();
         self.disks.retain(|id| state.node(id).is_some());
+        self.written.retain(|id, _| state.node(*id).is_some());
         self.view.unconfirmed.retain(|id, _| state.node(*id).is_some());
         for node in state.nodes() {
             self.refresh(state, node.id, now);
@@ -160,7 +170,7 @@ impl FleetState {
         // Skip the scan on a new leader: it has nothing to forget, and requests are waiting for
         // this load.
         let is_new = self.reported_revisions.is_empty() && self.view.replicas.is_empty();
-        let mut fences = SortedSet::new();
+        let mut fences = BTreeSet::new();
         if !is_new {
             for (_, replica) in state.services_after("").flat_map(|service| service.replicas()) {
                 fences.insert(replica.fence);
@@ -216,6 +226,8 @@ impl FleetState {
         self.view.stores_replacements =
             state.all_nodes_support(zlayer_core::service::REPLACEMENTS_LEVEL);
         let identified = self.identifies;
+        self.has_repairs = state.all_nodes_support(zlayer_core::service::REPAIRS_LEVEL);
+        self.records_image_volumes = state.all_nodes_support(KEPT_PATHS_LEVEL);
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
         let has_new_capacity = std::mem::take(&mut self.has_new_capacity);
@@ -560,12 +572,12 @@ fn is_below_history_level(node: &NodeRecord) -> bool {
 }
 
 /// Names of the services that have replicas on a node.
-fn services_on(state: &State, node: NodeId) -> SortedSet<String> {
-    let Some(assigned) = state.assignments(node) else { return SortedSet::new() };
+fn services_on(state: &State, node: NodeId) -> BTreeSet<String> {
+    let Some(assigned) = state.assignments(node) else { return BTreeSet::new() };
     names_of(state, assigned.items().map(|item| item.service).collect())
 }
 
-fn names_of(state: &State, ids: SortedSet<ServiceId>) -> SortedSet<String> {
+fn names_of(state: &State, ids: BTreeSet<ServiceId>) -> BTreeSet<String> {
     let services = ids.into_iter().filter_map(|id| state.service_by_id(id));
     services.map(|service| service.name.clone()).collect()
 }

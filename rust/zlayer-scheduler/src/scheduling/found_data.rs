@@ -1,10 +1,11 @@
 //! Records found data in the log: volume copies that workers report, but that no volume record
 //! names. A worker's report takes precedence; until it arrives, the log's record is used.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
-use zlayer_core::service::{DISK_RECORDS_LEVEL, DiskNote, DiskVolume};
+use zlayer_core::service::{DiskNote, DiskVolume};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 
@@ -23,16 +24,13 @@ impl FleetState {
     /// record) which the log does not have yet. If the command is lost, a later call returns it
     /// again.
     pub(super) fn take_disk_notes(&mut self, state: &State, now: MonoMs) -> Option<Command> {
-        if self.disks.is_recorded
-            || now < self.disks.next_round
-            || state.feature_level() < DISK_RECORDS_LEVEL
-        {
+        if self.disks.is_recorded || now < self.disks.next_round {
             return None;
         }
         self.disks.next_round = now.plus(ROUND_MS);
         self.follow_disk_records(state);
         let records = state.disk_records();
-        let mut nodes: SortedSet<NodeId> = self.disks.all().map(|(node, _)| node).collect();
+        let mut nodes: BTreeSet<NodeId> = self.disks.all().map(|(node, _)| node).collect();
         nodes.extend(records.found.keys().chain(&records.unreported));
         let mut disks = Vec::new();
         let mut item_count = 0;

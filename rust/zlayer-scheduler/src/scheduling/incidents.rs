@@ -2,12 +2,10 @@
 //! learns of stalls from the event log.
 
 use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Command;
-use zlayer_core::events::incident::{
-    DeferredDeletion, GuardDeath, INCIDENTS_LEVEL, Incident, Stall,
-};
+use zlayer_core::events::incident::{DeferredDeletion, GuardDeath, Incident, Stall};
 use zlayer_core::events::record::{EventKind, EventRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -28,14 +26,14 @@ const EVENT_INTERVAL_MS_MIN: u64 = 10_000;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Incidents {
     /// The nodes that are stalled according to the event log.
-    pub(super) recorded_stalls: SortedMap<NodeId, Stall>,
+    pub(super) recorded_stalls: BTreeMap<NodeId, Stall>,
     /// Detail of each node's latest event `guard_died`.
-    recorded_deaths: SortedMap<NodeId, String>,
+    recorded_deaths: BTreeMap<NodeId, String>,
     /// The guard crash in each worker's latest report.
-    reported_deaths: SortedMap<NodeId, GuardDeath>,
+    reported_deaths: BTreeMap<NodeId, GuardDeath>,
     /// The deferred deletions in each worker's latest report, and whether each has been seen in the
     /// event log.
-    reported_deletions: SortedMap<NodeId, SortedMap<DeferredDeletion, bool>>,
+    reported_deletions: BTreeMap<NodeId, BTreeMap<DeferredDeletion, bool>>,
     /// The events that were proposed recently, and when.
     proposed: Vec<(NodeId, EventKind, MonoMs)>,
     next_round: MonoMs,
@@ -79,7 +77,7 @@ impl Incidents {
     /// Return the reported deletions that the event log lacks.
     fn unrecorded_deletions(&mut self, state: &State) -> Vec<(NodeId, Incident)> {
         self.reported_deletions.retain(|node, _| state.node(*node).is_some());
-        let events: LazyCell<SortedSet<_>, _> = LazyCell::new(|| {
+        let events: LazyCell<BTreeSet<_>, _> = LazyCell::new(|| {
             state.incidents().map(|event| (event.node_id, event.detail.as_str())).collect()
         });
         let mut unrecorded = Vec::new();
@@ -89,7 +87,7 @@ impl Incidents {
             {
                 let incident = Incident::DeletionDeferred(deletion.clone());
                 *is_recorded = events.contains(&(*node, incident.detail().as_str()));
-                if !*is_recorded && state.feature_level() >= incident.level() {
+                if !*is_recorded {
                     unrecorded.push((*node, incident));
                 }
             }
@@ -101,10 +99,10 @@ impl Incidents {
     pub(super) fn take_due(
         &mut self,
         state: &State,
-        stalled: &SortedMap<NodeId, Stall>,
+        stalled: &BTreeMap<NodeId, Stall>,
         now: MonoMs,
     ) -> Vec<Command> {
-        if now < self.next_round || state.feature_level() < INCIDENTS_LEVEL {
+        if now < self.next_round {
             return Vec::new();
         }
         self.next_round = now.plus(ROUND_MS);

@@ -1,6 +1,7 @@
 //! The leader's in-memory state of a service between two decisions.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::job::LeftFiles;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{RestartOrder, Rollout, Wait, WaitFor};
@@ -8,6 +9,7 @@ use zlayer_core::service::{NewReplica, Replacement, ServiceRecord};
 use zlayer_core::time::MonoMs;
 use zlayer_core::workload::needs::NeedsStep;
 
+use super::outcomes::Outcomes;
 use crate::placement::{Avoid, Failures};
 
 /// The leader's in-memory state of a service between two decisions.
@@ -17,9 +19,11 @@ pub struct ServiceMemory {
     /// The rollout as last decided, including the timers that are not written to the log.
     pub rollout: Option<Rollout>,
     /// The service's replacements, while the feature level is too low to store them.
-    pub(super) replacements: SortedMap<u32, Replacement>,
+    pub(super) replacements: BTreeMap<u32, Replacement>,
     /// Needs and dependants that did not restart in time, and are no longer waited for.
     pub overdue: RestartOrder,
+    /// The failures of repairs, and of the last rebalance.
+    pub outcomes: Outcomes,
     /// Nodes on which replicas of the version that is rolled out failed.
     pub failures: Failures,
     /// The newest failure of a replica of that version, as human-readable text.
@@ -49,9 +53,9 @@ pub struct ServiceMemory {
     pub remarks: Vec<(u64, NodeId, String)>,
     /// Reports of the files that the job's tasks have left on their nodes. The key is the fence of
     /// the replica that ran the tasks. A report stays here until the log records it.
-    pub(super) left: SortedMap<u64, LeftFiles>,
+    pub(super) left: BTreeMap<u64, LeftFiles>,
     /// The nodes that get no more tasks, by run.
-    pub avoided: SortedMap<u64, Vec<NodeId>>,
+    pub avoided: BTreeMap<u64, Vec<NodeId>>,
     /// The job's schedule starts no runs, because its version is outdated.
     pub is_suspended: bool,
     /// The job has lanes (replicas that run its tasks), or had some at the last decision.
@@ -97,7 +101,7 @@ impl ServiceMemory {
 
     /// Return the nodes that a run's lanes should avoid; with `run` 0, those that a service's
     /// replicas should avoid.
-    pub fn avoid(&self, run: u64, now: MonoMs) -> SortedMap<NodeId, Avoid> {
+    pub fn avoid(&self, run: u64, now: MonoMs) -> BTreeMap<NodeId, Avoid> {
         let of_run = self.avoided.get(&run).into_iter().flatten();
         let mut avoid = self.failures.avoided(now);
         avoid.extend(of_run.map(|node| (*node, Avoid::FOR_THE_RUN)));

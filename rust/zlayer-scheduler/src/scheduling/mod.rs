@@ -31,6 +31,7 @@ mod needs;
 mod next_reconcile;
 mod obstacles;
 mod optional_keys;
+mod outcomes;
 mod owners;
 mod planner;
 mod project_rules;
@@ -48,6 +49,7 @@ mod stopped_tasks;
 mod submission_order;
 mod volume_reasons;
 mod volumes;
+mod written_files;
 
 pub use application_request::{
     ApplicationDecision, ApplicationRequest, ApplicationVerb, Declaration,
@@ -60,12 +62,13 @@ pub use fleet_state::FleetState;
 pub use memory::ServiceMemory;
 pub use needs::STATIC_OUTPUTS_MAX;
 pub use obstacles::{Obstacle, Shortage, Wanted};
+pub use outcomes::{Outcomes, Trial};
 pub use planner::Planner;
 pub use queue::{Listed, MIN_RUN_MS, ProjectTotals, Queued};
 pub use report::{
-    DETAIL_MAX, NodeReport, PACKED_LEVEL, ReplicaCause, ReplicaState, ReplicaStatus, Successor,
+    DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor, WrittenFiles,
 };
-pub use revival::{cancelled_for, revives_runs};
+pub use revival::cancelled_for;
 pub use shared_moves::Move;
 pub use shared_volumes::Announced;
 pub use submission_order::{Arrival, Effects, Submission, SubmissionOrder};

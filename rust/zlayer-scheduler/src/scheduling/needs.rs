@@ -1,14 +1,16 @@
 //! Evaluates the `needs` of a service or job (the services and jobs that it depends on), and
 //! decides which of their addresses it is given.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Refusal;
 use zlayer_core::job::{JobRecord, JobVerb, NeededEnd, RunRecord, RunState};
 use zlayer_core::names::qualified::{DEFAULT, local_name, project_of, sibling};
 use zlayer_core::rollout::{HoldReason, Phase};
-use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb};
+use zlayer_core::service::{
+    Intent, Kind, REPAIRS_LEVEL, ReplicaRecord, ServiceError, ServiceRecord, ServiceVerb,
+};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::workload::needs::NeedsState::{Failed, Met, Waiting};
@@ -31,7 +33,7 @@ pub(super) struct NeedsEvaluator<'a> {
     pub(super) fleet: &'a FleetState,
     pub(super) serial_groups: &'a SerialGroups,
     /// The leader's memory of each service, by name.
-    pub(super) memories: &'a SortedMap<String, ServiceMemory>,
+    pub(super) memories: &'a BTreeMap<String, ServiceMemory>,
     /// Whether the evaluation is part of a user's request.
     pub(super) is_request: bool,
     pub(super) now: MonoMs,
@@ -68,33 +70,46 @@ impl NeedsEvaluator<'_> {
         }
         let judged = self.evaluate_all(service);
         apply_steps(service, judged)?;
-        // A restart would start the held version again, so new addresses wait for the operator.
-        if service.rollout.holds_update() {
+        let has_repairs = self.state.all_nodes_support(REPAIRS_LEVEL);
+        // Without repairs, a restart would start the held version again.
+        if !has_repairs && service.rollout.holds_update() {
             return Ok(steps);
         }
         let target = service.rollout.target();
         let mut moved = None;
-        let addresses = |record: &ServiceRecord| {
-            (record.address_variables(target), record.address_hosts(target))
-        };
         for name in names_in_use(service) {
-            if let Some(address) = self.new_address(service, &name) {
-                let before = addresses(service);
-                apply_steps(service, vec![NeedsStep::Address(name.clone(), address)])?;
-                moved = moved.or((before != addresses(service)).then_some(name));
+            let Some(address) = self.new_address(service, &name) else { continue };
+            let may_restart = self.may_restart(service);
+            if has_repairs && may_restart {
+                apply_steps(service, vec![NeedsStep::Moved(name, address)])?;
+                continue;
+            }
+            let before = service.inputs(target);
+            apply_steps(service, vec![NeedsStep::Address(name.clone(), address)])?;
+            if may_restart && before.differ_from(&service.inputs(target), service.spec(target)?) {
+                moved.get_or_insert(name);
             }
         }
         if let Some(name) = moved
-            && service.job.is_none()
             && service.replicas().any(|(_, replica)| replica.version == target && !replica.stopping)
-            // A rollback can create a cycle of dependencies, whose members would restart each other
-            // for ever.
-            && self.state.cycle(service, |record| record.rollout.target()).is_none()
-            && self.state.outdated(service, target).is_none()
         {
             apply_steps(service, vec![NeedsStep::Restart(name)])?;
         }
         Ok(steps)
+    }
+
+    /// Whether a new address may restart the replicas of a service.
+    fn may_restart(&self, service: &ServiceRecord) -> bool {
+        service.job.is_none()
+            && !self.is_in_cycle(service)
+            && self.state.outdated(service, service.rollout.target()).is_none()
+    }
+
+    /// Whether a service needs itself, which a rollback or an unfinished update can bring about.
+    /// The members of such a cycle would restart each other for ever, or wait for each other.
+    pub(super) fn is_in_cycle(&self, service: &ServiceRecord) -> bool {
+        self.state.cycle(service, |record| record.rollout.target()).is_some()
+            || self.state.cycle(service, |record| live_versions(record)[0]).is_some()
     }
 
     /// Return a cancelled run that can be reopened, because the dependency whose failure cancelled
@@ -332,7 +347,7 @@ impl NeedsEvaluator<'_> {
         let ports = spec.ports_by_name(&replica.grant.ports);
         let host = self.fleet.reachability.address(replica.grant.node).to_owned();
         let Some(network) = &spec.network else { return Some(Address { host, ports }) };
-        let own_network = &service.spec(service.rollout.target()).ok()?.network;
+        let own_network = &service.spec(service.rollout.in_force()).ok()?.network;
         Some(match own_network.as_ref().and_then(|joined| joined.common_network_with(network)) {
             Some(_) => Address { host: local_name(&needed.name).to_owned(), ports },
             None => network.seen_from_outside(Address { host, ports }),
@@ -376,11 +391,17 @@ pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<I
     names.into_iter().map(|name| sibling(&service.name, &name))
 }
 
+/// Return the versions of a service that may still get replicas, the earliest first.
+fn live_versions(service: &ServiceRecord) -> [u64; 3] {
+    let rollout = &service.rollout;
+    [rollout.fallback().unwrap_or(rollout.in_force()), rollout.target(), service.declared()]
+}
+
 /// Return the names in the `needs` of all versions that may still get replicas.
-fn names_in_use(service: &ServiceRecord) -> SortedSet<String> {
+pub(super) fn names_in_use(service: &ServiceRecord) -> BTreeSet<String> {
     let of_runs = service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
-    let service_versions = [service.rollout.target(), service.declared()];
-    let versions = service_versions.into_iter().filter(|_| service.job.is_none()).chain(of_runs);
+    let versions =
+        live_versions(service).into_iter().filter(|_| service.job.is_none()).chain(of_runs);
     versions.flat_map(|version| service.needs_of(version)).cloned().collect()
 }
 

@@ -62,13 +62,16 @@ pub(super) fn next_reconcile_at(
         wait.deadline.map_or(slow_ms, |at| at.since(now).saturating_add(1).clamp(POLL_MS, slow_ms))
     };
     let interval_ms = |wait: &Wait| match wait.what {
-        WaitFor::Node { .. } | WaitFor::Settled { .. } => Some(at_deadline(wait)),
+        WaitFor::Node { .. } | WaitFor::Settled { .. } | WaitFor::OtherDestination { .. } => {
+            Some(at_deadline(wait))
+        }
         // No frequent polling is needed: both the worker's return and the node's loss cause an
         // event.
         WaitFor::Health { node, .. } | WaitFor::Stop { node, .. } if fleet.is_silent(node) => {
             Some(at_deadline(wait))
         }
         WaitFor::OtherReplicas { .. }
+        | WaitFor::OtherWork { .. }
         | WaitFor::Remaining { .. }
         | WaitFor::Report { .. }
         | WaitFor::Network { .. } => Some(at_deadline(wait).min(PLACEMENT_RETRY_MS)),

@@ -1,9 +1,9 @@
 //! Explains why replicas and tasks have no node. All views show these texts.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::Explanation;
 use zlayer_core::project::{DEFAULT, QualifiedName, project_of};
 use zlayer_core::record::NodeId;
@@ -31,7 +31,7 @@ pub struct Wanted<'a> {
     /// The number of a job's run.
     pub run: Option<u64>,
     /// Nodes on which the version failed recently.
-    pub avoid: &'a SortedMap<NodeId, Avoid>,
+    pub avoid: &'a BTreeMap<NodeId, Avoid>,
 }
 
 impl<'a> Wanted<'a> {
@@ -126,14 +126,13 @@ impl FleetState {
         &'a self,
         wanted: &Wanted<'a>,
         misses: &[Miss],
-    ) -> SortedMap<NodeId, SortedMap<(&'a str, &'static str), u64>> {
+    ) -> BTreeMap<NodeId, BTreeMap<(&'a str, &'static str), u64>> {
         let in_use = misses.iter().filter(|miss| miss.reason.is_passing() && !miss.is_too_small);
-        let reasons: SortedMap<NodeId, _> = in_use.map(|miss| (miss.node, &miss.reason)).collect();
+        let reasons: BTreeMap<NodeId, _> = in_use.map(|miss| (miss.node, &miss.reason)).collect();
         let ids = reasons.keys().flat_map(|node| self.fleet.services_on(*node));
-        let ids: SortedSet<ServiceId> =
-            ids.copied().filter(|id| *id != wanted.service.id).collect();
+        let ids: BTreeSet<ServiceId> = ids.copied().filter(|id| *id != wanted.service.id).collect();
         let least = u64::from(self.view.planted.is(PlanBug::BystandersNamed));
-        let mut held: SortedMap<NodeId, SortedMap<_, u64>> = SortedMap::new();
+        let mut held: BTreeMap<NodeId, BTreeMap<_, u64>> = BTreeMap::new();
         let mut add = |holder: &'a ServiceRecord, node, amount: u64| {
             let kind = if holder.job.is_some() { "job" } else { "service" };
             let named = foreign_project(wanted, &holder.name)
@@ -143,7 +142,7 @@ impl FleetState {
             }
         };
         let others = ids.iter().filter_map(|id| self.records.get(id)).map(AsRef::as_ref);
-        let mut own_counts: SortedMap<NodeId, u32> = SortedMap::new();
+        let mut own_counts: BTreeMap<NodeId, u32> = BTreeMap::new();
         for holder in others.chain([wanted.service]) {
             for (_, replica) in holder.replicas() {
                 let node = replica.grant.node;
@@ -203,7 +202,7 @@ impl FleetState {
         let mut misses = self.misses(wanted);
         let oversized =
             quota.oversized_nodes(wanted.holder(), &wanted.spec.place, needed, &self.fleet);
-        let oversized: SortedMap<NodeId, Avoid> = oversized.into_iter().collect();
+        let oversized: BTreeMap<NodeId, Avoid> = oversized.into_iter().collect();
         misses.retain(|miss| never_fits || !oversized.contains_key(&miss.node));
         let ahead =
             self.ahead_of(wanted, &misses).filter(|_| !never_fits).map(
@@ -225,7 +224,7 @@ impl FleetState {
                 };
             }
             _ if wanted.spec.kind == Kind::PerNode => {
-                let waiting: SortedSet<NodeId> =
+                let waiting: BTreeSet<NodeId> =
                     wanted.slots.iter().map(|slot| NodeId::from(*slot)).collect();
                 misses.retain(|miss| waiting.contains(&miss.node) && !has_room(miss));
             }
@@ -274,7 +273,7 @@ impl FleetState {
         let demand = &*self.view.demand(wanted.service, wanted.spec);
         let place_on_empty = |opens_nodes| {
             let mut empty = self.fleet.without_work(opens_nodes);
-            (empty.place(id, demand, count, &SortedMap::new()).len(), empty)
+            (empty.place(id, demand, count, &BTreeMap::new()).len(), empty)
         };
         // An unavailable node is named only if the available nodes are too few.
         let (max_count, empty) = match place_on_empty(false) {

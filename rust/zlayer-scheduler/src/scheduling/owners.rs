@@ -1,6 +1,7 @@
 //! Protects the runs of one project member from changes by another.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::command::Refusal;
 use zlayer_core::job::{JobRecord, RunRecord};
 use zlayer_core::names::qualified::{local_name, project_of};
@@ -62,7 +63,7 @@ fn dependent_runs<'a>(
     numbers: impl Iterator<Item = u64>,
     is_removed: bool,
 ) -> Vec<(&'a ServiceRecord, u64, &'a RunRecord)> {
-    let mut ended: SortedSet<(ServiceId, u64)> = numbers.map(|number| (job.id, number)).collect();
+    let mut ended: BTreeSet<(ServiceId, u64)> = numbers.map(|number| (job.id, number)).collect();
     let mut waiting = Vec::new();
     let mut dependents = Vec::new();
     let mut removed = is_removed.then(|| local_name(&job.name));

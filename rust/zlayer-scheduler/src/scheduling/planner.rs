@@ -7,9 +7,9 @@ mod networks;
 mod queue;
 mod releases;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Command;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
@@ -43,9 +43,9 @@ const REMOVED_MAX: usize = 10_000;
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct Planner {
     fleet: FleetState,
-    services: SortedMap<String, ServiceMemory>,
+    services: BTreeMap<String, ServiceMemory>,
     /// Services that may be able to use newly freed capacity.
-    growing: SortedSet<String>,
+    growing: BTreeSet<String>,
     /// Services with a scheduled time for their next reconciliation.
     timed: Agenda<MonoMs>,
     /// Services and jobs whose reconciliation is postponed, each with the time at which it resumes.
@@ -64,13 +64,13 @@ pub struct Planner {
     dependants: Dependants,
     serial_groups: SerialGroups,
     /// Services to reconcile.
-    due: SortedSet<String>,
+    due: BTreeSet<String>,
     /// Due services that earlier passes had no time for.
     backlog: Backlog,
     /// The newest [`ServiceMemory::stamp`].
     stamp: u64,
     /// Services whose visible state may have changed since [`Planner::take_changed`].
-    changed: SortedSet<String>,
+    changed: BTreeSet<String>,
     /// Everything must be reloaded from the control state: at the start, and whenever the fleet may
     /// differ from the records. The reload waits until all proposed decisions have an outcome,
     /// because they hold resources that no record shows yet. Nothing is decided until then.
@@ -89,8 +89,8 @@ impl Default for Planner {
     fn default() -> Self {
         Self {
             fleet: FleetState::default(),
-            services: SortedMap::new(),
-            growing: SortedSet::new(),
+            services: BTreeMap::new(),
+            growing: BTreeSet::new(),
             timed: Agenda::default(),
             paused: Agenda::default(),
             resting: Agenda::default(),
@@ -100,10 +100,10 @@ impl Default for Planner {
             has_reconciled_once: false,
             dependants: Dependants::default(),
             serial_groups: SerialGroups::default(),
-            due: SortedSet::new(),
+            due: BTreeSet::new(),
             backlog: Backlog::default(),
             stamp: 0,
-            changed: SortedSet::new(),
+            changed: BTreeSet::new(),
             must_load: true,
             reserve_at: None,
             time: (MonoMs(0), UnixMs(0)),
@@ -169,9 +169,9 @@ impl Planner {
         state: &State,
         now: MonoMs,
         is_watched: impl Fn(&str) -> bool,
-    ) -> (SortedSet<String>, bool) {
+    ) -> (BTreeSet<String>, bool) {
         if self.must_load {
-            return (SortedSet::new(), false);
+            return (BTreeSet::new(), false);
         }
         let fleet = &self.fleet;
         let is_known = |name: &String| {
@@ -236,6 +236,7 @@ impl Planner {
         if state.node(node).is_some() {
             self.fleet.disks.set(node, &report.volumes);
             self.fleet.disks.recheck_node(node);
+            self.fleet.take_written_files(node, &report.written);
             self.mark_volume_users_due(state);
         }
         self.record_remarks(state, node, report);

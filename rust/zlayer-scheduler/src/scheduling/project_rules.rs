@@ -1,6 +1,7 @@
 //! The rules of a project, applied to a request before the leader decides on it.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::command::Refusal;
 use zlayer_core::job::JobVerb;
 use zlayer_core::project::{DEFAULT, project_of};
@@ -82,8 +83,7 @@ fn check_artifacts(
     before: Option<&ServiceRecord>,
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
-    let known: SortedSet<_> =
-        before.into_iter().flat_map(ServiceRecord::stored_artifacts).collect();
+    let known: BTreeSet<_> = before.into_iter().flat_map(ServiceRecord::stored_artifacts).collect();
     let mut new = after.stored_artifacts().filter(|artifact| !known.contains(artifact));
     new.find(|(sha256, _)| !state.has_artifact(project, sha256)).map_or(Ok(()), |(sha256, _)| {
         let reason = format!("project {project} has not uploaded {sha256}: name a local path");

@@ -3,16 +3,12 @@
 use serde::{Deserialize, Serialize};
 use zlayer_core::events::incident::{DeferredDeletion, GuardDeath};
 use zlayer_core::job::{LeftFiles, TaskOutcome};
-use zlayer_core::level_range::FeatureLevel;
 use zlayer_core::record::network_report::NetworkReport;
 use zlayer_core::rollout::Preparation;
 use zlayer_core::service::DiskVolume;
 
 /// Maximum stored length of a replica's detail, in bytes.
 pub const DETAIL_MAX: usize = 256;
-
-/// Level from which a leader reads [`NodeReport::healthy`].
-pub const PACKED_LEVEL: FeatureLevel = 6;
 
 /// Everything that a worker runs for services. As JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,8 +21,7 @@ pub struct NodeReport {
     /// The worker's replicas. A replica that was assigned at `revision` or earlier and is not
     /// listed has ended.
     pub replicas: Vec<ReplicaStatus>,
-    /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`]. A leader reads them
-    /// from [`PACKED_LEVEL`] on.
+    /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(skip))]
     pub healthy: Vec<u64>,
@@ -38,31 +33,31 @@ pub struct NodeReport {
     /// What became of tasks that are still assigned to its lanes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outcomes: Vec<TaskOutcome>,
-    /// The copies of named volumes on its disk. Servers read it from feature level 6 on.
+    /// The copies of named volumes on its disk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<DiskVolume>,
     /// The files that the tasks of lanes have left on the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
-    /// Its guard does not answer, so `replicas` may be out of date. Servers read it from feature
-    /// level 7 on.
+    /// Its guard does not answer, so `replicas` may be out of date.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guard_silent: bool,
-    /// The latest death of its guard, if that is recent. Servers read it from feature level 7 on.
+    /// The latest death of its guard, if that is recent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guard_death: Option<GuardDeath>,
     /// Its daemon's event loop does not run, so the rest may be out of date. The session sets it.
-    /// Servers read it from feature level 8 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub daemon_silent: bool,
-    /// Folders that it keeps because they contain mounts, the oldest first. Servers read it from
-    /// feature level 8 on.
+    /// Folders that it keeps because they contain mounts, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deferred_deletions: Vec<DeferredDeletion>,
-    /// The state of its private networks; absent while it follows no network map. Servers read it
-    /// from feature level 8 on.
+    /// The state of its private networks; absent while it follows no network map.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Box<NetworkReport>>,
+    /// The files that replicas of services have written into their own folders, the most important
+    /// first. Servers read it from feature level 10 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub written: Vec<WrittenFiles>,
 }
 
 impl NodeReport {
@@ -76,8 +71,9 @@ impl NodeReport {
         self
     }
 
-    /// List all replicas in [`NodeReport::replicas`], for a leader below [`PACKED_LEVEL`].
-    pub fn unpack(&mut self) {
+    /// List all replicas in [`NodeReport::replicas`].
+    #[cfg(test)]
+    pub(super) fn unpack(&mut self) {
         self.replicas.extend(self.healthy.drain(..).map(ReplicaStatus::healthy));
     }
 
@@ -95,20 +91,34 @@ impl NodeReport {
         fences.sort_unstable();
         fences
     }
+}
 
-    /// Remove the data that a leader below [`zlayer_core::job::RESULTS_LEVEL`] can't read.
-    pub fn drop_results(&mut self) {
-        self.left.clear();
-        for cause in self.replicas.iter_mut().filter_map(|replica| replica.cause.as_mut()) {
-            if matches!(
-                cause,
-                ReplicaCause::OutputsWait | ReplicaCause::NeedsGone | ReplicaCause::CheckpointGone
-            ) {
-                *cause = ReplicaCause::Node;
-            } else if *cause == ReplicaCause::NoProgram {
-                *cause = ReplicaCause::Version;
-            }
-        }
+/// The files that one replica of a service has created or changed in its copy of the artifact.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct WrittenFiles {
+    /// Qualified name of the service.
+    pub service: String,
+    /// Slot of the replica.
+    pub slot: u32,
+    /// Fence of the replica.
+    pub fence: u64,
+    /// Number of files.
+    pub files: u32,
+    /// Paths of the largest files.
+    pub names: Vec<String>,
+    /// Paths of the SQLite databases.
+    pub databases: Vec<String>,
+    /// The folder on the node in which the files are set aside; empty while the replica has them.
+    pub folder: String,
+}
+
+impl WrittenFiles {
+    /// Return an upper bound of the encoded size.
+    pub fn bytes(&self) -> usize {
+        let texts = [&self.service, &self.folder].into_iter().chain(&self.names);
+        128 + texts.chain(&self.databases).map(|text| text.len() + 4).sum::<usize>()
     }
 }
 
@@ -182,8 +192,7 @@ pub enum ReplicaCause {
     /// The program is missing or not executable: the worker could not start it, or a shell could
     /// not.
     NoProgram,
-    /// The replica runs, but a tunnel or a published port that it needs does not work. Servers read
-    /// it from feature level 7 on.
+    /// The replica runs, but a tunnel or a published port that it needs does not work.
     Network,
     /// The replica still counts as healthy, but its last probe has failed. Servers read it from
     /// feature level 9 on.

@@ -1,19 +1,22 @@
 //! Makes restarts follow `needs`.
 //!
-//! * After a secret has changed, a service waits for those of its needs that use the same secret.
+//! * A service restarts for a new address or secret after everything that it needs, directly or not.
 //! * A replica that runs beside its successor stops only once its dependants have the new address.
 //!
 //! A need counts as ready from the moment it waits for its dependants, so that the two never wait
 //! for each other. Both waits end after `update.healthy_within`, with an alarm.
 
+use std::collections::BTreeSet;
+
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::rollout::{Phase, RestartOrder, Wait, WaitFor};
-use zlayer_core::service::{Intent, ReplicaRecord, ServiceRecord};
+use zlayer_core::service::{Intent, REPAIRS_LEVEL, ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
+use zlayer_core::workload::needs::Address;
 
 use super::dependants::Dependants;
 use super::memory::ServiceMemory;
-use super::needs::NeedsEvaluator;
+use super::needs::{NeedsEvaluator, names_in_use};
 
 /// Return the needs and the dependants that a service has to wait for.
 pub(super) fn restart_order(
@@ -23,9 +26,16 @@ pub(super) fn restart_order(
 ) -> RestartOrder {
     let state = evaluator.state;
     let mut order = RestartOrder::default();
-    for name in service.needs_of(service.rollout.target()) {
-        if state.needed(service, name).is_some_and(|need| awaits_secret(evaluator, service, need)) {
-            order.needs.push(name.clone());
+    let mut visited = BTreeSet::new();
+    let mut unvisited = if is_behind(evaluator, service) { vec![service] } else { Vec::new() };
+    while let Some(user) = unvisited.pop() {
+        let names = names_in_use(user).into_iter().chain(user.needs_of(user.declared()).to_vec());
+        for name in names.filter(|name| visited.insert(name.clone())) {
+            let Some(need) = state.needed(service, &name) else { continue };
+            unvisited.push(need);
+            if is_behind(evaluator, need) && evaluator.handing_over(need).is_none() {
+                order.needs.push(name);
+            }
         }
     }
     // Only the replica in slot 0 gives its address to dependants.
@@ -41,37 +51,25 @@ pub(super) fn restart_order(
             .dependants
             .extend(fences.map(|fence| (local_name(&dependant.name).to_owned(), fence)));
     }
-    // The members of a cycle would wait for each other.
-    if order.first_name().is_some()
-        && state.cycle(service, |record| record.rollout.target()).is_some()
-    {
+    if order.first_name().is_some() && evaluator.is_in_cycle(service) {
         return RestartOrder::default();
     }
     order
 }
 
-/// Whether a service rolls out a new value of a secret that `need` uses, but does not run with yet.
-fn awaits_secret(
-    evaluator: &NeedsEvaluator<'_>,
-    service: &ServiceRecord,
-    need: &ServiceRecord,
-) -> bool {
-    let (Phase::Rolling, Some(from)) = (service.rollout.phase, service.rollout.from) else {
-        return false;
-    };
-    let Some(version) = service.versions.get(&service.rollout.to) else { return false };
-    let has_taken_over = matches!(need.rollout.phase, Phase::Done | Phase::RolledBack)
-        || evaluator.handing_over(need).is_some();
-    let running = need.rollout.from.filter(|_| !has_taken_over).unwrap_or(need.rollout.target());
-    let is_awaited = |(secret, value): (&String, &String)| {
-        let is_other_value = |record: &ServiceRecord, version: u64| {
-            let pinned =
-                record.versions.get(&version).and_then(|record| record.secrets.get(secret));
-            pinned.is_some_and(|pinned| pinned != value)
-        };
-        is_other_value(service, from) && is_other_value(need, running)
-    };
-    need.job.is_none() && need.intent == Intent::Run && version.secrets.iter().any(is_awaited)
+/// Whether a service has yet to be proven with a new address or secret.
+fn is_behind(evaluator: &NeedsEvaluator<'_>, service: &ServiceRecord) -> bool {
+    let rollout = &service.rollout;
+    // Below `REPAIRS_LEVEL`, a new value of a secret is rolled out as a version.
+    let versions = rollout
+        .former()
+        .filter(|_| rollout.phase != Phase::Done)
+        .and_then(|former| service.versions.get(&former).zip(service.versions.get(&rollout.to)));
+    let rolls_out_secret = versions.is_some_and(|(old, new)| {
+        old.secrets.iter().any(|(name, id)| new.secrets.get(name).is_some_and(|new| new != id))
+    });
+    service.intent == Intent::Run
+        && (rolls_out_secret || !evaluator.fleet.slots_under_repair(service).is_empty())
 }
 
 /// Return the fences of those `replicas` of `needed` whose address some replica of `dependant`
@@ -83,23 +81,37 @@ fn unknown_to(
     replicas: &[&ReplicaRecord],
 ) -> Vec<u64> {
     let name = local_name(&needed.name);
-    let rollout = &dependant.rollout;
-    let target = rollout.target();
-    let running = || dependant.replicas().filter(|(_, replica)| !replica.stopping);
-    let is_user = dependant.needs_of(target).iter().any(|need| need == name);
-    let known = dependant.addresses.get(name).filter(|_| is_user && running().next().is_some());
     let address_of = |replica: &&ReplicaRecord| evaluator.address_of(dependant, needed, replica);
     let addresses: Vec<_> = replicas.iter().map(address_of).collect();
     // In a common network, or with a fixed port on the same node, the address does not change.
-    if known.is_none() || matches!(&addresses[..], [first, second] if first == second) {
+    if !dependant.addresses.contains_key(name) || matches!(&addresses[..], [a, b] if a == b) {
         return Vec::new();
     }
-    // A replica keeps the address that it was started with.
-    let has_failed_restart =
-        rollout.goes_back && dependant.spec(rollout.to) == dependant.spec(target);
-    let is_behind = has_failed_restart || running().any(|(_, replica)| replica.version != target);
-    let unknown = replicas.iter().zip(&addresses);
-    let unknown = unknown.filter(|(_, address)| is_behind || address.as_ref() != known);
+    let view = &evaluator.fleet.view;
+    let has_repairs = evaluator.state.all_nodes_support(REPAIRS_LEVEL);
+    let to = dependant.rollout.to;
+    let target = dependant.rollout.target();
+    let newest = if dependant.spec(to) == dependant.spec(target) { to } else { target };
+    let users = dependant.replicas().map(|(_, user)| user).filter(|user| {
+        // A `per_node` replica on a draining node is not replaced, and waits for `needed` itself.
+        let is_leaving = dependant.is_per_node() && view.draining.contains(&user.grant.node);
+        !user.stopping
+            && !is_leaving
+            && dependant.needs_of(user.version).iter().any(|need| need == name)
+    });
+    let has_address = |user: &ReplicaRecord, address: Option<&Address>| match dependant
+        .stale
+        .get(&user.fence)
+    {
+        Some(inputs) => inputs.addresses.get(name) == address,
+        // Without repairs, only a replica of the newest version is known to have the address.
+        None => dependant.addresses.get(name) == address && (has_repairs || user.version == newest),
+    };
+    let users: Vec<_> = users.collect();
+    let unknown = replicas
+        .iter()
+        .zip(&addresses)
+        .filter(|(_, address)| !users.iter().all(|user| has_address(user, address.as_ref())));
     unknown.map(|(replica, _)| replica.fence).collect()
 }
 

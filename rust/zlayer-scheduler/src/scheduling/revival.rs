@@ -5,23 +5,22 @@
 //! needs it, and marks that run too. So a whole pipeline restarts step by step, without the caller
 //! and across elections.
 
-use zlayer_collections::SortedSet;
-use zlayer_core::job::{RunRecord, RunState};
+use std::collections::BTreeSet;
+
+use zlayer_core::job::{RESULTS_LEVEL, RunRecord, RunState};
 use zlayer_core::names::qualified::project_of;
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::workload::needs::Bound;
 
-use super::optional_keys::keeps_results;
-
 /// A run by the id of its job and its number.
 type RunId = (ServiceId, u64);
 
 /// Whether a retry may reopen the runs that its failure had cancelled. Every node that stores job
-/// records must support this. The required feature level is the one that `keeps_results` checks.
-pub fn revives_runs(state: &State) -> bool {
-    keeps_results(state)
+/// records must support this.
+pub(super) fn revives_runs(state: &State) -> bool {
+    state.all_nodes_support(RESULTS_LEVEL)
 }
 
 /// Return the runs of other jobs that a run was still waiting for, each with its name in `needs`.
@@ -61,7 +60,7 @@ fn may_start(state: &State, service: &ServiceRecord, run: &RunRecord) -> bool {
 /// Whether the run's owner has created a later run that needs the same run. Only the later run is
 /// revived.
 fn is_superseded(state: &State, service: &ServiceRecord, number: u64, run: &RunRecord) -> bool {
-    let awaited_ids: SortedSet<RunId> =
+    let awaited_ids: BTreeSet<RunId> =
         awaited(state, run).map(|(_, need, _)| (need.id, need.number)).collect();
     let later = service.job.iter().flat_map(|job| job.runs.range(number + 1..));
     let later = later.filter(|(_, other)| service.owner_of(other) == service.owner_of(run));
@@ -85,7 +84,7 @@ pub fn cancelled_for<'a>(
     let others = state.services_in(project_of(&job.name), "").map(AsRef::as_ref);
     let of_job = |other| candidates(state, other).map(move |(number, run)| (other, number, run));
     let mut cancelled: Vec<_> = others.flat_map(of_job).collect();
-    let mut reopened = SortedSet::from([(job.id, number)]);
+    let mut reopened = BTreeSet::from([(job.id, number)]);
     let mut revived = Vec::new();
     loop {
         let is_reopened = |bound: Bound| reopened.contains(&(bound.id, bound.number));

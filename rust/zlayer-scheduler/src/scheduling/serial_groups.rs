@@ -5,7 +5,8 @@
 //! runs sort first from the moment of that decision. Two runs therefore never hold a group together,
 //! even while an admission has yet to be committed.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::job::{JobRecord, RunRecord};
 use zlayer_core::names::qualified::project_of;
 use zlayer_core::service::ServiceRecord;
@@ -28,8 +29,8 @@ struct Member {
 /// The members of each group. Only the first member is ever woken, so a long chain is cheap.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SerialGroups {
-    members: SortedMap<GroupKey, SortedSet<Member>>,
-    by_job: SortedMap<String, Vec<(GroupKey, Member)>>,
+    members: BTreeMap<GroupKey, BTreeSet<Member>>,
+    by_job: BTreeMap<String, Vec<(GroupKey, Member)>>,
 }
 
 impl SerialGroups {

@@ -1,7 +1,8 @@
 //! Groups the services, jobs and volumes that must be on one node because they share volumes, and
 //! finds nodes for each group.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::project::{local_name, project_of};
 use zlayer_core::record::NodeId;
@@ -54,9 +55,9 @@ pub(super) fn users<'a>(state: &'a State, key: &str) -> Vec<User<'a>> {
 pub(super) struct Group<'a> {
     pub(super) users: Vec<User<'a>>,
     /// Keys of their shared volumes that have no node yet.
-    pub(super) new: SortedSet<String>,
+    pub(super) new: BTreeSet<String>,
     /// The nodes of their existing volumes, each with the qualified name of one volume there.
-    pub(super) fixed: SortedMap<NodeId, String>,
+    pub(super) fixed: BTreeMap<NodeId, String>,
 }
 
 impl<'a> Group<'a> {
@@ -99,7 +100,7 @@ impl<'a> Group<'a> {
 
     /// List the names of the group's services and jobs for a message.
     pub(super) fn names(&self) -> String {
-        let names: SortedSet<&str> = self.users.iter().map(|user| local_name(user.name)).collect();
+        let names: BTreeSet<&str> = self.users.iter().map(|user| local_name(user.name)).collect();
         let first = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
         match names.len().saturating_sub(NAMED_MAX) {
             0 => first,
@@ -183,10 +184,10 @@ impl FleetState {
     ) -> Vec<NodeId> {
         // For each node: the number of users that it suits, how many of those it is too small for,
         // and how many it has no room for now.
-        let mut nodes: SortedMap<NodeId, (usize, usize, usize)> = SortedMap::new();
+        let mut nodes: BTreeMap<NodeId, (usize, usize, usize)> = BTreeMap::new();
         for user in users {
             let demand = user.spec.demand();
-            let misses = self.fleet.misses(user.id, &demand, None, &SortedMap::new());
+            let misses = self.fleet.misses(user.id, &demand, None, &BTreeMap::new());
             let is_candidate = |miss: &Miss| {
                 is_open(miss.node)
                     && self.fleet.is_available(miss.node)
@@ -216,8 +217,8 @@ impl FleetState {
     /// Whether a node has room for all replicas of these services, and for one task of each job.
     pub(super) fn has_room(&self, users: &[User<'_>], node: NodeId) -> bool {
         let mut fleet = self.fleet.clone();
-        let mut seen = SortedSet::new();
-        let avoid = SortedMap::new();
+        let mut seen = BTreeSet::new();
+        let avoid = BTreeMap::new();
         users.iter().filter(|user| seen.insert(user.name)).all(|user| {
             let demand = user.spec.demand();
             // Users that are not stored yet all have the id 0.

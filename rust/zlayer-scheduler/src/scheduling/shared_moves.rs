@@ -1,6 +1,7 @@
 //! Plans the move of volumes that must stay together because their users share a volume.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::project::{local_name, project_of};
 use zlayer_core::record::NodeId;
 use zlayer_core::selector::Selector;
@@ -16,7 +17,7 @@ use super::shared_groups::User;
 #[derive(Debug)]
 pub struct Move {
     /// Key and slot of each volume record, including the requested one.
-    pub slots: SortedSet<(String, u32)>,
+    pub slots: BTreeSet<(String, u32)>,
     /// The node to move them to, or why there is none.
     pub target: Result<NodeId, String>,
 }
@@ -31,10 +32,10 @@ impl FleetState {
         to: Option<NodeId>,
     ) -> Option<Move> {
         let source = state.volumes().of_slot(key, slot)?.node;
-        let mut slots = SortedSet::new();
+        let mut slots = BTreeSet::new();
         let mut open = vec![(key.to_owned(), slot)];
         let mut users = Vec::new();
-        let mut seen = SortedSet::new();
+        let mut seen = BTreeSet::new();
         while let Some((key, slot)) = open.pop() {
             // Volumes that are already on another node stay there.
             let is_here =
@@ -100,7 +101,7 @@ impl FleetState {
             return Err("there is no other node that suits all of its users".to_owned());
         };
         let obstacle = users.iter().find_map(|user| {
-            let reasons = self.fleet.explain(user.id, &user.spec.demand(), None, &SortedMap::new());
+            let reasons = self.fleet.explain(user.id, &user.spec.demand(), None, &BTreeMap::new());
             let (_, reason) = reasons.into_iter().find(|(id, _)| *id == node)?;
             (reason != PlacementReason::NotChosen)
                 .then(|| format!("for {}, {reason}", local_name(user.name)))

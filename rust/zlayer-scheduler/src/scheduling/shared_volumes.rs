@@ -1,8 +1,9 @@
 //! Decisions about shared volumes: which declarations to reject, where a new volume goes, and which
 //! services wait for one.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::Explanation;
 use zlayer_core::command::Refusal;
 use zlayer_core::job::JobVerb;
@@ -48,7 +49,7 @@ pub(super) struct Choice {
     /// Names of those volumes.
     names: Vec<String>,
     /// Keys of all new volumes that have to be on the same node.
-    keys: SortedSet<String>,
+    keys: BTreeSet<String>,
     /// Candidate nodes, the best first.
     nodes: Vec<NodeId>,
     /// Names of all services and jobs that use the volumes, if a node suits this one but no node
@@ -151,7 +152,7 @@ impl FleetState {
         Ok(())
     }
 
-    fn prefer(&mut self, key: String, nodes: SortedSet<NodeId>, now: MonoMs) {
+    fn prefer(&mut self, key: String, nodes: BTreeSet<NodeId>, now: MonoMs) {
         if self.preferred.len() >= REMEMBERED_MAX {
             self.preferred.clear();
         }
@@ -171,8 +172,13 @@ impl FleetState {
             }
             let user = User::new(service, spec);
             let group = Group::find(state, user, &[]);
-            let nodes = self.nodes_for(&group.users, |node| is_open(&group, node));
+            let mut nodes = self.nodes_for(&group.users, |node| is_open(&group, node));
             let is_for_others = nodes.is_empty() && !self.nodes_for(&[user], |_| true).is_empty();
+            if let Some(home) = self.home_of(state, &service.name, spec)
+                && (home.has_files || nodes.contains(&home.node))
+            {
+                nodes.retain(|node| *node == home.node);
+            }
             let users = is_for_others.then(|| group.names());
             choices.push(Choice { names, keys: group.new, nodes, users });
         }
@@ -256,7 +262,15 @@ impl FleetState {
                 }
                 (node, VolumeIdentity { id: new_id, made: false })
             };
-            notes.push(VolumeNote { slot: 0, name: name.to_owned(), node, identity, shared: true });
+            let name = name.to_owned();
+            notes.push(VolumeNote {
+                slot: 0,
+                name,
+                node,
+                identity,
+                shared: true,
+                is_of_image: false,
+            });
         }
         notes
     }
@@ -268,7 +282,7 @@ impl FleetState {
         service: &ServiceRecord,
         spec: &Spec,
     ) -> Option<Explanation> {
-        let mut nodes = SortedMap::new();
+        let mut nodes = BTreeMap::new();
         for name in spec.shared_volumes() {
             let key = shared_key(&service.name, name);
             if let Some(record) = self.view.volumes.of_slot(&key, 0) {

@@ -5,9 +5,9 @@
 //! works with every release, and adds nothing to a heartbeat. Without a new assignment, only the
 //! worker itself can detect a stall, and it reports an unresponsive daemon or guard.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::events::incident::{STALL_MS, Stall};
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::record::{Liveness, NodeId};
@@ -28,12 +28,12 @@ const COUNTED_MS_MAX: u64 = 3_000;
 pub(super) struct Stalls {
     /// The stalled workers. The map is shared with API readers, which must not wait for the
     /// planner.
-    pub(super) stalled: Arc<SortedMap<NodeId, Stall>>,
+    pub(super) stalled: Arc<BTreeMap<NodeId, Stall>>,
     /// Nodes that have stalled or recovered since this was last emptied.
-    pub(super) changed: SortedSet<NodeId>,
+    pub(super) changed: BTreeSet<NodeId>,
     /// Workers that may be behind their assignments, and for how long each has made no progress, in
     /// milliseconds.
-    behind: SortedMap<NodeId, u64>,
+    behind: BTreeMap<NodeId, u64>,
     /// The time of the last check, and the index of the log then.
     checked: Option<(MonoMs, u64)>,
 }
@@ -71,7 +71,7 @@ impl Stalls {
     pub(super) fn check(
         &mut self,
         state: &State,
-        reported_revisions: &SortedMap<NodeId, u64>,
+        reported_revisions: &BTreeMap<NodeId, u64>,
         now: MonoMs,
     ) {
         if self.checked.is_some_and(|(at, _)| now.since(at) < CHECK_MS) {

@@ -3,13 +3,14 @@
 //! A report lists all replicas of its node, and nearly all are unchanged. Merging sorted lists of
 //! fences finds the changed ones without a lookup in any fleet-wide map.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 
 /// For each node, the sorted fences of its steady replicas: service replicas that count as healthy,
 /// and whose last status was [`super::ReplicaStatus::healthy`]. That status is not stored for them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Steady(SortedMap<NodeId, Vec<u64>>);
+pub(super) struct Steady(BTreeMap<NodeId, Vec<u64>>);
 
 impl Steady {
     pub(super) fn insert(&mut self, node: NodeId, fence: u64) {

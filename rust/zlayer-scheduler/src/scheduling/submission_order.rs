@@ -4,23 +4,18 @@
 //! says how long ago it was submitted. From that the leader computes the submission time on its own
 //! monotonic clock, and compares it with the submission times of the changes that it has accepted.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use zlayer_core::command::Refusal;
 use zlayer_core::events::record::{EventClass, EventKind};
 use zlayer_core::job::JobVerb;
-use zlayer_core::level_range::FeatureLevel;
 use zlayer_core::names::qualified::sibling;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::{EventsQuery, State};
 use zlayer_core::time::{MonoMs, UnixMs};
-
-/// Level from which a leader reads the field `submission` of a request.
-pub(super) const SUBMISSIONS_LEVEL: FeatureLevel = 8;
 
 /// Maximum number of accepted changes that a leader remembers. It looks up earlier changes in the
 /// event log.
@@ -70,7 +65,7 @@ enum Subject {
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Each object that the request sets, and whether the request changes its value.
-    subjects: SortedMap<Subject, bool>,
+    subjects: BTreeMap<Subject, bool>,
     /// Name of the action, for a refusal's message.
     action: &'static str,
 }

@@ -1,7 +1,8 @@
 //! The leader's decisions about named volumes: which identities to record, and which slots must not
 //! start.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::Stage;
 use zlayer_core::service::{
@@ -96,9 +97,9 @@ impl FleetState {
 
     /// Return the slots of a service or shared volume that must stay stopped while their volumes
     /// are copied. Such a hold counts only if it was renewed recently.
-    pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> SortedSet<u32> {
+    pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> BTreeSet<u32> {
         let before = self.holds.remove(key).unwrap_or_default();
-        let holds: SortedMap<u32, ObservedHold> = (self.view.volumes.slots_of(key))
+        let holds: BTreeMap<u32, ObservedHold> = (self.view.volumes.slots_of(key))
             .filter_map(|(slot, record)| {
                 let hold = record.hold?;
                 let known = before.get(&slot).filter(|observed| observed.hold == hold);
@@ -128,17 +129,17 @@ impl FleetState {
     }
 
     /// Return the slots that would create a new volume although its data may already exist.
-    fn slots_that_may_have_data(&self, service: &ServiceRecord, now: MonoMs) -> SortedSet<u32> {
+    fn slots_that_may_have_data(&self, service: &ServiceRecord, now: MonoMs) -> BTreeSet<u32> {
         let spec = service.spec(service.rollout.target()).ok();
         let Some(spec) = spec.filter(|spec| spec.has_named_volumes() && self.identifies) else {
-            return SortedSet::new();
+            return BTreeSet::new();
         };
         if self.view.planted.is(PlanBug::FoundVolumeIgnored) {
-            return SortedSet::new();
+            return BTreeSet::new();
         }
         let copies = self.found_copies(&service.name);
         let is_per_node = spec.kind == Kind::PerNode;
-        let unknown: SortedSet<u32> = if is_per_node {
+        let unknown: BTreeSet<u32> = if is_per_node {
             // The data of a `per_node` slot can be only on that slot's own node.
             self.unreported().filter_map(|node| u32::try_from(node).ok()).collect()
         } else {
@@ -167,7 +168,7 @@ impl FleetState {
         starts: &[NewReplica],
         new_id: u64,
     ) -> Vec<VolumeNote> {
-        let mut notes = SortedMap::new();
+        let mut notes = BTreeMap::new();
         if !self.identifies || service.job.is_some() {
             return Vec::new();
         }
@@ -211,6 +212,7 @@ impl FleetState {
             node,
             identity,
             shared: false,
+            is_of_image: false,
         };
         notes.into_iter().map(into_note).collect()
     }
@@ -268,8 +270,8 @@ impl FleetState {
         spec: &Spec,
         is_named: bool,
         is_eligible: impl Fn(NodeId) -> bool,
-    ) -> Result<SortedSet<NodeId>, String> {
-        let avoid = SortedMap::new();
+    ) -> Result<BTreeSet<NodeId>, String> {
+        let avoid = BTreeMap::new();
         let mut misses = self.fleet.misses(service.id, &spec.demand(), None, &avoid);
         misses.retain(|miss| is_eligible(miss.node));
         // The replica that moves still counts for its zone.
@@ -277,7 +279,7 @@ impl FleetState {
             *reason == PlacementReason::NotChosen
                 || is_named && reason.kind() == ReasonKind::MaxPerZone
         };
-        let nodes: SortedSet<NodeId> =
+        let nodes: BTreeSet<NodeId> =
             misses.iter().filter(|miss| fits(&miss.reason)).map(|miss| miss.node).collect();
         if !nodes.is_empty() {
             return Ok(nodes);

@@ -1,18 +1,18 @@
 //! Computes how many more replicas the quotas of projects and owners allow.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::advice::AdviceVerb;
 use zlayer_core::project::{ProjectRecord, Quota};
 use zlayer_core::resources::{Amounts, Bytes, Demand};
 use zlayer_core::usage::Holder;
 
-static NOTHING: Amounts = Amounts { cpu_millicores: 0, memory_bytes: 0, devices: SortedMap::new() };
+static NOTHING: Amounts = Amounts { cpu_millicores: 0, memory_bytes: 0, devices: BTreeMap::new() };
 
 /// The quotas and current usage of each project that has a quota.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Allowances(SortedMap<Arc<str>, Allowance>);
+pub(crate) struct Allowances(BTreeMap<Arc<str>, Allowance>);
 
 #[derive(Debug, Clone)]
 struct Allowance {
@@ -20,7 +20,7 @@ struct Allowance {
     owner_quota: Option<Arc<Quota>>,
     held: Amounts,
     /// What each owner holds; counted only if owners have a quota.
-    by_owner: SortedMap<String, Amounts>,
+    by_owner: BTreeMap<String, Amounts>,
 }
 
 /// One resource that a replica asks for, and that a quota limits.
@@ -79,7 +79,7 @@ impl Allowances {
             owner_quota: (project.owner_quota != no_quota)
                 .then(|| Arc::new(project.owner_quota.clone())),
             held: Amounts::default(),
-            by_owner: SortedMap::new(),
+            by_owner: BTreeMap::new(),
         };
         Self(limited.map(|project| (project.name.as_str().into(), unused(project))).collect())
     }

@@ -6,7 +6,8 @@
 //! fraction over all resources. Each lane that an owner gets is charged some time in advance. So
 //! owners with similar usage divide the fleet, rather than take all of it in turns.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::resources::{Amounts, Demand, ServiceId};
 use zlayer_core::time::UnixMs;
 use zlayer_core::usage::{Account, MEMORY_UNIT, ResourceTime};
@@ -51,7 +52,7 @@ impl Score {
 struct Project {
     score: Score,
     weight: u32,
-    waiting: SortedSet<Rank>,
+    waiting: BTreeSet<Rank>,
     rank: Option<Rank>,
 }
 
@@ -67,11 +68,11 @@ struct Owner {
 pub(crate) struct Turns<'a> {
     capacity: Amounts,
     advance_ms: f64,
-    project_ids: SortedMap<&'a str, usize>,
-    owner_ids: SortedMap<&'a Account, usize>,
+    project_ids: BTreeMap<&'a str, usize>,
+    owner_ids: BTreeMap<&'a Account, usize>,
     projects: Vec<Project>,
     owners: Vec<Owner>,
-    waiting: SortedSet<Rank>,
+    waiting: BTreeSet<Rank>,
 }
 
 impl<'a> Turns<'a> {

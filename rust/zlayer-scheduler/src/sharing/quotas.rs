@@ -1,6 +1,7 @@
 //! Tracks the resources that each project and owner holds against its quota.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::advice::Advice;
 use zlayer_core::job::{JobVerb, NewLane};
 use zlayer_core::project::{DEFAULT, ProjectRecord, project_of};
@@ -12,16 +13,16 @@ use super::allowances::Allowances;
 use crate::placement::Fleet;
 
 /// The resources of one service or job, by owner.
-type Held = SortedMap<Account, Amounts>;
+type Held = BTreeMap<Account, Amounts>;
 
 /// The resources that each project and owner holds against its quota.
 #[derive(Debug, Clone, Default)]
 pub struct Quotas {
     pub(crate) left: Allowances,
     /// What each service and job outside `default` holds, by qualified name.
-    held: SortedMap<String, Held>,
+    held: BTreeMap<String, Held>,
     /// What services outside `default` have reserved for their updates.
-    reserved: SortedMap<ServiceId, Held>,
+    reserved: BTreeMap<ServiceId, Held>,
 }
 
 impl Quotas {

@@ -1,7 +1,8 @@
 //! The health of the cluster, combined from the verdicts on its servers, nodes, services and jobs.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Serialize;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::names::qualified::project_of;
@@ -60,14 +61,14 @@ pub struct ClusterHealth {
     /// to five of each kind, alarms and the worst first.
     pub findings: Vec<Finding>,
     /// For each kind, the number of findings that are not listed.
-    #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, u64>"))]
-    pub omitted: SortedMap<Subject, u64>,
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub omitted: BTreeMap<Subject, u64>,
     /// For each kind, the number of alarms.
-    #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, u64>"))]
-    pub alarm_counts: SortedMap<Subject, u64>,
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub alarm_counts: BTreeMap<Subject, u64>,
     /// Number of nodes with each health.
-    #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, u64>"))]
-    pub nodes: SortedMap<HealthState, u64>,
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub nodes: BTreeMap<HealthState, u64>,
     /// Number of nodes that are stalled. A leader of a release before 0.4.0 does not say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes_stalled: Option<u64>,
@@ -94,7 +95,7 @@ pub struct ClusterFacts {
     /// Whether the hold on mass expiry is in force.
     pub is_expiry_held: bool,
     /// In mode `static`, all nodes that are regarded as the leader, if there are several.
-    pub leaders: SortedSet<NodeId>,
+    pub leaders: BTreeSet<NodeId>,
     /// In mode `static`, the nodes have different lists of peers.
     pub do_peers_differ: bool,
     /// Id and address of each server that has enrolled, and has not been reached.
@@ -132,12 +133,6 @@ impl ClusterFacts {
         self.without_survey(Unknown, "the leader does not answer")
     }
 
-    /// Judge a cluster whose leader is too old to give a verdict.
-    pub fn under_older_leader(&self) -> ClusterHealth {
-        let reason = "the leader runs a release before 0.2.0, which gives no verdicts";
-        ClusterHealth { is_leader_older: true, ..self.without_survey(Unknown, reason) }
-    }
-
     fn without_survey(&self, health: HealthState, reason: &str) -> ClusterHealth {
         let mut alarms = self.alarms();
         alarms.insert(0, reason.to_owned());
@@ -154,9 +149,9 @@ impl ClusterHealth {
             },
             alarms,
             findings: Vec::new(),
-            omitted: SortedMap::new(),
-            alarm_counts: SortedMap::new(),
-            nodes: SortedMap::new(),
+            omitted: BTreeMap::new(),
+            alarm_counts: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             nodes_stalled: None,
             servers: Vec::new(),
             servers_answering: None,
@@ -173,11 +168,11 @@ impl ClusterHealth {
 #[derive(Debug)]
 pub struct Survey {
     /// The worst findings of each kind, each with its headline.
-    worst: SortedMap<Subject, Vec<(Finding, String)>>,
+    worst: BTreeMap<Subject, Vec<(Finding, String)>>,
     /// Number of nodes with an alarm, by label.
-    node_alarms: SortedMap<&'static str, u64>,
+    node_alarms: BTreeMap<&'static str, u64>,
     /// Kinds that have alarms in more than one project.
-    widespread: SortedSet<Subject>,
+    widespread: BTreeSet<Subject>,
     /// Whether any alarm has a health other than `unknown`.
     is_certain: bool,
     /// The counts so far.
@@ -190,9 +185,9 @@ impl Survey {
     /// Start a survey with the servers.
     pub fn new(servers: &[ServerFacts]) -> Self {
         let mut survey = Self {
-            worst: SortedMap::new(),
-            node_alarms: SortedMap::new(),
-            widespread: SortedSet::new(),
+            worst: BTreeMap::new(),
+            node_alarms: BTreeMap::new(),
+            widespread: BTreeSet::new(),
             is_certain: false,
             sums: ClusterHealth::new(HealthState::Ok, Vec::new()),
             scope: Scope::All,

@@ -1,6 +1,7 @@
 //! Names the job whose kept files take the most of a full disk.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::access::scope::Scope;
 use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
 use zlayer_core::record::NodeId;
@@ -12,16 +13,11 @@ use super::cluster::ClusterHealth;
 impl ClusterHealth {
     /// For each node in `full`, add to its finding which job keeps the most files on that node, and
     /// how to delete them.
-    pub fn add_kept_files_advice(
-        &mut self,
-        state: &State,
-        scope: &Scope,
-        full: &SortedSet<NodeId>,
-    ) {
+    pub fn add_kept_files_advice(&mut self, state: &State, scope: &Scope, full: &BTreeSet<NodeId>) {
         if full.is_empty() {
             return;
         }
-        let mut largest: SortedMap<NodeId, (u64, &str)> = SortedMap::new();
+        let mut largest: BTreeMap<NodeId, (u64, &str)> = BTreeMap::new();
         for job in state.services_after("") {
             for (node, bytes) in kept_bytes(job) {
                 if full.contains(&node) {
@@ -39,8 +35,8 @@ impl ClusterHealth {
 }
 
 /// Return the size of the files that a job's tasks have left on each node.
-fn kept_bytes(job: &ServiceRecord) -> SortedMap<NodeId, u64> {
-    let mut kept: SortedMap<NodeId, u64> = SortedMap::new();
+fn kept_bytes(job: &ServiceRecord) -> BTreeMap<NodeId, u64> {
+    let mut kept: BTreeMap<NodeId, u64> = BTreeMap::new();
     for run in job.job.iter().flat_map(|job| job.runs.values()) {
         for (fence, files) in run.files_left_by_lane() {
             if let Some(node) = run.node_of_lane(fence) {

@@ -2,7 +2,9 @@
 
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Phase, Stage, Standing};
-use zlayer_core::service::{FORMER_KEPT, Intent, Kind, ReplicaRecord, ServiceRecord};
+use zlayer_core::service::{
+    FORMER_KEPT, Intent, Kind, Replacement, ReplacementReason, ReplicaRecord, ServiceRecord,
+};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 use zlayer_core::workload::needs::WaitingVersion;
@@ -72,6 +74,12 @@ pub struct ServiceFacts {
     pub running: usize,
     /// A replica that has failed, or keeps crashing.
     pub failing: Option<ReplicaRef>,
+    /// A replica that serves between its crashes.
+    pub crashing: Option<ReplicaRef>,
+    /// Slots that have yet to be proven with a new address or secret.
+    pub repairing: usize,
+    /// Why a replica does not start with a new address or secret.
+    pub repair_failure: Option<String>,
     /// A healthy replica whose tunnel or published port does not work.
     pub cut_off: Option<ReplicaRef>,
     /// A stop waits for a node in the service's private networks.
@@ -127,6 +135,10 @@ impl ServiceFacts {
             other_data_on: fleet.conflicting_copy(service).map(|(node, _)| node),
             running: service.replicas().filter(|(_, replica)| !has_ended(fleet, replica)).count(),
             failing: None,
+            crashing: None,
+            repairing: fleet.slots_under_repair(service).len(),
+            repair_failure: memory
+                .and_then(|memory| memory.outcomes.repair_failure(service).cloned()),
             cut_off: cut_off(fleet, service),
             moved_port: moved_port(fleet, service),
             waits_for_network: memory.is_some_and(|memory| memory.network_wait().is_some()),
@@ -201,6 +213,9 @@ impl ServiceFacts {
                 match condition {
                     Condition::Failing => self.failing = self.failing.or(Some(named)),
                     Condition::Unsure => unheard = Some(named),
+                    Condition::Serving if fleet.view.crashes.keeps_crashing(replica.fence, now) => {
+                        self.crashing = self.crashing.or(Some(named));
+                    }
                     _ => {}
                 }
                 best = best.min(condition);
@@ -228,8 +243,8 @@ impl ServiceFacts {
         }
     }
 
-    /// A rollout is done when every wanted slot is ready in its version, and no replica is moving
-    /// or stopping. A stopped service is done when no replica is left; one that is being removed
+    /// A rollout is done when every wanted slot is ready in its version, and no replica is moving,
+    /// stale or stopping. A stopped service is done when no replica is left; one that is being removed
     /// never is.
     fn time_until_done(
         &self,
@@ -241,7 +256,13 @@ impl ServiceFacts {
         if self.intent != Intent::Run {
             return (self.intent == Intent::Stop && self.running == 0).then_some(0);
         }
-        if !matches!(self.phase, Phase::Done | Phase::RolledBack) || self.pending > 0 {
+        let may_return = |replacement: &Replacement| {
+            replacement.reason == ReplacementReason::Move && replacement.step.has_turn()
+        };
+        if !matches!(self.phase, Phase::Done | Phase::RolledBack)
+            || self.pending + self.repairing > 0
+            || !service.is_per_node() && service.replacements.values().any(may_return)
+        {
             return None;
         }
         let mut ready = 0;
@@ -306,9 +327,14 @@ impl ServiceFacts {
         let fit = self.never_fits.then(|| "it can never fit on the present nodes".to_owned());
         let waiting = self.waiting.as_ref().map(|(version, _)| version.to_string());
         let overdue = self.overdue.as_ref().map(|name| format!("{name} did not restart in time"));
+        let repair = (self.repairing > 0).then(|| match &self.repair_failure {
+            Some(failure) => format!("a restart for a new address or secret fails: {failure}"),
+            None => "it restarts for a new address or secret".to_owned(),
+        });
         let verdict = Verdict { alarm, ..Verdict::notice(health, self.figures()) };
         verdict
             .with_detail(rollout)
+            .with_detail(repair)
             .with_detail(waiting)
             .with_detail(overdue)
             .with_detail(fit)
@@ -322,8 +348,7 @@ impl ServiceFacts {
         let missing = self.wanted.saturating_sub(self.serving + self.unsure);
         let lacks_room = self.pending > 0;
         let is_starting = missing <= self.fresh && !lacks_room && !is_held;
-        let is_in_turn = is_updating
-            && !self.paused
+        let is_in_turn = (is_updating && !self.paused || self.repairing > 0)
             && self.broken == 0
             && missing <= self.fresh + self.parallel;
         if self.serving + self.unsure == 0 && (missing > 0 || lacks_room) && !is_starting {
@@ -334,12 +359,14 @@ impl ServiceFacts {
             || self.other_data_on.is_some()
             || self.cut_off.is_some()
             || self.overdue.is_some()
+            || self.crashing.is_some()
+            || self.repairing > 0 && self.repair_failure.is_some()
             || !is_starting && !is_in_turn
         {
             (Degraded, true)
         } else if self.unsure > 0 {
             (Unknown, true)
-        } else if is_updating || missing > 0 || self.waits_for_network {
+        } else if is_updating || missing + self.repairing > 0 || self.waits_for_network {
             (Updating, false)
         } else if self.phase == Phase::RolledBack {
             // The service is fully serving, and an operator may have requested the rollback.
@@ -376,6 +403,12 @@ impl ServiceFacts {
             }
             Degraded if self.serving >= self.wanted && self.cut_off.is_some() => {
                 "has a fault in its network".to_owned()
+            }
+            Degraded if self.repair_failure.is_some() => {
+                "does not start with a new address or secret".to_owned()
+            }
+            Degraded if self.serving >= self.wanted && self.crashing.is_some() => {
+                "has a replica that keeps crashing".to_owned()
             }
             Degraded if self.serving >= self.wanted && self.overdue.is_some() => {
                 "no longer waits for a need or a dependant to restart".to_owned()

@@ -1,7 +1,8 @@
 //! A cache of each service's replica counts, so that the cost of a listing depends on the number
 //! of services, not of replicas.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::rollout::Stage;
 use zlayer_core::service::{ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
@@ -41,7 +42,7 @@ impl Tally {
     fn is_cacheable(&self, fleet: &FleetState, service: &ServiceRecord, now: MonoMs) -> bool {
         let may_change = |replica: &ReplicaRecord| {
             stage(fleet, replica) == Stage::Starting
-                || fleet.view.crashes.is_looping(replica.fence, now)
+                || fleet.view.crashes.keeps_crashing(replica.fence, now)
         };
         self.facts.done_in_ms.is_none_or(|ms| ms == 0)
             && !service
@@ -72,7 +73,7 @@ fn stage(fleet: &FleetState, replica: &ReplicaRecord) -> Stage {
 /// The cached [`Tally`] of each service. It is valid while the service's revision and the planner's
 /// change counter for that service (`stamp`) stay the same.
 #[derive(Debug, Default)]
-pub struct Tallies(SortedMap<String, ((u64, u64), Tally)>);
+pub struct Tallies(BTreeMap<String, ((u64, u64), Tally)>);
 
 impl Tallies {
     /// Return the [`Tally`] of a service, and whether it had to be recomputed.

@@ -37,6 +37,9 @@ fn service(phase: Phase, serving: usize) -> ServiceFacts {
         other_data_on: None,
         running: 3,
         failing: None,
+        crashing: None,
+        repairing: 0,
+        repair_failure: None,
         cut_off: None,
         waits_for_network: false,
         overdue: None,
@@ -304,8 +307,7 @@ fn could_ever_hold_agrees_with_placement_on_empty_nodes() {
         let mut fleet = Fleet::default();
         (1..=3)
             .for_each(|id| fleet.set_node(&Node::from_record(&node(id, Liveness::Ready), false)));
-        let placed =
-            fleet.place(1, &demand, 100, &zlayer_collections::SortedMap::new()).len() as u32;
+        let placed = fleet.place(1, &demand, 100, &std::collections::BTreeMap::new()).len() as u32;
         assert!(fleet.could_ever_hold(&demand, placed), "{placed} of {demand:?}");
         assert!(!fleet.could_ever_hold(&demand, placed + 1), "{placed} of {demand:?}");
     }

@@ -78,11 +78,23 @@ impl World {
         if shape.has(Setting::Needed) {
             world.start_dependant()?;
         }
-        while !world.is_at_rest {
-            require(world.now < DEPLOY_MS, "the first version never comes to rest")?;
-            world.wait()?;
+        world.wait_for_deployment()?;
+        if shape.has(Setting::PausedDependant) {
+            world.request(DEPENDANT, &ServiceVerb::Restart)?;
+            world.request(DEPENDANT, &ServiceVerb::Pause)?;
+            world.react()?;
+            world.wait_for_deployment()?;
         }
         world.check_rest().map(|()| world)
+    }
+
+    fn wait_for_deployment(&mut self) -> Checked {
+        self.is_at_rest = false;
+        while !self.is_at_rest {
+            require(self.now < DEPLOY_MS, "the first version never comes to rest")?;
+            self.wait()?;
+        }
+        Ok(())
     }
 
     /// Return the steps to try. If several machines are in the same state, only the first gets
@@ -94,6 +106,8 @@ impl World {
             Step::On(index, _) => {
                 !hashes[..usize::from(index)].contains(&hashes[usize::from(index)])
             }
+            // Elsewhere, a restart adds little to a good update.
+            Step::Restart => self.shape.has(Setting::Slow) || self.shape.has(Setting::Needed),
             step => step != Step::Wait,
         })
     }
@@ -114,7 +128,17 @@ impl World {
         match step {
             // The leader refuses a version that exceeds the quota.
             Step::Apply(_) | Step::ApplySingle if requests.has_lowered_quota => false,
-            Step::Wait | Step::Apply(_) | Step::Secret | Step::NewLeader => true,
+            Step::Apply(Program::Unfetchable) => shape.has(Setting::Fragile),
+            Step::Wait | Step::Apply(_) | Step::Restart | Step::Secret | Step::NewLeader => true,
+            Step::Pause => {
+                shape.has(Setting::Pausable)
+                    && !declared.is_paused
+                    && !self.scene().is_as_declared()
+            }
+            Step::BreakDependant => {
+                shape.has(Setting::Needed) && !machines.iter().any(|other| other.breaks_dependants)
+            }
+            Step::Resume if declared.is_paused => true,
             Step::ApplyOversized => !shape.has(Setting::Quota),
             Step::LowerQuota => shape.has(Setting::Quota) && !requests.has_lowered_quota,
             Step::ApplySmall(_) => is_crowded,
@@ -209,7 +233,8 @@ impl World {
             self.recent_states.clear();
             self.observations.cut_off_at_stop.clear();
             self.is_at_rest = false;
-            self.requests.has_just_resumed = step == Step::Resume;
+            // The end of a pause may be what lets an update fail, so a hold can still follow.
+            self.requests.has_just_resumed = step == Step::Resume && !self.declared.is_paused;
             self.record_disturbance(step);
             self.execute(step).and_then(|()| self.react())
         };
@@ -257,12 +282,11 @@ impl World {
                 self.apply(Program::Good, usual_gib, Some(1))?;
             }
             Step::Rollback => self.request(SERVICE, &ServiceVerb::RollBack { to: None })?,
-            Step::Secret => {
-                let is_held = self.status.health == HealthState::Failed && self.status.is_alarm;
-                if is_held && self.scene().holds_bad_version() {
-                    self.requests.held_after.get_or_insert(self.declared.version);
-                }
-                self.as_request(|world| world.append(put_secret(world.newest_version() + 1)))?;
+            Step::Restart => self.request(SERVICE, &ServiceVerb::Restart)?,
+            Step::Pause => self.request(SERVICE, &ServiceVerb::Pause)?,
+            Step::Secret => self.change_secret()?,
+            Step::BreakDependant => {
+                self.machines.iter_mut().for_each(|machine| machine.breaks_dependants = true);
             }
             Step::LowerQuota => {
                 self.requests.has_lowered_quota = true;
@@ -360,6 +384,14 @@ impl World {
         Ok(())
     }
 
+    fn change_secret(&mut self) -> Checked {
+        for machine in &mut self.machines {
+            machine.processes.iter_mut().for_each(|process| process.is_stale = true);
+            machine.dependants.values_mut().for_each(|dependant| dependant.is_stale = true);
+        }
+        self.append(put_secret(self.leader.state.applied_index() + 1))
+    }
+
     fn reopen(&mut self) -> Checked {
         if std::mem::take(&mut self.requests.has_lowered_quota) {
             self.append(put_project(full_quota(self.shape)))?;
@@ -419,7 +451,8 @@ impl World {
         spec.needs = vec![local_name(SERVICE).to_owned()];
         spec.env_from_secret.insert("KEY".to_owned(), SECRET.to_owned());
         spec.update.healthy_for_ms = 0;
-        self.request(DEPENDANT, &ServiceVerb::Apply { replicas: Some(1), spec: spec.into() })?;
+        let replicas = Some(1 + u32::from(self.shape.has(Setting::PausedDependant)));
+        self.request(DEPENDANT, &ServiceVerb::Apply { replicas, spec: spec.into() })?;
         self.react()
     }
 
@@ -449,9 +482,7 @@ impl World {
 
     /// Send a request to the leader. Only a rollback may be refused; any other refusal is a breach.
     fn request(&mut self, name: &str, verb: &ServiceVerb) -> Checked {
-        if !matches!(verb, ServiceVerb::Scale { .. } | ServiceVerb::Rebalance { .. }) {
-            self.requests.held_after = None;
-        }
+        self.requests.is_paused_midway = false;
         for _ in 0..3 {
             match self.leader.decide_request(self.now, name, verb.clone()) {
                 Ok(None) => return Ok(()),

@@ -1,8 +1,7 @@
 //! The breaches that searches have found.
 
+use std::collections::BTreeMap;
 use std::fmt;
-
-use zlayer_collections::SortedMap;
 
 use super::breach::Breach;
 use super::replay::replay;
@@ -14,7 +13,7 @@ use super::step::History;
 pub struct Findings {
     /// For each kind of breach, the shortest history of each shape that has it. The shortest of all
     /// comes first.
-    breaches: SortedMap<Breach, Vec<(Shape, History)>>,
+    breaches: BTreeMap<Breach, Vec<(Shape, History)>>,
 }
 
 impl Findings {

@@ -27,13 +27,15 @@ impl World {
         let may_stop_first = shape.stops_first() || shape.is_tight();
         let is_copy_target = self.copy.map(|copy| copy.target == machine.node);
         (machine.worker, machine.admission, machine.has_reported, is_copy_target).hash(hasher);
-        (machine.has_label, machine.is_broken, machine.dependants.len()).hash(hasher);
-        self.observations.failed_destinations.contains(&machine.node).hash(hasher);
+        (machine.has_label, machine.is_broken, machine.breaks_dependants).hash(hasher);
+        for dependant in machine.dependants.values() {
+            ('d', dependant.is_stale, dependant.is_unhealthy).hash(hasher);
+        }
         (machine.has_failed && may_stop_first).hash(hasher);
         for process in &machine.processes {
             ('p', slot_key(process.slot), process.version, process.phase, process.order)
                 .hash(hasher);
-            (process.may_stop, process.is_damaged).hash(hasher);
+            (process.may_stop, process.is_stale, process.is_damaged).hash(hasher);
             (process.phase == Phase::UpBriefly).then_some(process.watched_restarts).hash(hasher);
             let successor = process.successor.filter(|_| may_stop_first);
             successor.map(|successor| discriminant(&successor.state)).hash(hasher);

@@ -1,7 +1,8 @@
 //! The code under test: the planner and the control state. The simulation calls the planner as a
 //! server does, and never reads its internal state.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::command::{Command, Entry, Outcome};
 use zlayer_core::node::network_support::private_address;
 use zlayer_core::record::NodeId;
@@ -111,7 +112,7 @@ impl Leader {
     }
 
     /// Return the fences of the replicas that discovery lists as endpoints.
-    pub(super) fn endpoints(&self) -> Checked<SortedSet<u64>> {
+    pub(super) fn endpoints(&self) -> Checked<BTreeSet<u64>> {
         let fleet = self.planner.fleet();
         Ok(fleet.reachability.endpoints(self.service()?, &fleet.view))
     }
@@ -136,7 +137,25 @@ impl Leader {
         let service = self.service()?;
         let version = service.rollout.target();
         let spec = service.spec(version).map_err(|error| Breach(error.to_string()))?;
-        Ok(Declared { version, release: Release::from_spec(spec), replicas: service.wanted })
+        let is_paused = service.rollout.paused && service.rollout.is_updating();
+        Ok(Declared {
+            version,
+            release: Release::from_spec(spec),
+            replicas: service.wanted,
+            is_paused,
+        })
+    }
+
+    /// Whether `node drain` keeps waiting for a node that has no replica, and no service has an
+    /// alarm that says why.
+    pub(super) fn waits_silently_for(&self, node: NodeId, now: Ms) -> bool {
+        let is_empty = self.state.assignments(node).is_none_or(|all| all.fences().is_empty());
+        let mut services = self.state.services_after("").filter(|service| service.job.is_none());
+        is_empty
+            && self.state.replicas_left_on(node) > 0
+            && !services.any(|service| {
+                ServiceFacts::gather(&self.planner, service, MonoMs(now)).verdict().alarm
+            })
     }
 
     /// Return the other fields of `service ls`, computed by the same function as in the API.

@@ -4,17 +4,18 @@
 //! its next change, so the clock can skip ahead. Programs start and exit only while the worker is
 //! running, so a report is accurate when it is sent.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::project::local_name;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
 use zlayer_core::workload::needs::Address;
-use zlayer_scheduler::scheduling::{NodeReport, ReplicaStatus};
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 
 use super::network::Hub;
 use super::process::{Order, Phase, Process, WORK_MS};
-use super::release::LARGE_GIB;
+use super::release::{LARGE_GIB, Release};
 use super::shape::{CLIENT, DEPENDANT, SERVICE, VOLUME};
 use super::step::Rival;
 use crate::Ms;
@@ -58,14 +59,35 @@ pub(super) enum Worker {
 pub(super) enum Admission {
     Open,
     Cordoned,
-    /// Drained with `--keep-serving`.
+    /// Drained, with the default settings.
     DrainedKeepServing,
+    /// Drained with `--allow-downtime`.
     Drained,
 }
 
 impl Admission {
     pub(super) fn is_drain(self) -> bool {
         matches!(self, Self::DrainedKeepServing | Self::Drained)
+    }
+}
+
+/// A replica of the service that needs the service under test.
+#[derive(Debug, Clone)]
+pub(super) struct Dependant {
+    /// The address that the replica was started with.
+    pub(super) address: Option<Address>,
+    /// The secret has changed since the replica was started.
+    pub(super) is_stale: bool,
+    pub(super) is_unhealthy: bool,
+}
+
+impl Dependant {
+    /// Whether this replica has the address of a process on a machine.
+    pub(super) fn reaches(&self, machine: &Machine, process: &Process) -> bool {
+        self.address.as_ref().is_some_and(|address| {
+            address.host == machine.address
+                && address.ports.values().next() == process.port.as_ref()
+        })
     }
 }
 
@@ -85,17 +107,18 @@ pub(crate) struct Machine {
     pub(super) processes: Vec<Process>,
     /// The rivals' replicas and tasks that are assigned to this machine, by fence. They start and
     /// stop instantly, and never fail.
-    pub(super) rivals: SortedMap<u64, Rival>,
-    /// The dependant's replicas, by fence, each with the address that it was started with. They
-    /// too start and stop instantly.
-    pub(super) dependants: SortedMap<u64, Option<Address>>,
+    pub(super) rivals: BTreeMap<u64, Rival>,
+    /// The dependant's replicas, by fence. They too start and stop instantly.
+    pub(super) dependants: BTreeMap<u64, Dependant>,
+    /// Every replica of the dependant that starts here is unhealthy.
+    pub(super) breaks_dependants: bool,
     /// The machine has the label that a selective service asks for.
     pub(super) has_label: bool,
     /// Every replica that starts here keeps exiting.
     pub(super) is_broken: bool,
     pub(super) hub: Hub,
     /// Ids of the volumes, by slot.
-    pub(super) disk: SortedMap<u32, u64>,
+    pub(super) disk: BTreeMap<u32, u64>,
     /// A replica has had a fault here, so the planner prefers other machines for a while.
     pub(super) has_failed: bool,
     last_report: NodeReport,
@@ -112,12 +135,13 @@ impl Machine {
             worker: Worker::Up,
             worker_due: 0,
             processes: Vec::new(),
-            rivals: SortedMap::new(),
-            dependants: SortedMap::new(),
+            rivals: BTreeMap::new(),
+            dependants: BTreeMap::new(),
+            breaks_dependants: false,
             has_label: true,
             is_broken: false,
             hub: Hub::default(),
-            disk: SortedMap::new(),
+            disk: BTreeMap::new(),
             has_failed: false,
             last_report: NodeReport::default(),
             has_reported: false,
@@ -164,6 +188,7 @@ impl Machine {
     pub(super) fn has_fault(&self) -> bool {
         self.is_out_of_order()
             || self.is_broken
+            || self.breaks_dependants
             || self.hub.is_blocked
             || self.processes.iter().any(Process::has_fault)
     }
@@ -242,6 +267,8 @@ impl Machine {
         }
         self.processes.iter_mut().for_each(|process| process.heal(now));
         self.is_broken = false;
+        self.breaks_dependants = false;
+        self.dependants.values_mut().for_each(|dependant| dependant.is_unhealthy = false);
         self.hub.is_blocked = false;
         self.hub.is_off = false;
         if self.is_out_of_order() {
@@ -306,9 +333,12 @@ impl Machine {
             if service.name == CLIENT {
                 self.hub.client = Some(assignment.fence);
             } else if service.name == DEPENDANT {
-                let current = || service.addresses.get(local_name(SERVICE)).cloned();
-                let address = dependants.remove(&assignment.fence).unwrap_or_else(current);
-                self.dependants.insert(assignment.fence, address);
+                let dependant = dependants.remove(&assignment.fence).unwrap_or_else(|| Dependant {
+                    address: service.addresses.get(local_name(SERVICE)).cloned(),
+                    is_stale: false,
+                    is_unhealthy: self.breaks_dependants,
+                });
+                self.dependants.insert(assignment.fence, dependant);
             } else if service.name != SERVICE {
                 let rival = if assignment.lane.is_some() { Rival::Job } else { Rival::Service };
                 self.rivals.insert(assignment.fence, rival);
@@ -360,7 +390,11 @@ impl Machine {
             process.advance(now);
             let assignment =
                 state.assignments(self.node).and_then(|assignments| assignments.get(fence));
-            process.prepare(now, assignment.and_then(|assignment| assignment.successor));
+            let successor = assignment.and_then(|assignment| {
+                let spec = state.service(SERVICE)?.spec(assignment.successor?).ok()?;
+                Some((assignment.successor?, Release::from_spec(spec).program))
+            });
+            process.prepare(now, successor);
         }
     }
 
@@ -386,7 +420,12 @@ impl Machine {
         });
         let others = self.rivals.keys().chain(self.dependants.keys()).chain(&self.hub.client);
         let others = others.filter(|_| self.worker != Worker::Exiting);
-        let others = others.map(|fence| ReplicaStatus::healthy(*fence));
+        let others = others.map(|fence| match self.dependants.get(fence) {
+            Some(Dependant { is_unhealthy: true, .. }) => {
+                ReplicaStatus { state: ReplicaState::Unhealthy, ..ReplicaStatus::healthy(*fence) }
+            }
+            _ => ReplicaStatus::healthy(*fence),
+        });
         NodeReport {
             revision: state.assignments(self.node).map_or(0, |assignments| assignments.revision()),
             replicas: self.processes.iter().map(Process::status).chain(others).collect(),

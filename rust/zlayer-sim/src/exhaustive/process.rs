@@ -6,7 +6,7 @@ use zlayer_core::service::Spec;
 use zlayer_scheduler::scheduling::{ReplicaCause, ReplicaState, ReplicaStatus, Successor};
 
 use super::release::{Program, Release};
-use super::shape::{HEALTHY_FOR_MS, START_WITHIN_MS};
+use super::shape::{HEALTHY_FOR_MS, HEALTHY_WITHIN_MS, START_WITHIN_MS};
 use crate::Ms;
 
 /// Time that a worker takes to start, stop or fetch something, or to report over a new connection.
@@ -62,6 +62,8 @@ pub(crate) struct Process {
     pub(super) may_stop: bool,
     /// The process has been healthy at some time.
     pub(super) has_served: bool,
+    /// The secret has changed since the process was assigned.
+    pub(super) is_stale: bool,
     /// A fault makes the process exit shortly after each start.
     pub(super) is_damaged: bool,
     /// The process was started on a broken machine, and exits at once after each start.
@@ -96,6 +98,7 @@ impl Process {
             order: Order::Run,
             may_stop: false,
             has_served: false,
+            is_stale: false,
             is_damaged: false,
             lacks_file: false,
             port: assignment.grant.ports.first().copied(),
@@ -148,11 +151,13 @@ impl Process {
 
     /// Start the program. `data_format` is the newest build that has migrated the data.
     pub(super) fn start(&mut self, now: Ms, data_format: u64) {
-        let is_obsolete = self.release.build < data_format;
+        let is_obsolete =
+            self.release.build < data_format && self.release.program != Program::Unfetchable;
         self.program = if is_obsolete { Program::Flaky } else { self.release.program };
         (self.phase, self.due) = match self.program {
             _ if self.lacks_file => (Phase::Exited, now + WORK_MS),
             Program::Crashing => (Phase::Exited, now + WORK_MS),
+            Program::Unfetchable => (Phase::Starting, now),
             Program::Slow => (Phase::Starting, now + SLOW_START_MS),
             Program::Good | Program::Flaky | Program::Migrating => (Phase::Starting, now + WORK_MS),
         };
@@ -165,6 +170,7 @@ impl Process {
         }
         let is_flaky = self.is_damaged || self.program == Program::Flaky;
         match self.phase {
+            Phase::Starting if self.program == Program::Unfetchable => {}
             Phase::Starting if is_flaky => self.enter(Phase::UpBriefly, now + BRIEF_RUN_MS),
             Phase::Starting | Phase::Recovering => {
                 self.phase = Phase::Healthy;
@@ -225,19 +231,27 @@ impl Process {
         }
     }
 
-    /// Fetch the version that is to replace this process, if any.
-    pub(super) fn prepare(&mut self, now: Ms, version: Option<u64>) {
+    /// Fetch the version that is to replace this process, if any. A worker reports a download that
+    /// does not answer as failed after `update.healthy_within`.
+    pub(super) fn prepare(&mut self, now: Ms, successor: Option<(u64, Program)>) {
+        let (version, program) = successor.unzip();
+        let (duration_ms, result) = match program {
+            Some(Program::Unfetchable) => (HEALTHY_WITHIN_MS, Preparation::Failed),
+            _ => (WORK_MS, Preparation::Ready),
+        };
         if version.is_some() && version != self.successor.map(|successor| successor.version) {
-            self.prepared_at = now + WORK_MS;
+            self.prepared_at = now + duration_ms;
         }
-        let state =
-            if now >= self.prepared_at { Preparation::Ready } else { Preparation::UnderWay };
+        let state = if now >= self.prepared_at { result } else { Preparation::UnderWay };
         self.successor = version.map(|version| Successor { version, state });
     }
 
     /// Return the status that the worker reports for this process.
     pub(super) fn status(&self) -> ReplicaStatus {
         let (state, detail, cause) = match self.phase {
+            Phase::Starting if self.program == Program::Unfetchable => {
+                (ReplicaState::Fetching, "no answer", Some(ReplicaCause::Node))
+            }
             Phase::Waiting | Phase::Starting => (ReplicaState::Starting, "", None),
             Phase::Healthy | Phase::UpBriefly | Phase::Recovering => {
                 (ReplicaState::Healthy, "", None)

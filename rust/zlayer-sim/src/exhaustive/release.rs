@@ -24,17 +24,20 @@ pub(super) enum Program {
     Flaky,
     /// Works, and migrates the data. An earlier build that starts after the migration is flaky.
     Migrating,
+    /// Its download does not answer, which a worker takes for a fault of its node.
+    Unfetchable,
 }
 
-const PROGRAMS: [(Program, &str); 5] = [
+const PROGRAMS: [(Program, &str); 6] = [
     (Program::Good, "good"),
     (Program::Slow, "slow"),
     (Program::Crashing, "crashing"),
     (Program::Flaky, "flaky"),
     (Program::Migrating, "migrating"),
+    (Program::Unfetchable, "unfetchable"),
 ];
 
-/// The contents of a version. A restart or a new secret makes a new version of the same release.
+/// The contents of a version. A restart makes a new version of the same release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Release {
     pub(super) program: Program,

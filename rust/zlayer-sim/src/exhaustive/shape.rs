@@ -59,17 +59,21 @@ pub(super) enum Setting {
     Quota,
     /// The service selects a label, which machines may lose.
     Selective,
-    /// Replicas may exit once or end, and a machine may be unable to run the program.
+    /// Replicas may exit once or end, and a machine may be unable to fetch or run the program.
     Fragile,
     /// `update.on_failure: hold`.
     Held,
     /// Another service needs the service, and gets its address.
     Needed,
+    /// That other service has two replicas, and its update is paused after the first.
+    PausedDependant,
+    /// The operator may pause an update.
+    Pausable,
 }
 
 /// The kinds of service. Singletons and services with a volume stop first, whatever `update.order`
 /// says.
-const SERVICES: [(&str, &[Setting]); 32] = [
+const SERVICES: [(&str, &[Setting]); 35] = [
     ("start-first", &[]),
     ("stop-first", &[Setting::StopFirst]),
     ("singleton", &[Setting::Singleton]),
@@ -102,6 +106,9 @@ const SERVICES: [(&str, &[Setting]); 32] = [
     ("held-stop-first", &[Setting::Held, Setting::StopFirst]),
     ("held-quota", &[Setting::Held, Setting::Quota]),
     ("needed", &[Setting::Needed]),
+    ("needed-by-paused", &[Setting::Needed, Setting::PausedDependant]),
+    ("pausable", &[Setting::Pausable]),
+    ("pausable-stop-first", &[Setting::Pausable, Setting::StopFirst]),
 ];
 
 /// A kind of service with its numbers of replicas and nodes, written as `volume/2on3`.
@@ -132,6 +139,7 @@ impl Shape {
             u32::from(shape.replicas) <= shape.capacity()
                 && (!shape.has(Setting::PerNode) || shape.replicas == shape.nodes)
                 && (!shape.has(Setting::TwoAtOnce) || shape.replicas > 1)
+                && (!shape.has(Setting::Pausable) || shape.replicas > 1)
                 && (!shape.has(Setting::Networked) || shape.nodes > 1)
                 && (!shape.has(Setting::Needed) || shape.replicas == 1)
         })
@@ -228,7 +236,12 @@ impl Shape {
                 Setting::Needed => {
                     spec.place.ports = vec![PortDemand { name: "http".to_owned(), port: 0 }];
                 }
-                Setting::Slow | Setting::Crowded | Setting::Quota | Setting::Fragile => {}
+                Setting::Slow
+                | Setting::Crowded
+                | Setting::Quota
+                | Setting::Fragile
+                | Setting::PausedDependant
+                | Setting::Pausable => {}
             }
         }
         spec

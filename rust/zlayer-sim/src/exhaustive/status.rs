@@ -12,6 +12,8 @@ pub(crate) struct Declared {
     pub(super) release: Release,
     /// Number of replicas, or 0 for a `per_node` service.
     pub(super) replicas: u32,
+    /// An operator has paused the update or the rollback, and it has not ended.
+    pub(super) is_paused: bool,
 }
 
 /// The status that the cluster reports for the service. The promises compare it with the machines.

@@ -21,11 +21,15 @@ pub(super) enum Step {
     ApplySingle,
     /// `service rollback`.
     Rollback,
-    /// A secret of the service changes, which restarts its replicas.
+    /// `service restart`.
+    Restart,
+    /// A secret of the service and of its dependant changes, which makes their replicas stale.
     Secret,
     Scale(u8),
     Rebalance,
-    /// A held update is resumed.
+    /// An update is paused.
+    Pause,
+    /// A paused or held update is resumed.
     Resume,
     /// `volume export --stop` of slot 0.
     Export,
@@ -35,6 +39,8 @@ pub(super) enum Step {
     Submit(Rival),
     /// The rivals are removed.
     RemoveRivals,
+    /// The dependant's new replicas are unhealthy until the fault ends.
+    BreakDependant,
     /// The quota falls below what one replica needs.
     LowerQuota,
     NewLeader,
@@ -104,29 +110,33 @@ pub(super) enum NodeStep {
     Back,
 }
 
-const STEPS: [(&str, Step); 27] = [
+const STEPS: [(&str, Step); 31] = [
     ("wait", Step::Wait),
     ("good", Step::Apply(Program::Good)),
     ("slow", Step::Apply(Program::Slow)),
     ("crashing", Step::Apply(Program::Crashing)),
     ("flaky", Step::Apply(Program::Flaky)),
     ("migrating", Step::Apply(Program::Migrating)),
+    ("unfetchable", Step::Apply(Program::Unfetchable)),
     ("small", Step::ApplySmall(Program::Good)),
     ("small-crashing", Step::ApplySmall(Program::Crashing)),
     ("oversized", Step::ApplyOversized),
     ("rollback", Step::Rollback),
+    ("restart", Step::Restart),
     ("secret", Step::Secret),
     ("scale:1", Step::Scale(1)),
     ("scale:2", Step::Scale(2)),
     ("scale:3", Step::Scale(3)),
     ("good-single", Step::ApplySingle),
     ("rebalance", Step::Rebalance),
+    ("pause", Step::Pause),
     ("resume", Step::Resume),
     ("export", Step::Export),
     ("abort-copy", Step::AbortCopy),
     ("second-service", Step::Submit(Rival::Service)),
     ("job", Step::Submit(Rival::Job)),
     ("remove-rivals", Step::RemoveRivals),
+    ("break-dependant", Step::BreakDependant),
     ("lower-quota", Step::LowerQuota),
     ("new-leader", Step::NewLeader),
     ("cut-all", Step::CutAll),

@@ -27,7 +27,7 @@ const JUMP_MS: Ms = 12_000;
 const QUIET_MS: Ms = START_WITHIN_MS + JUMP_MS;
 /// Extra time in which a cluster at rest may still fulfil a promise, because the planner avoids a
 /// node for minutes after replicas have failed on it.
-const PATIENCE_MS: Ms = 400_000;
+const PATIENCE_MS: Ms = 11 * START_WITHIN_MS;
 /// Maximum number of rounds of reports and decisions at one instant.
 const ROUNDS_MAX: u32 = 30;
 
@@ -99,13 +99,19 @@ impl World {
             self.requests.has_scaled_down = false;
             self.requests.has_rebalanced &= !self.scene().is_calm();
         }
+        self.requests.is_paused_midway |=
+            self.declared.is_paused && self.scene().is_calm() && self.scene().has_slot_to_update();
         Ok(())
     }
 
     /// Check the promises about a cluster at rest.
     pub(super) fn check_rest(&self) -> Checked {
-        let check =
-            |world: &Self| promises::check_rest(world.scene(), &world.observations, world.status);
+        let check = |world: &Self| {
+            let mut nodes = world.machines.iter().map(|machine| machine.node);
+            let is_silent = nodes.any(|node| world.leader.waits_silently_for(node, world.now));
+            require(!is_silent, "a drain waits for an empty node, and no alarm says why")?;
+            promises::check_rest(world.scene(), &world.observations, world.status)
+        };
         if check(self).is_ok() {
             return Ok(());
         }
@@ -216,7 +222,6 @@ impl World {
                 self.observations.cut_off_at_stop.insert(slot, cut_off);
             }
         }
-        promises::check_hold_is_kept(self.scene())?;
         for (index, position) in stopped {
             let machine = &self.machines[index];
             let process = &machine.processes[position];
@@ -283,6 +288,7 @@ impl World {
                 let slot = process.slot;
                 let version = process.version;
                 let _ = write!(line, ", #{fence} slot {slot} v{version} {:?}", process.phase);
+                line += if process.is_stale { " stale" } else { "" };
             }
             for (fence, rival) in rivals {
                 let _ = write!(line, ", #{fence} {}", rival.name());

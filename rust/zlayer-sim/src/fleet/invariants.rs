@@ -13,7 +13,8 @@
 //!   declared version.
 //! * `agreement`: at the end, all servers have the same control state.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::command::Transition;
 use zlayer_core::record::Liveness;
 use zlayer_scheduler::scheduling::Decision;
@@ -89,7 +90,7 @@ impl FleetWorld {
         {
             return Err(("agreement", format!("servers 0 and {position} have different states")));
         }
-        let mut running = SortedMap::new();
+        let mut running = BTreeMap::new();
         for node in state.nodes() {
             let worker = &self.workers[index(node.id)];
             let describe = || format!("node {} is {:?}: {worker:?}", node.id, node.liveness);

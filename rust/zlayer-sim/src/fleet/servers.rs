@@ -1,7 +1,8 @@
 //! Model of the servers. Each applies the shared log to its own control state, and holds the
 //! sessions of some workers.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::command::{Command, Entry, Outcome};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -14,9 +15,9 @@ pub(super) struct Server {
     pub(super) state: State,
     pub(super) is_up: bool,
     /// Workers with a session on this server.
-    pub(super) sessions: SortedSet<NodeId>,
+    pub(super) sessions: BTreeSet<NodeId>,
     /// Connected workers whose newest report has not been forwarded to the leader.
-    pub(super) unsent: SortedSet<NodeId>,
+    pub(super) unsent: BTreeSet<NodeId>,
     /// Number of handshakes in the current step.
     pub(super) handshakes: u32,
     /// Number of log entries that this server has applied.
@@ -54,8 +55,8 @@ impl Server {
         Self {
             state,
             is_up: true,
-            sessions: SortedSet::new(),
-            unsent: SortedSet::new(),
+            sessions: BTreeSet::new(),
+            unsent: BTreeSet::new(),
             handshakes: 0,
             applied: 0,
         }

@@ -1,8 +1,7 @@
 //! The main loop of the fleet simulation.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level;
 use zlayer_core::liveness::Event;
@@ -39,7 +38,7 @@ pub struct FleetWorld {
     /// The workers' timers for heartbeats and dials.
     pub(super) timers: EventQueue<NodeId>,
     /// Number of the version that was declared last, by service.
-    pub(super) declared: SortedMap<String, u64>,
+    pub(super) declared: BTreeMap<String, u64>,
     pub(super) summary: FleetSummary,
     log: Log,
     /// Time at which the next leader is elected, while there is none.
@@ -72,7 +71,7 @@ impl FleetWorld {
             leader: None,
             workers: (0..settings.workers).map(|_| Worker::default()).collect(),
             timers: EventQueue::new(),
-            declared: SortedMap::new(),
+            declared: BTreeMap::new(),
             summary: FleetSummary::default(),
             log: Log::after(journal.state()),
             election_at: 0,

@@ -3,7 +3,8 @@
 //! Pauses, slow commits and rejected proposals extend that second by their length. For a flapping
 //! node, the second starts when damping allows the next change.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::record::{Liveness, NodeId};
 
 use super::change_rate::ChangeRate;
@@ -18,7 +19,7 @@ const LAG_MS: i64 = 1_000;
 pub(super) struct Record {
     nodes: PerNode<Node>,
     /// Nodes to compare, with the time from which the lag counts.
-    open: SortedSet<(i64, NodeId)>,
+    open: BTreeSet<(i64, NodeId)>,
 }
 
 #[derive(Default)]

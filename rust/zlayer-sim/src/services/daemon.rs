@@ -1,6 +1,7 @@
 //! Model of a worker's daemon, based on `zlayer_native/replicas/runner.py`.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::assignment::{Assignment, Desired, Update};
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
@@ -17,11 +18,11 @@ pub(super) struct Daemon {
     /// The assignments; `None` until the first update from the cluster.
     desired: Option<Desired>,
     /// Fences of replicas that wait for a lease, or for a predecessor to exit.
-    unstarted: SortedSet<u64>,
+    unstarted: BTreeSet<u64>,
     /// The most recent report.
     pub(super) reported: Option<NodeReport>,
     /// For a planted bug: the replicas that a restarted daemon has not adopted.
-    unseen: SortedSet<u64>,
+    unseen: BTreeSet<u64>,
     /// For a planted bug: the last known replicas of a guard that has died.
     pub(super) stale_replicas: Vec<ReplicaStatus>,
 }
@@ -80,8 +81,7 @@ impl Daemon {
         let mut actions = Actions::default();
         let Some(desired) = &self.desired else { return (actions, false) };
         let is_seen = |fence: &u64| !self.unseen.contains(fence);
-        let local_fences: SortedSet<u64> =
-            guard.processes.keys().copied().filter(is_seen).collect();
+        let local_fences: BTreeSet<u64> = guard.processes.keys().copied().filter(is_seen).collect();
         let plan = desired.plan(&local_fences);
         for fence in &plan.stop {
             let is_running = guard
@@ -93,7 +93,7 @@ impl Daemon {
                 actions.stopped.push(*fence);
             }
         }
-        let assigned: SortedSet<u64> = desired.items().map(|assignment| assignment.fence).collect();
+        let assigned: BTreeSet<u64> = desired.items().map(|assignment| assignment.fence).collect();
         guard.processes.retain(|fence, process| process.is_alive() || assigned.contains(fence));
         self.unstarted.clear();
         for assignment in &plan.start {
@@ -115,7 +115,7 @@ impl Daemon {
         }
         guard.assign_tasks(desired);
         let revision = desired.revision();
-        let stop: SortedSet<u64> = plan.stop.into_iter().collect();
+        let stop: BTreeSet<u64> = plan.stop.into_iter().collect();
         let report = self.report(now, revision, guard, &stop, bug);
         let is_new = self.reported.as_ref() != Some(&report);
         self.reported = Some(report);
@@ -127,7 +127,7 @@ impl Daemon {
         now: Ms,
         revision: u64,
         guard: &Guard,
-        stop: &SortedSet<u64>,
+        stop: &BTreeSet<u64>,
         bug: Option<ServiceBug>,
     ) -> NodeReport {
         let reports_end_early = bug == Some(ServiceBug::EndForetold);

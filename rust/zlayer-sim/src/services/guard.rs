@@ -1,6 +1,7 @@
 //! Model of a machine's guard: the parent of all replicas.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::assignment::{Assignment, Desired};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::Spec;
@@ -54,14 +55,14 @@ impl Process {
 #[derive(Debug, Default)]
 pub(super) struct Guard {
     /// Processes by fence. An ended process stays listed until the daemon removes it.
-    pub(super) processes: SortedMap<u64, Process>,
+    pub(super) processes: BTreeMap<u64, Process>,
     /// End of the worker's lease, as last reported by the daemon.
     pub(super) lease_until: Ms,
     /// Last time at which each replica was healthy. The invariants need this even after the guard
     /// has died.
-    pub(super) served: SortedMap<u64, Ms>,
+    pub(super) served: BTreeMap<u64, Ms>,
     /// The tasks of the replicas that are lanes, by fence.
-    pub(super) lanes: SortedMap<u64, Lane>,
+    pub(super) lanes: BTreeMap<u64, Lane>,
     /// Task events that the invariants have not seen yet.
     pub(super) task_facts: Vec<TaskFact>,
     /// The bug that is planted in the lanes.

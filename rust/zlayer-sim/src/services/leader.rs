@@ -1,8 +1,7 @@
 //! Model of the leader: the core's planner, and its decisions that are not committed yet.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_scheduler::scheduling::{Decision, NodeReport, Planner};
 
@@ -26,7 +25,7 @@ pub(super) struct Leader {
     pub(super) planner: Planner,
     pub(super) proposals: VecDeque<Proposal>,
     /// Reports in flight to the leader: the newest of each node, with its arrival time.
-    pub(super) reports: SortedMap<NodeId, (Ms, NodeReport)>,
+    pub(super) reports: BTreeMap<NodeId, (Ms, NodeReport)>,
 }
 
 impl Leader {

@@ -1,6 +1,7 @@
 //! Backups, and the loss of all servers, after which an old backup is restored.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::command::Command;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::service::calendar::missed_firing_until;
@@ -45,7 +46,7 @@ impl Restores {
         &mut self,
         now: Ms,
         journal: &mut Journal,
-        hosts: &mut SortedMap<NodeId, Host>,
+        hosts: &mut BTreeMap<NodeId, Host>,
     ) -> Option<&'static str> {
         // A restore does not cover machines that enrol after the backup.
         if hosts.values().all(|host| host.enrols_at.is_none()) && self.rng.once_in(1_200) {
@@ -75,7 +76,7 @@ impl Restores {
         &mut self,
         (now, due): (Ms, Ms),
         journal: &mut Journal,
-        hosts: &mut SortedMap<NodeId, Host>,
+        hosts: &mut BTreeMap<NodeId, Host>,
     ) -> Vec<(NodeId, NodeId)> {
         let is_due = |host: &&Host| host.enrols_at.is_some_and(|at| at <= due);
         let old: Vec<NodeId> = hosts.values().filter(is_due).map(|host| host.id).collect();

@@ -1,6 +1,7 @@
 //! Services that the operator declares, and the flaws of their versions.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::resources::{Affinity, Demand, PortDemand};
 use zlayer_core::rollout::UpdatePolicy;
 use zlayer_core::service::{Disconnect, Kind, Run, Spec};
@@ -59,7 +60,7 @@ pub(super) const SMALL: u32 = 50;
 pub(super) fn spec(name: &str, number: u64, flaw: Flaw, cpu_millicores: u32) -> Spec {
     let port = |port| vec![PortDemand { name: "http".to_owned(), port }];
     let mut spec = Spec {
-        env: SortedMap::from([("NUMBER".to_owned(), number.to_string())]),
+        env: BTreeMap::from([("NUMBER".to_owned(), number.to_string())]),
         place: Demand { cpu_millicores, ports: port(0), ..Demand::default() },
         update: UpdatePolicy {
             healthy_for_ms: 1_000,

@@ -1,8 +1,7 @@
 //! The main loop of the service simulation, which checks every invariant after each step.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::rollout::Phase;
@@ -44,7 +43,7 @@ pub struct ServiceWorld {
     jobs: Option<Workload>,
     now: Ms,
     journal: Journal,
-    hosts: SortedMap<NodeId, Host>,
+    hosts: BTreeMap<NodeId, Host>,
     leader: Option<Leader>,
     /// Time at which the next leader is elected, while there is none.
     next_leader_at: Ms,

@@ -9,8 +9,17 @@ fn run(shape: &str, history: &str) -> Result<String, String> {
     replay(shape, &history.parse()?)
 }
 
+/// Check a history. If it has a restart, also check it with a new secret instead, as far as its
+/// steps are still possible then.
 #[track_caller]
 fn assert_holds(shape: &str, history: &str) -> String {
+    let steps = history.split(',').map(|step| if step == "restart" { "secret" } else { step });
+    let with_secret = steps.collect::<Vec<_>>().join(",");
+    if with_secret != history
+        && let Err(trace) = run(shape, &with_secret)
+    {
+        assert!(trace.ends_with("is not possible here"), "{shape}, {with_secret}:\n{trace}");
+    }
     run(shape, history).unwrap_or_else(|trace| panic!("{shape}, {history}:\n{trace}"))
 }
 
@@ -47,13 +56,13 @@ fn a_database_is_back_after_a_reboot_under_a_cordon() {
 
 #[test]
 fn a_replica_on_a_stalled_node_is_not_stopped() {
-    assert_holds("volume/1on1", "stall:a,wait,secret");
+    assert_holds("volume/1on1", "stall:a,wait,restart");
 }
 
 #[test]
 fn the_successor_of_a_serving_replica_is_not_placed_on_a_stalled_node() {
     assert_holds("singleton/1on2", "stall:b,wait,keep-serving:a");
-    let trace = assert_holds("singleton/1on2", "stall:b,wait,cordon:a,secret");
+    let trace = assert_holds("singleton/1on2", "stall:b,wait,cordon:a,restart");
     assert!(trace.contains("start slot 0 v2 on a"), "{trace}");
 }
 
@@ -112,12 +121,12 @@ fn a_slot_with_a_volume_keeps_its_reservation_on_a_lost_node() {
 
 #[test]
 fn a_further_update_keeps_the_steadier_replica_of_a_slot() {
-    assert_holds("per-node/1on1", "migrating,wait,wait,wait,rollback,wait,secret");
+    assert_holds("per-node/1on1", "migrating,wait,wait,wait,rollback,wait,restart");
 }
 
 #[test]
 fn after_an_election_freed_capacity_goes_to_the_slot_that_freed_it() {
-    assert_holds("max-per-node/3on3", "secret,wait,wait,wait,off:b,wait,wait,new-leader");
+    assert_holds("max-per-node/3on3", "restart,wait,wait,wait,off:b,wait,wait,new-leader");
 }
 
 #[test]
@@ -128,12 +137,12 @@ fn a_new_version_does_not_pass_its_trial_on_a_node_that_is_out_of_contact() {
 
 #[test]
 fn a_rollback_replaces_untried_replicas_before_steady_ones() {
-    assert_holds("parallel/3on2", "secret,wait,wait,wait,flaky");
+    assert_holds("parallel/3on2", "restart,wait,wait,wait,flaky");
 }
 
 #[test]
 fn an_update_that_interrupts_a_return_to_the_proven_version_can_roll_back() {
-    assert_holds("port/1on1", "secret,wait,wait,wait,shut-down:a,rollback,flaky");
+    assert_holds("port/1on1", "restart,wait,wait,wait,shut-down:a,rollback,flaky");
 }
 
 #[test]
@@ -214,7 +223,7 @@ fn a_replica_that_stops_first_goes_to_a_node_whose_tunnel_works() {
 
 #[test]
 fn one_of_several_replicas_that_stop_first_avoids_a_node_that_has_failed_its_test() {
-    assert_holds("network-stop-first/2on2", "secret,block:a");
+    assert_holds("network-stop-first/2on2", "restart,block:a");
 }
 
 #[test]
@@ -316,7 +325,7 @@ fn no_stop_relies_on_a_replica_whose_worker_is_shutting_down() {
     assert_holds("start-first/1on2", "shut-down:a,wait,heal,drain:b");
     assert_holds("start-first/2on2", "shut-down:a,heal,scale:1");
     assert_holds("port/1on2", "shut-down:a,wait,heal,good");
-    assert_holds("port/2on2", "shut-down:a,heal,secret");
+    assert_holds("port/2on2", "shut-down:a,heal,restart");
 }
 
 #[test]
@@ -326,7 +335,7 @@ fn a_replica_that_is_out_of_contact_outlasts_an_untried_one() {
 
 #[test]
 fn a_slot_that_an_update_has_emptied_counts_against_parallel_until_it_serves() {
-    assert_holds("volume/3on1", "secret,export,wait");
+    assert_holds("volume/3on1", "restart,export,wait");
     assert_holds("crowded-volume/3on3", "crashing,wait,wait,wait,export,crashing");
     assert_holds("parallel/3on3", "flaky,wait,wait,wait,wait,wait,wait,shut-down:a,wait,wait");
 }
@@ -364,15 +373,15 @@ fn a_volume_moves_only_to_a_node_with_room_for_a_rollback() {
 
 #[test]
 fn a_slot_that_is_down_keeps_its_capacity_on_a_lost_node() {
-    assert_holds("crowded-stop-first/1on1", "secret,second-service,off:a");
+    assert_holds("crowded-stop-first/1on1", "restart,second-service,off:a");
     assert_holds("crowded-stop-first/1on1", "slow,second-service,wait,wait,wait,off:a");
     assert_holds("crowded-volume/2on2", "small,second-service,wait,wait,off:a");
 }
 
 #[test]
 fn a_drain_keeps_the_starting_replicas_of_a_slot_that_an_update_has_emptied() {
-    assert_holds("crowded/1on1", "secret,small,drain:a");
-    assert_holds("crowded/1on1", "secret,wait,small,drain:a");
+    assert_holds("crowded/1on1", "restart,small,drain:a");
+    assert_holds("crowded/1on1", "restart,wait,small,drain:a");
     assert_holds("crowded/2on2", "flaky,wait,wait,small-crashing,wait,drain:a");
 }
 
@@ -423,19 +432,19 @@ fn no_replica_stops_first_for_room_that_an_exited_replica_is_about_to_free() {
 #[test]
 fn neither_a_rebalance_nor_a_scale_down_ignores_a_failed_tunnel_test() {
     for request in ["rebalance", "good-single"] {
-        assert_holds("network-stop-first/2on2", &format!("secret,block:a,wait,wait,{request}"));
+        assert_holds("network-stop-first/2on2", &format!("restart,block:a,wait,wait,{request}"));
     }
 }
 
 #[test]
 fn a_stalled_node_does_not_keep_another_slot_down() {
-    assert_holds("crowded-volume/2on2", "secret,stall:b,wait,wait,wait,wait,export");
+    assert_holds("crowded-volume/2on2", "restart,stall:b,wait,wait,wait,wait,export");
 }
 
 #[test]
 fn a_slot_returns_to_the_cordoned_node_that_it_left_for_a_failed_version() {
     assert_holds("crowded/2on2", "cordon:b,crash-loop:b,small-crashing");
-    assert_holds("crowded/2on2", "secret,cordon:a,small-crashing");
+    assert_holds("crowded/2on2", "restart,cordon:a,small-crashing");
     for step in ["good-single", "new-leader"] {
         let history = format!("small-crashing,wait,wait,wait,wait,{step},cordon:a");
         assert_holds("crowded-stop-first/2on2", &history);
@@ -504,7 +513,10 @@ fn a_held_update_does_not_block_a_drain_that_needs_the_old_replicas_quota() {
 
 #[test]
 fn a_move_does_not_take_the_place_of_a_slot_that_is_down() {
-    assert_holds("max-per-node/3on3", &format!("secret,{}drain:a,crash-loop:c", "wait,".repeat(8)));
+    assert_holds(
+        "max-per-node/3on3",
+        &format!("restart,{}drain:a,crash-loop:c", "wait,".repeat(8)),
+    );
     assert_holds("tight-stop-first/3on3", "keep-serving:c,shut-down:a");
 }
 
@@ -532,7 +544,7 @@ fn a_drain_tries_a_node_again_if_the_successor_can_start_first() {
 
 #[test]
 fn a_drain_first_moves_the_slot_whose_update_is_unfinished() {
-    let interrupted = format!("secret,{}flaky,{}", "wait,".repeat(5), "wait,".repeat(8));
+    let interrupted = format!("restart,{}flaky,{}", "wait,".repeat(5), "wait,".repeat(8));
     assert_holds("held-quota/3on3", &format!("{interrupted}cut-all,drain:a"));
 }
 
@@ -544,12 +556,12 @@ fn one_exit_lets_no_update_stop_a_replica_whose_successor_has_no_place() {
 
 #[test]
 fn a_wait_for_a_dependant_does_not_fail_a_rollback() {
-    assert_holds("needed/1on1", "good,wait,wait,secret,wait,wait,rollback");
+    assert_holds("needed/1on1", "good,wait,wait,restart,wait,wait,rollback");
 }
 
 #[test]
 fn a_replica_that_stays_on_its_draining_node_keeps_its_tested_destinations() {
-    assert_holds("network-stop-first/1on2", "secret,block:a,wait,wait,keep-serving:b");
+    assert_holds("network-stop-first/1on2", "restart,block:a,wait,wait,keep-serving:b");
 }
 
 #[test]
@@ -577,7 +589,7 @@ fn no_rival_takes_the_returning_node_that_a_rollback_needs() {
 }
 
 #[test]
-fn an_update_stops_no_replica_whose_slot_has_lost_its_way_back() {
+fn an_update_goes_on_although_a_slot_has_lost_its_way_back() {
     assert_holds("crowded/2on2", "shut-down:a,small,wait,small-crashing");
     assert_holds("crowded-stop-first/2on2", "small,shut-down:a,wait,wait,small-crashing");
 }
@@ -592,4 +604,49 @@ fn a_slot_whose_old_machine_has_broken_does_not_ignore_a_cordon() {
 #[test]
 fn a_held_rollback_moves_a_replica_off_a_machine_that_cannot_start_it() {
     assert_holds("fragile-stop-first/2on2", "crashing,wait,wait,wait,wait,break:a,wait,restart:b");
+}
+
+#[test]
+fn a_stale_replica_is_repaired_in_its_own_version_during_a_pause_or_a_hold() {
+    let waits = "wait,".repeat(12);
+    for (shape, history) in [
+        ("held/2on2", format!("crashing,{waits}secret")),
+        ("held-stop-first/2on2", format!("crashing,{waits}secret")),
+        ("pausable/2on2", format!("good,pause,{waits}secret")),
+        ("pausable-stop-first/3on2", format!("good,wait,pause,{waits}secret")),
+    ] {
+        let trace = assert_holds(shape, &history);
+        let (_, after_secret) = trace.split_once("  secret\n").unwrap_or_default();
+        let (repairs, _) = after_secret.split_once("  resume\n").unwrap_or((after_secret, ""));
+        assert!(repairs.contains("(Secret)") && repairs.contains("v1 on"), "{trace}");
+    }
+}
+
+#[test]
+fn a_dependant_gets_the_new_address_although_it_is_paused_or_fails_at_first() {
+    for history in ["good", "drain:a", "break-dependant,drain:a", "secret,drain:a"] {
+        assert_holds("needed-by-paused/1on2", history);
+    }
+}
+
+#[test]
+fn a_download_that_never_answers_is_rolled_back() {
+    assert_holds("fragile-singleton/1on2", "cordon:a,unfetchable");
+    assert_holds("fragile-singleton/1on1", "unfetchable");
+    assert_holds("fragile/2on2", "unfetchable");
+}
+
+#[test]
+fn a_replica_that_keeps_exiting_does_not_return_to_its_draining_node() {
+    let history = format!("crash-loop:a,{}break:b,keep-serving:a", "wait,".repeat(6));
+    let trace = assert_holds("fragile/1on2", &history);
+    let (during_fault, _) = trace.split_once(" heal\n").unwrap_or((&trace, ""));
+    assert!(during_fault.contains("v1 on b") && !during_fault.contains("v1 on a"), "{trace}");
+}
+
+#[test]
+fn a_lost_node_does_not_finish_a_paused_update() {
+    for fault in ["cut:a", "cut:b", "off:b", "cut-all"] {
+        assert_holds("pausable/2on2", &format!("good,pause,{}{fault}", "wait,".repeat(8)));
+    }
 }

@@ -1,6 +1,7 @@
 //! One example for each rule of placement.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::Liveness;
 use zlayer_core::resources::{Affinity, Demand, DeviceDemand, DeviceGrant, PortDemand};
 
@@ -39,7 +40,7 @@ fn attached_services_go_only_to_nodes_that_attached_them() {
     assert_eq!(nodes_of(&place(&mut fleet, 1, &attached, 2)), [2, 2]);
     assert_eq!(nodes_of(&place(&mut fleet, 2, &Demand::default(), 2)), [1, 1]);
     let texts = |demand| -> Vec<String> {
-        let reasons = fleet.explain(1, demand, None, &SortedMap::new());
+        let reasons = fleet.explain(1, demand, None, &BTreeMap::new());
         reasons.into_iter().map(|(_, reason)| reason.to_string()).collect()
     };
     let no_program = "attached: no program there asked for embedder";
@@ -79,7 +80,7 @@ fn whole_devices_are_granted_by_id_and_shares_fill_one_device_first() {
     assert_eq!(held(&shares), [("GPU-a".to_owned(), 400), ("GPU-a".to_owned(), 400)]);
     let pair = place(&mut fleet, 2, &device(2_000), 2);
     assert_eq!(held(&pair), [("GPU-b".to_owned(), 1_000), ("GPU-c".to_owned(), 1_000)]);
-    let reasons = fleet.explain(1, &device(400), None, &SortedMap::new());
+    let reasons = fleet.explain(1, &device(400), None, &BTreeMap::new());
     assert_eq!(reasons[0].1.to_string(), "gpu: wants 0.4, free 0.2");
 }
 
@@ -102,7 +103,7 @@ fn device_that_disappears_is_not_granted_and_keeps_its_grants() {
 fn fixed_port_is_exclusive_and_released_range_port_is_reused_last() {
     let mut fleet = fleet(&[node(1, &[])]);
     assert_eq!(place(&mut fleet, 1, &ports(&[80, 20_001, 0]), 2).len(), 1);
-    let reasons = fleet.explain(1, &ports(&[80]), None, &SortedMap::new());
+    let reasons = fleet.explain(1, &ports(&[80]), None, &BTreeMap::new());
     assert_eq!(reasons, [(1, PlacementReason::Port { port: 80 })]);
     let taken = place(&mut fleet, 2, &ports(&[0]), 1);
     assert_eq!(taken[0].ports, [20_002]);
@@ -112,7 +113,7 @@ fn fixed_port_is_exclusive_and_released_range_port_is_reused_last() {
         taken.iter().map(|grant| grant.ports[0]).collect::<Vec<_>>(),
         [20_003, 20_004, 20_005, 20_006, 20_007, 20_008, 20_009, 20_002]
     );
-    let reasons = fleet.explain(2, &ports(&[0]), None, &SortedMap::new());
+    let reasons = fleet.explain(2, &ports(&[0]), None, &BTreeMap::new());
     assert_eq!(reasons, [(1, PlacementReason::PortRange { wants: 1, free: 0 })]);
 }
 
@@ -124,7 +125,7 @@ fn limits_of_nodes_and_zones_hold() {
     let demand =
         Demand { over: "zone".to_owned(), max_per_node: 2, max_per_zone: 3, ..Demand::default() };
     assert_eq!(nodes_of(&place(&mut fleet, 1, &demand, 9)), [1, 3, 2, 3, 1]);
-    let reasons = fleet.explain(1, &demand, None, &SortedMap::new());
+    let reasons = fleet.explain(1, &demand, None, &BTreeMap::new());
     assert_eq!(
         reasons,
         [
@@ -138,7 +139,7 @@ fn limits_of_nodes_and_zones_hold() {
 #[test]
 fn nodes_with_failures_come_last_and_excluded_ones_not_at_all() {
     let mut fleet = fleet(&[node(1, &[]), node(2, &[]), node(3, &[])]);
-    let avoid = SortedMap::from([
+    let avoid = BTreeMap::from([
         (1, Avoid { failures: 1, retry_in_ms: 0 }),
         (2, Avoid { failures: 5, retry_in_ms: 59_001 }),
     ]);
@@ -159,7 +160,7 @@ fn unavailable_or_mismatched_nodes_get_no_replicas() {
     let mut fleet = fleet(&nodes);
     let demand = Demand { arch: "aarch64".to_owned(), ..Demand::default() };
     assert!(place(&mut fleet, 1, &demand, 1).is_empty());
-    let reasons = fleet.explain(1, &demand, None, &SortedMap::new());
+    let reasons = fleet.explain(1, &demand, None, &BTreeMap::new());
     let texts: Vec<_> = reasons.iter().map(|(_, reason)| reason.to_string()).collect();
     assert_eq!(
         texts,
@@ -175,19 +176,19 @@ fn a_pinned_slot_waits_for_its_node() {
     let mut fleet = fleet(&[node(1, &[]), node(2, &[])]);
     let demand = Demand { affinity: Affinity::Pin, ..Demand::default() };
     fleet.set_availability(2, Availability::NotReady(Liveness::Unreachable));
-    let refused = fleet.place_on(1, &demand, 2, &SortedMap::new());
+    let refused = fleet.place_on(1, &demand, 2, &BTreeMap::new());
     assert_eq!(refused, Err(PlacementReason::NotReady { state: Liveness::Unreachable }));
-    let reasons = fleet.explain(1, &demand, Some(2), &SortedMap::new());
+    let reasons = fleet.explain(1, &demand, Some(2), &BTreeMap::new());
     assert_eq!(reasons[0], (1, PlacementReason::Pinned { to: 2 }));
     fleet.set_availability(2, Availability::Available);
-    assert_eq!(fleet.place_on(1, &demand, 2, &SortedMap::new()).map(|grant| grant.node), Ok(2));
+    assert_eq!(fleet.place_on(1, &demand, 2, &BTreeMap::new()).map(|grant| grant.node), Ok(2));
 }
 
 #[test]
 fn reasons_show_human_readable_amounts() {
     let mut fleet = fleet(&[node(1, &[("zone", "a")])]);
     let reason =
-        |demand: &Demand| fleet.explain(1, demand, None, &SortedMap::new()).remove(0).1.to_string();
+        |demand: &Demand| fleet.explain(1, demand, None, &BTreeMap::new()).remove(0).1.to_string();
     let cpu = Demand { cpu_millicores: 4_250, ..Demand::default() };
     assert_eq!(reason(&cpu), "cpu: wants 4.25, free 4");
     let memory = Demand { memory_bytes: 10 << 30, ..Demand::default() };
@@ -198,7 +199,7 @@ fn reasons_show_human_readable_amounts() {
     assert_eq!(reason(&label), "label: wants disk=ssd, has none");
     let small = Demand { memory_bytes: 3_300_000_000, ..Demand::default() };
     place(&mut fleet, 1, &small, 2);
-    let more = fleet.explain(1, &small, None, &SortedMap::new()).remove(0).1;
+    let more = fleet.explain(1, &small, None, &BTreeMap::new()).remove(0).1;
     assert_eq!(more.to_string(), "memory: wants 3 GiB, free 1.8 GiB");
 }
 

@@ -5,6 +5,7 @@
 //! change of the rules, rewrite the file with
 //! `ZLAYER_WRITE_GOLDEN=1 cargo test -p zlayer-scheduler placement`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -13,7 +14,6 @@ use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use zlayer_collections::SortedMap;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::record::{Device, Labels, NodeId, PortRange};
@@ -46,7 +46,7 @@ struct Case {
 struct Placement {
     service: usize,
     wanted: u32,
-    avoid: SortedMap<NodeId, u64>,
+    avoid: BTreeMap<NodeId, u64>,
     grants: Vec<Allocation>,
 }
 

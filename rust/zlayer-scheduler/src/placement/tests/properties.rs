@@ -1,9 +1,10 @@
 //! Compares random sequences of operations on a small fleet with the reference implementation.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::node::container_support::ContainerDemand;
 use zlayer_core::record::{Liveness, NodeId, PortRange};
 use zlayer_core::resources::{Affinity, Demand, DeviceDemand, PortDemand};
@@ -23,7 +24,7 @@ enum Op {
     SetNode(Node),
     SetAvailability(NodeId, Availability),
     RemoveNode(NodeId),
-    Place { service: usize, wanted: u32, avoid: SortedMap<NodeId, Avoid> },
+    Place { service: usize, wanted: u32, avoid: BTreeMap<NodeId, Avoid> },
     PlaceOn { service: usize, node: NodeId },
     Release { pick: usize },
 }
@@ -120,14 +121,14 @@ pub(super) fn a_demand() -> impl Strategy<Value = Demand> {
     )
 }
 
-pub(super) fn avoided() -> impl Strategy<Value = SortedMap<NodeId, Avoid>> {
+pub(super) fn avoided() -> impl Strategy<Value = BTreeMap<NodeId, Avoid>> {
     proptest::collection::btree_map(
         1..9_u64,
         (1..6_u32, select(vec![0_u64, 0, 9_000]))
             .prop_map(|(failures, retry_in_ms)| Avoid { failures, retry_in_ms }),
         0..3,
     )
-    .prop_map(SortedMap::from_iter)
+    .prop_map(BTreeMap::from_iter)
 }
 
 fn an_op() -> impl Strategy<Value = Op> {
@@ -143,12 +144,12 @@ fn an_op() -> impl Strategy<Value = Op> {
 }
 
 fn check_reasons(fleet: &Fleet, reference: &Reference, service: u64, demand: &Demand) {
-    let reasons = fleet.explain(service, demand, None, &SortedMap::new());
-    let ids: SortedSet<_> = reasons.iter().map(|(id, _)| *id).collect();
+    let reasons = fleet.explain(service, demand, None, &BTreeMap::new());
+    let ids: BTreeSet<_> = reasons.iter().map(|(id, _)| *id).collect();
     assert_eq!(reasons.len(), reference.nodes.len(), "one reason for each node");
     assert_eq!(ids, reference.nodes.keys().copied().collect());
     for (id, reason) in reasons {
-        assert_eq!(reason, reference.reason(service, demand, id, &SortedMap::new()), "node {id}");
+        assert_eq!(reason, reference.reason(service, demand, id, &BTreeMap::new()), "node {id}");
     }
 }
 
@@ -191,10 +192,10 @@ fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
                 let id = service as u64;
                 let demand = &demands[service];
                 let wanted = match reference.nodes.get(&node) {
-                    Some(_) => reference.reason(id, demand, node, &SortedMap::new()),
+                    Some(_) => reference.reason(id, demand, node, &BTreeMap::new()),
                     None => PlacementReason::Pinned { to: node },
                 };
-                match fleet.place_on(id, demand, node, &SortedMap::new()) {
+                match fleet.place_on(id, demand, node, &BTreeMap::new()) {
                     // Only the node is checked: ports and devices are chosen by the same code as in
                     // `place`.
                     Ok(grant) => {

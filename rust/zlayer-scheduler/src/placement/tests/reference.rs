@@ -1,6 +1,7 @@
 //! A naive reference implementation of placement, which examines every node for every replica.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::{NodeId, PortRange};
 use zlayer_core::resources::{Affinity, Allocation, Demand, DeviceGrant, ServiceId};
 
@@ -8,8 +9,8 @@ use super::super::{Availability, Avoid, Node, PlacementReason};
 
 #[derive(Debug, Default)]
 pub(super) struct Reference {
-    pub(super) nodes: SortedMap<NodeId, Node>,
-    next_port: SortedMap<NodeId, u16>,
+    pub(super) nodes: BTreeMap<NodeId, Node>,
+    next_port: BTreeMap<NodeId, u16>,
     pub(super) replicas: Vec<(ServiceId, Demand, Allocation)>,
 }
 
@@ -31,7 +32,7 @@ impl Reference {
         service: ServiceId,
         demand: &Demand,
         wanted: u32,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<Allocation> {
         let mut grants = Vec::new();
         for _ in 0..wanted {
@@ -54,7 +55,7 @@ impl Reference {
         service: ServiceId,
         demand: &Demand,
         id: NodeId,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> ((bool, bool), usize, usize, i128, NodeId) {
         let node = &self.nodes[&id];
         let penalty = avoid.contains_key(&id);
@@ -93,7 +94,7 @@ impl Reference {
         service: ServiceId,
         demand: &Demand,
         id: NodeId,
-        avoid: &SortedMap<NodeId, Avoid>,
+        avoid: &BTreeMap<NodeId, Avoid>,
     ) -> PlacementReason {
         let node = &self.nodes[&id];
         match node.availability {
@@ -188,7 +189,7 @@ impl Reference {
     }
 
     /// Id and free thousandths of each device of a kind, by id.
-    fn free_devices(&self, node: &Node, kind: &str) -> SortedMap<String, u32> {
+    fn free_devices(&self, node: &Node, kind: &str) -> BTreeMap<String, u32> {
         let free = |id: &str| {
             let grants = self.replicas.iter().filter(|(_, _, grant)| grant.node == node.id);
             let held = grants.flat_map(|(_, _, grant)| &grant.devices);

@@ -1,7 +1,8 @@
 //! Plans an array run, whose tasks are independent of each other: which lanes start and stop, and
 //! which tasks each gets. A lane is a replica of a job that runs tasks one after another.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::job::{AttemptHistory, JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
@@ -195,7 +196,7 @@ impl<'a> RunPlan<'a> {
     /// open. Prefer nodes on which the task has not failed.
     fn start_for_retries(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &mut Ready, limit: u32) {
         let mut position = 0;
-        let mut without_room = SortedSet::new();
+        let mut without_room = BTreeSet::new();
         while let Some(retry) = ready.retries.get(position)
             && open.len() < limit as usize
             && without_room.len() < SEARCHES_MAX

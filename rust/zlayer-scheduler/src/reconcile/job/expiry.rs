@@ -4,7 +4,8 @@
 //! several owners share a job's name: each run follows the retention of its own version, and only
 //! runs of the same owner count towards `keep_runs`.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::job::{JobRecord, JobSpec, JobStep, RunRecord, RunState};
 use zlayer_core::names::qualified::{DEFAULT, project_of};
 use zlayer_core::service::ServiceRecord;
@@ -49,7 +50,7 @@ pub(super) fn expire<'a>(
     let removal = job.runs.values().filter_map(|run| deadline(run)).max().filter(|_| is_removable);
     step.remove = removal.is_some_and(|at| at <= step.at_ms);
     let mut next = removal;
-    let mut owners = SortedMap::<&str, NewerRuns>::new();
+    let mut owners = BTreeMap::<&str, NewerRuns>::new();
     for (&number, run) in job.runs.iter().rev() {
         let Some(deadline) = deadline(run) else { continue };
         let is_recent_owner = owners.len() < OWNERS_MAX;

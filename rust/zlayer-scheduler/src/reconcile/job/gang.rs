@@ -1,9 +1,9 @@
 //! Plans a gang: a run whose tasks start all together or not at all, each in a replica of its own
 //! (a lane).
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use zlayer_collections::SortedSet;
 use zlayer_core::job::{GangMember, MASTER_PORT, Past};
 use zlayer_core::resources::Allocation;
 use zlayer_core::service::StopCause;
@@ -29,7 +29,7 @@ impl RunPlan<'_> {
                 lane.tasks.is_empty() || !replica.stopping && self.interruption(replica).is_none()
             });
         let busy = lanes.iter().filter(|(_, _, lane)| !lane.tasks.is_empty());
-        let busy: SortedSet<_> = busy.map(|(_, replica, _)| replica.grant.node).collect();
+        let busy: BTreeSet<_> = busy.map(|(_, replica, _)| replica.grant.node).collect();
         for (_, replica, lane) in &lanes {
             // The other members on this node can see the lane's devices, so the devices are not
             // released yet.

@@ -1,9 +1,9 @@
 //! Starts and stops the lanes of one run. A lane is a replica of a job that runs tasks one after
 //! another.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::job::{GangMember, Halt, History, JobStep, NewLane, RunRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
@@ -32,7 +32,7 @@ pub struct Surroundings<'a> {
     /// Whether the job's schedule must start no runs.
     pub is_suspended: bool,
     /// All services and jobs, as they were last committed.
-    pub records: &'a SortedMap<ServiceId, Arc<ServiceRecord>>,
+    pub records: &'a BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Returns the IP address of a node.
     pub address_of: &'a dyn Fn(NodeId) -> String,
     /// Returns the detail text that a worker last reported for the replica with the given fence.
@@ -81,8 +81,8 @@ impl<'a> RunPlan<'a> {
         let obeys_queue =
             demand.reserves_capacity() && !view.planted.is(PlanBug::ReservationsIgnored);
         let wanted = wanted.min(self.allowance(position, false));
-        let reserved = if obeys_queue { self.shares_left(position) } else { SortedMap::new() };
-        let mut run_avoid: SortedMap<NodeId, Avoid> = view.avoid.clone();
+        let reserved = if obeys_queue { self.shares_left(position) } else { BTreeMap::new() };
+        let mut run_avoid: BTreeMap<NodeId, Avoid> = view.avoid.clone();
         run_avoid.extend(self.oversized_nodes());
         for node in failed_on {
             let avoid = run_avoid.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
@@ -134,7 +134,7 @@ impl<'a> RunPlan<'a> {
 
     /// Return how many more lanes (replicas that run tasks) this change may start on each reserved
     /// node. Only reservations of work that is ahead in the queue count.
-    fn shares_left(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
+    fn shares_left(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
         let mut shares = self.around.view.reservations.free_shares(position);
         for node in self.started_on() {
             shares.entry(node).and_modify(|share| *share = share.saturating_sub(1));

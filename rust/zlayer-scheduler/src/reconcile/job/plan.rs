@@ -1,6 +1,7 @@
 //! The next change of a job.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::job::{JobRecord, JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::calendar::{count_as_missed, firing};
@@ -38,9 +39,10 @@ pub fn reconcile_job(
         spec,
         view,
         now,
-        start_allowances: &SortedMap::new(),
-        staying: &SortedSet::new(),
-        replacements: &SortedMap::new(),
+        start_allowances: &BTreeMap::new(),
+        staying: &BTreeSet::new(),
+        replacements: &BTreeMap::new(),
+        is_exclusive: false,
     };
     change.give_up = plan.stopped();
     for (_, lane) in plan.due_for_replacement() {
@@ -118,8 +120,8 @@ fn blame_nodes(
     fleet: &mut Fleet,
     around: Surroundings<'_>,
     step: &mut JobStep,
-) -> SortedMap<u64, Vec<NodeId>> {
-    let mut avoided = SortedMap::new();
+) -> BTreeMap<u64, Vec<NodeId>> {
+    let mut avoided = BTreeMap::new();
     for (number, run) in after.job.iter().flat_map(JobRecord::unfinished) {
         let Some(history) = run.history.as_ref().filter(|_| step.keeps_history) else { continue };
         let nodes = avoided_nodes(service, (number, run), fleet, around);
@@ -144,7 +146,7 @@ fn collect_outcomes(
     step: &mut JobStep,
 ) {
     let view = around.view;
-    let given_up: SortedSet<u64> = std::mem::take(&mut change.give_up).into_iter().collect();
+    let given_up: BTreeSet<u64> = std::mem::take(&mut change.give_up).into_iter().collect();
     let mut lanes: Vec<_> = service.lanes().collect();
     // The members of a gang start together. So if the ends of several members are reported
     // together, the member with the shortest run time failed first.

@@ -1,9 +1,8 @@
 //! The tasks of a run that may be handed out now, and which lanes (replicas that run tasks) each
 //! task may go to.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use zlayer_collections::SortedSet;
 use zlayer_core::job::{AttemptHistory, Lane, Past, Pending, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
@@ -41,7 +40,7 @@ impl Retry {
 pub(super) struct Alternatives {
     pub(super) time: UnixMs,
     /// Usable nodes on which the run has replicas.
-    pub(super) nodes: SortedSet<NodeId>,
+    pub(super) nodes: BTreeSet<NodeId>,
     /// Whether this decision forgets replicas of the job. Their capacity becomes free only in the
     /// next decision.
     pub(super) frees_room: bool,

@@ -1,6 +1,7 @@
 //! Nodes get only the containers that they can run.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::node::container_support::ContainerSupport::{
     Failed, Images, NoCrun, NoOverlay, NoPodman,
 };
@@ -39,7 +40,7 @@ fn nodes_match_only_containers_that_they_support() {
     assert_eq!(suited(Spec { sandbox: true, ..spec() }), 3);
     assert_eq!(suited(with_image("redis", &["aarch64", "x86_64"])), 1);
     let foreign = with_image("redis", &["aarch64"]);
-    let reasons = fleet.explain(1, &foreign.demand(), None, &SortedMap::new());
+    let reasons = fleet.explain(1, &foreign.demand(), None, &BTreeMap::new());
     assert!(reasons[3].1.to_string().starts_with("containers: podman is missing; install"));
     assert_eq!(reasons[4].1.to_string(), "arch: wants aarch64, has x86_64");
 }

@@ -1,6 +1,7 @@
 //! A worker gets no replica of a service whose keys it does not know.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::PortRange;
 use zlayer_core::resources::{Affinity, PortDemand};
 use zlayer_core::rollout::Order;
@@ -40,7 +41,7 @@ fn only_services_with_newer_keys_skip_an_old_worker() {
     assert_eq!(mixed(2, plain.clone()).nodes(), [1_000, 1_001]);
     let world = mixed(2, probed(&plain));
     assert_eq!(world.nodes(), [1_001, 1_001]);
-    let reasons = world.fleet.explain(1, &probed(&plain).demand(), None, &SortedMap::new());
+    let reasons = world.fleet.explain(1, &probed(&plain).demand(), None, &BTreeMap::new());
     assert_eq!(reasons[0], (1_000, PlacementReason::WorkerTooOld { wants: 4, has: 3 }));
     assert_eq!(mixed(0, Spec { kind: Kind::PerNode, ..probed(&plain) }).nodes(), [1_001]);
 }

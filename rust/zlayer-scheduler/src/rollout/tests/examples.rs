@@ -29,6 +29,7 @@ fn replica(fence: u64, version: u64, stage: Stage) -> ReplicaView {
         placed,
         stage,
         leaves: false,
+        is_stale: false,
         standing: Standing::Down,
         start_allowance_ms: 0,
         eviction: Eviction::Waits,
@@ -44,7 +45,10 @@ fn old(fence: u64) -> ReplicaView {
 }
 
 fn slots(replicas: Vec<Vec<ReplicaView>>) -> Vec<SlotView> {
-    (0..).zip(replicas).map(|(slot, replicas)| SlotView { slot, step: Idle, replicas }).collect()
+    (0..)
+        .zip(replicas)
+        .map(|(slot, replicas)| SlotView { slot, step: Idle, repaired_version: None, replicas })
+        .collect()
 }
 
 fn start(slot: u32, version: u64) -> Action {
@@ -298,14 +302,12 @@ fn a_slot_that_is_not_placed_by_its_deadline_fails_the_update() {
 }
 
 #[test]
-fn a_replica_that_does_not_exit_is_killed_and_then_holds_the_rollout() {
+fn a_replica_that_does_not_exit_after_its_kill_holds_the_rollout() {
     let mut rollout = Rollout::new(Some(1), 2);
     let policy = policy(Order::StopFirst);
     let view = slots(vec![vec![replica(1, 1, Stage::Stopping { since: NOW })]]);
-    assert_eq!(rollout.advance(NOW.plus(60_000), &policy, &view).actions, []);
-    let kill = Action::Kill { slot: 0, fence: 1 };
-    assert_eq!(rollout.advance(NOW.plus(60_001), &policy, &view).actions, [kill]);
-    assert_eq!(rollout.advance(NOW.plus(60_002), &policy, &view).actions, []);
+    assert_eq!(rollout.advance(NOW.plus(90_000), &policy, &view).actions, []);
+    assert_eq!(rollout.phase, Phase::Rolling);
     rollout.advance(NOW.plus(90_001), &policy, &view);
     assert_eq!(rollout.phase, Phase::Held(HoldReason::StopOverdue));
 }

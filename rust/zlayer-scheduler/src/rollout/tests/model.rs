@@ -1,6 +1,7 @@
 //! Seeded random histories with failing replicas, lost nodes, pauses and leader changes.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::record::node_names::NodeNames;
 use zlayer_core::rollout::{
@@ -62,8 +63,8 @@ struct World {
     /// Percent of the new version's replicas that fail.
     fault_percent: u64,
     /// Slots that had a replica on a node that was away.
-    disturbed: SortedSet<u32>,
-    settled: SortedSet<u64>,
+    disturbed: BTreeSet<u32>,
+    settled: BTreeSet<u64>,
     rollbacks: u32,
 }
 
@@ -93,8 +94,8 @@ impl World {
             ready,
             next_fence: 1,
             fault_percent,
-            disturbed: SortedSet::new(),
-            settled: SortedSet::new(),
+            disturbed: BTreeSet::new(),
+            settled: BTreeSet::new(),
             rollbacks: 0,
         };
         if from.is_some() {
@@ -132,8 +133,12 @@ impl World {
         let node = nodes[self.dice.below(nodes.len() as u64) as usize];
         let fence = self.next_fence;
         self.next_fence += 1;
-        // Some replicas ignore the stop signal, and have to be killed.
-        let stops_within_ms = if self.dice.percent(10) { u64::MAX } else { self.dice.below(8_000) };
+        // Some replicas ignore the stop signal, until their workers kill them.
+        let stops_within_ms = if self.dice.percent(10) {
+            self.policy.stop_within_ms + 2_000
+        } else {
+            self.dice.below(8_000)
+        };
         let view = ReplicaView {
             fence,
             version,
@@ -142,6 +147,7 @@ impl World {
             placed: self.now,
             stage: Stage::Starting,
             leaves: false,
+            is_stale: false,
             standing: Standing::Down,
             start_allowance_ms: 0,
             eviction: Eviction::Waits,
@@ -205,7 +211,12 @@ impl World {
             |replicas: &Vec<Replica>| replicas.iter().map(|replica| replica.view.clone()).collect();
         let views = (0..).zip(&self.slots);
         views
-            .map(|(slot, replicas)| SlotView { slot, step: Idle, replicas: view(replicas) })
+            .map(|(slot, replicas)| SlotView {
+                slot,
+                step: Idle,
+                repaired_version: None,
+                replicas: view(replicas),
+            })
             .collect()
     }
 
@@ -240,7 +251,6 @@ impl World {
                     "what is healthy is not touched"
                 );
             }
-            Action::Kill { slot, fence } => self.replica(*slot, *fence).stops_within_ms = 0,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Keeps the view of private networks current, and prepares it for a decision.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::Order;
 use zlayer_core::service::ServiceRecord;
@@ -11,7 +12,7 @@ use crate::placement::{Avoid, PlacementReason};
 
 impl FleetState {
     /// Bring the index of networks up to date, and return the services whose neighbours have changed.
-    pub(in crate::scheduling) fn refresh_neighbours(&mut self, state: &State) -> SortedSet<String> {
+    pub(in crate::scheduling) fn refresh_neighbours(&mut self, state: &State) -> BTreeSet<String> {
         let mut neighbours = std::mem::take(&mut self.view.neighbours);
         let names = neighbours.refresh(state, |node| self.follows_map(node));
         self.view.neighbours = neighbours;
@@ -52,7 +53,7 @@ impl FleetState {
         }
         let replicas = service.replicas().filter(|(slot, _)| *slot < service.wanted);
         let running = replicas.filter(|(_, replica)| !replica.stopping).count();
-        let homes: SortedSet<NodeId> =
+        let homes: BTreeSet<NodeId> =
             (0..service.wanted).filter_map(|slot| service.last_node(slot)).collect();
         if running >= service.wanted as usize || homes.is_empty() {
             return None;

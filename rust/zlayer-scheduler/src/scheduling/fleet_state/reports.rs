@@ -1,8 +1,8 @@
 //! Applies workers' reports to the leader's view of the fleet.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::assignment::Assignment;
 use zlayer_core::job::{Lane, TaskOutcome};
 use zlayer_core::record::NodeId;
@@ -26,7 +26,7 @@ impl FleetState {
         }
         let assigned = state.assignments(node);
         let items = assigned.iter().flat_map(|assigned| assigned.items());
-        let fences: SortedSet<u64> = items.map(|item| item.fence).collect();
+        let fences: BTreeSet<u64> = items.map(|item| item.fence).collect();
         let is_stray = |status: &ReplicaStatus| {
             status.state != ReplicaState::Ended && !fences.contains(&status.fence)
         };
@@ -49,7 +49,7 @@ impl FleetState {
         node: NodeId,
         report: &NodeReport,
         now: MonoMs,
-    ) -> (SortedSet<String>, Vec<Failed>) {
+    ) -> (BTreeSet<String>, Vec<Failed>) {
         if self.is_unheard(node) {
             self.restart_deadlines(state, node, now);
         }
@@ -78,15 +78,15 @@ impl FleetState {
             concerns_all = true;
         }
         let mut failed = Vec::new();
-        let Some(assigned) = state.assignments(node) else { return (SortedSet::new(), failed) };
-        let statuses: SortedMap<u64, &ReplicaStatus> =
+        let Some(assigned) = state.assignments(node) else { return (BTreeSet::new(), failed) };
+        let statuses: BTreeMap<u64, &ReplicaStatus> =
             report.replicas.iter().map(|status| (status.fence, status)).collect();
-        let mut outcomes: SortedMap<u64, Vec<TaskOutcome>> = SortedMap::new();
+        let mut outcomes: BTreeMap<u64, Vec<TaskOutcome>> = BTreeMap::new();
         for outcome in &report.outcomes {
             outcomes.entry(outcome.fence).or_default().push(outcome.clone());
         }
         let healthy = report.all_healthy();
-        let mut concerned = SortedSet::new();
+        let mut concerned = BTreeSet::new();
         let others = self.steady.others(node, assigned.fences(), &healthy);
         for item in others.into_iter().filter_map(|fence| assigned.get(fence)) {
             let packed = healthy.binary_search(&item.fence).ok();

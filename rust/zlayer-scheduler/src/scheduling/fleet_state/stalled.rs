@@ -1,8 +1,8 @@
 //! Applies worker stalls to the leader's view of the fleet.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::command::Command;
 use zlayer_core::events::incident::Stall;
 use zlayer_core::record::NodeId;
@@ -13,7 +13,7 @@ use super::{FleetState, Touched, services_on};
 
 impl FleetState {
     /// Return the stalled workers.
-    pub fn stalled(&self) -> &Arc<SortedMap<NodeId, Stall>> {
+    pub fn stalled(&self) -> &Arc<BTreeMap<NodeId, Stall>> {
         &self.stalls.stalled
     }
 

@@ -5,7 +5,8 @@
 //! they were on one node. The baseline is the same week with `spread`, which was the default of
 //! jobs up to 0.2.0. docs/performance.md has the figures.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::job::{JobSpec, TaskEnd};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Affinity;
@@ -76,14 +77,14 @@ fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
     rig.program = Box::new(move |start| (times[job_number(&start.job)], TaskEnd::Succeeded));
     // The numbers of the jobs that wait, and the node and the end of each that runs.
     let mut waiting = Vec::<usize>::new();
-    let mut running = SortedMap::<usize, (NodeId, u64)>::new();
+    let mut running = BTreeMap::<usize, (NodeId, u64)>::new();
     let mut next = 0;
     let mut sum = 0;
     loop {
         let before = rig.now;
         let arrival = jobs.get(next).map(|job| job.at);
         let Some(at) = running.values().map(|(_, end)| *end).chain(arrival).min() else { break };
-        let mut free: SortedMap<NodeId, u32> = rig.workers.keys().map(|id| (*id, GPUS)).collect();
+        let mut free: BTreeMap<NodeId, u32> = rig.workers.keys().map(|id| (*id, GPUS)).collect();
         for (number, (node, _)) in &running {
             free.entry(*node).and_modify(|free| *free -= jobs[*number].gpus);
         }

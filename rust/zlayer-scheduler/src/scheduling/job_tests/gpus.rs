@@ -41,11 +41,12 @@ fn job_without_gpus_uses_a_gpu_node_only_when_the_others_are_full() {
 }
 
 #[test]
-fn a_job_from_before_the_upgrade_keeps_spread_until_its_file_changes() {
-    let mut rig = Rig::at_level(5, &[4], 20);
-    rig.apply("train", gpu_job(1, 0));
+fn a_job_stored_with_spread_keeps_it_until_its_file_changes() {
+    let mut rig = Rig::at_level(9, &[4], 20);
+    let mut stored = gpu_job(1, 0);
+    stored.place.affinity = Affinity::Spread;
+    rig.apply("train", stored);
     rig.finish("train", 1_000);
-    rig.commit(Command::RaiseFeatureLevel { to: 6 });
     rig.apply("train", gpu_job(1, 0));
     assert_eq!((affinity(&rig, "train"), rig.job("train").last_run), (Affinity::Spread, 1));
     for _ in 0..2 {
@@ -75,7 +76,6 @@ fn a_selector_finds_the_model_of_a_nodes_gpus() {
     assert_eq!(start(&mut rig, "train", spec), nodes[1]);
     let record = rig.state.node(nodes[0]).unwrap();
     assert!(record.labels.is_empty());
-    assert_eq!(record.inventory.as_ref().unwrap().at_level(5).gpu_model, "");
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Random histories of faults. The control state checks after each entry that every task is in one
 //! place.
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use zlayer_collections::SortedSet;
 use zlayer_core::job::{JobSpec, RunState, TaskEnd};
 
 use super::rig::{Rig, array, gang, job};
@@ -44,7 +45,7 @@ proptest! {
         for ((name, cores, spec), priority) in jobs.clone().into_iter().zip(priorities) {
             rig.apply(name, job(cores, JobSpec { priority, retries: 1, ..spec }));
         }
-        let mut disturbed = SortedSet::new();
+        let mut disturbed = BTreeSet::new();
         for (after_ms, fault) in faults {
             rig.pass(after_ms);
             match fault {
@@ -67,7 +68,7 @@ proptest! {
         for (name, _, spec) in jobs {
             prop_assert_eq!(rig.finish(name, 30_000).state(), RunState::Succeeded);
 let starts = rig.starts_of(name);
-let mut again = SortedSet::new();
+let mut again = BTreeSet::new();
             for start in starts.iter().rev() {
                 let is_last = again.insert((start.task, start.attempt));
                 prop_assert!(is_last || spec.gang || disturbed.contains(&start.node), "{:?}", start);

@@ -217,7 +217,7 @@ fn moving_a_needed_service_restarts_its_address_users_once() {
     rig.pass(2_000);
     rig.fail_over(true);
     rig.pass(2_000);
-    let variables = web(&rig).address_variables(2);
+    let variables = web(&rig).inputs(2).variables(web(&rig).spec(2).unwrap());
     let place = place(&rig);
     assert_eq!(Some(&*variables["DB_HOST"]), rig.state.node(place.node).unwrap().address());
     assert_eq!(variables["DB_PORT_SQL"], place.ports[0].to_string());
@@ -246,10 +246,13 @@ fn a_move_restarts_a_container_that_knows_the_service_only_by_its_name() {
     let container = rig.state.service("own").unwrap();
     assert_eq!(container.newest(), 2);
     assert_eq!(
-        Some(&*container.address_hosts(2)["db"]),
+        Some(&*container.inputs(2).hosts(container.spec(2).unwrap())["db"]),
         rig.state.node(node(&rig)).unwrap().address()
     );
-    assert!(web(&rig).address_hosts(2).is_empty(), "a plain process has the node's own file");
+    assert!(
+        web(&rig).inputs(2).hosts(web(&rig).spec(2).unwrap()).is_empty(),
+        "a plain process has the node's own file"
+    );
 }
 
 #[test]

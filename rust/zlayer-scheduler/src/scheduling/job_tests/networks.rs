@@ -1,7 +1,8 @@
 //! Tests of private networks: addresses, the maps of nodes, and rejected declarations.
 
+use std::collections::BTreeSet;
+
 use core::net::Ipv4Addr;
-use zlayer_collections::SortedSet;
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::events::record::EventKind;
@@ -117,7 +118,7 @@ fn node_maps_only_its_own_networks_which_are_scoped_to_a_project() {
         rig.roll_out(name, 1, member(network, Some(node)));
     }
     let map_of_a = map(&rig, A);
-    let members: SortedSet<_> =
+    let members: BTreeSet<_> =
         ["web", "db"].iter().flat_map(|name| addresses(&rig, name)).collect();
     assert_eq!((map_of_a.networks.len(), &map_of_a.networks["shop"].members), (1, &members));
     assert_eq!(Vec::from_iter(map_of_a.peers[0].replicas.clone()), addresses(&rig, "db"));
@@ -140,8 +141,11 @@ fn service_address_survives_a_move_and_a_lost_node_without_restarts() {
     assert_eq!(resolve(&rig, A, "db"), (address, addresses(&rig, "db")));
     assert_ne!(addresses(&rig, "db"), before);
     let web = rig.state.service("web").unwrap();
-    assert_eq!((web.newest(), web.address_hosts(1).len()), (1, 0));
-    assert_eq!(web.address_variables(1).into_values().collect::<Vec<_>>(), ["db", "80"]);
+    assert_eq!((web.newest(), web.inputs(1).hosts(web.spec(1).unwrap()).len()), (1, 0));
+    assert_eq!(
+        web.inputs(1).variables(web.spec(1).unwrap()).into_values().collect::<Vec<_>>(),
+        ["db", "80"]
+    );
     rig.lose(C);
     assert_eq!(resolve(&rig, A, "db"), (address, addresses(&rig, "db")));
     assert!(map(&rig, A).lost.is_empty());
@@ -238,7 +242,8 @@ fn dependant_outside_the_network_gets_the_published_address() {
         let mut db = publishing(8080, Some(A));
         db.network.as_mut().unwrap().publish[0].address = address;
         release(&mut rig, &[("db", db), ("web", Spec { needs: vec!["db".into()], ..on_host(0) })]);
-        let variables = rig.state.service("web").unwrap().address_variables(1);
+        let web = rig.state.service("web").unwrap();
+        let variables = web.inputs(1).variables(web.spec(1).unwrap());
         assert_eq!(variables.into_values().collect::<Vec<_>>(), [host, "8080"]);
     }
 }

@@ -41,14 +41,10 @@ fn a_waiting_job_follows_the_labels_of_a_node() {
 }
 
 #[test]
-fn a_partition_needs_a_valid_name_and_level_8() {
-    for (level, name, error) in [(8, "a,b", "place.partitions"), (7, "long", "level 8")] {
-        let mut spec = Box::new(job(1, array(1)));
-        spec.place.traits =
-            NodeTraits { partitions: [name.into()].into(), ..NodeTraits::default() };
-        let refusal = Rig::at_level(level, &[1], 0)
-            .request("a", ServiceVerb::Apply { replicas: None, spec })
-            .unwrap_err();
-        assert!(refusal.contains(error), "{refusal}");
-    }
+fn a_partition_needs_a_valid_name() {
+    let mut spec = Box::new(job(1, array(1)));
+    spec.place.traits = NodeTraits { partitions: ["a,b".into()].into(), ..NodeTraits::default() };
+    let apply = ServiceVerb::Apply { replicas: None, spec };
+    let refusal = Rig::at_level(9, &[1], 0).request("a", apply).unwrap_err();
+    assert!(refusal.contains("place.partitions"), "{refusal}");
 }

@@ -45,22 +45,6 @@ fn lanes(rig: &Rig, name: &str) -> usize {
 }
 
 #[test]
-fn the_policy_waits_for_feature_level_6() {
-    let mut rig = Rig::new(&[], 20);
-    let defaults = Defaults { cpu_millicores: Some(1), memory_bytes: None };
-    for project in [
-        ProjectRecord { max_time_ms: Some(1), ..lab() },
-        ProjectRecord { defaults, ..lab() },
-        ProjectRecord { no_services: true, ..lab() },
-        ProjectRecord { select: "zlayer.io/gpu-model".parse().unwrap(), ..lab() },
-        each_owner(1),
-    ] {
-        assert_ne!(put(&mut rig, project), Outcome::Done);
-    }
-    assert_eq!(put(&mut rig, lab()), Outcome::Done);
-}
-
-#[test]
 fn job_gets_the_projects_time_limit_and_defaults_unless_it_sets_its_own() {
     let defaults = Defaults { cpu_millicores: Some(500), memory_bytes: Some(9) };
     let project =
@@ -224,7 +208,6 @@ fn a_task_that_is_stopping_can_be_killed_by_its_owner_or_by_force() {
             assigned.stopping && assigned.lane.as_ref().unwrap().kill
         };
         rig.request_job("lab..a", first).unwrap();
-        assert!(rig.request_job("lab..a", kill.clone()).unwrap_err().contains("0.4.0"));
         rig.commit(Command::RaiseFeatureLevel { to: 7 });
         rig.caller = ("bob", false);
         assert!(rig.request_job("lab..a", kill.clone()).unwrap_err().contains("ada"));
@@ -242,7 +225,6 @@ fn a_project_makes_new_jobs_preemptible_and_their_limits_hard() {
     let strict = ProjectRecord { hard_limits: true, preemptible: true, ..lab() };
     let mut rig = cluster(lab(), 20);
     rig.apply("lab..earlier", job(1, array(1)));
-    assert_ne!(put(&mut rig, strict.clone()), Outcome::Done);
     rig.commit(Command::RaiseFeatureLevel { to: 7 });
     assert_eq!(put(&mut rig, strict), Outcome::Done);
     assert_eq!(rig.state.outdated(rig.state.service("lab..earlier").unwrap(), 1), None);

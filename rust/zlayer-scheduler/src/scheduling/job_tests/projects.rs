@@ -72,7 +72,7 @@ fn an_image_chooses_its_user_only_in_a_project_without_an_account() {
     let in_image = |user: &str, resolves_user| {
         let image = Image {
             reference: format!("app@sha256:{}", "a".repeat(64)),
-            digests: zlayer_collections::SortedMap::new(),
+            digests: std::collections::BTreeMap::new(),
             secret: None,
             keeps_entrypoint: true,
             resolves_user,

@@ -1,6 +1,7 @@
 //! Tests of the reasons that services and runs show while they wait for capacity.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::command::Command;
 use zlayer_core::job::JobSpec;
 use zlayer_core::record::{Liveness, Reason};
@@ -17,7 +18,7 @@ pub(super) fn shortage(rig: &Rig, name: &str) -> String {
         spec: service.spec(service.newest()).unwrap(),
         slots: &rig.planner.memory(name).unwrap().pending_slots,
         run: service.job.as_ref().map(|job| job.last_run),
-        avoid: &SortedMap::new(),
+        avoid: &BTreeMap::new(),
     };
     rig.planner.fleet().shortage(&wanted).map_or_default(|shortage| shortage.to_string())
 }

@@ -1,6 +1,7 @@
 //! Tests of applications: releases, their failures, rollbacks and removal.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::access::api_token::{ApiScope, ApiSecret};
 use zlayer_core::application::{
     ApplicationRecord, Failure, PARTS_MAX, RELEASES_KEPT, ReleaseState,
@@ -123,7 +124,7 @@ pub(super) fn running(rig: &Rig) -> String {
     let replicas = services.flat_map(|service| {
         let tag =
             |version| format!("{}={}", service.name, service.spec(version).unwrap().env["TAG"]);
-        service.replicas().map(|(_, replica)| tag(replica.version)).collect::<SortedSet<_>>()
+        service.replicas().map(|(_, replica)| tag(replica.version)).collect::<BTreeSet<_>>()
     });
     replicas.collect::<Vec<_>>().join(" ")
 }
@@ -435,12 +436,6 @@ fn bad_input_changes_nothing() {
         assert!(refusal.contains(expected), "{refusal}");
         assert_eq!(rig.state.hash(), hash);
     }
-    let mut old = Rig::new(&[1], 0);
-    assert!(
-        request_app(&mut old, SHOP, release_verb(&[new("api")], false))
-            .unwrap_err()
-            .contains("feature level 6")
-    );
 }
 
 #[test]

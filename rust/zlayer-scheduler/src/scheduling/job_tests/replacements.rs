@@ -27,7 +27,7 @@ fn drained_singleton(level: u32) -> (Rig, NodeId) {
     (rig, node_id)
 }
 
-fn drain_keep_serving(rig: &mut Rig, node_id: NodeId) {
+pub(super) fn drain_keep_serving(rig: &mut Rig, node_id: NodeId) {
     let reason = String::new();
     rig.commit(Command::SetDraining {
         node_id,

@@ -1,4 +1,5 @@
-//! Tests that restarts for a secret or an address follow `needs`, and respect holds.
+//! Tests that restarts for a secret or an address follow `needs` and respect holds at feature level
+//! 9, where they are versions.
 
 use zlayer_core::command::Command;
 use zlayer_core::record::Value;
@@ -13,7 +14,7 @@ use crate::verdict::{ServiceFacts, Verdict};
 
 const HEALTHY_WITHIN_MS: u64 = 5_000;
 
-fn put_password(rig: &mut Rig, number: u64) {
+pub(super) fn put_password(rig: &mut Rig, number: u64) {
     let id = format!("{number:032x}");
     let key_id = "0".repeat(32);
     let value = SealedSecret { id, key_id, is_text: true, for_job: false, sealed: Value(vec![0]) };
@@ -21,7 +22,7 @@ fn put_password(rig: &mut Rig, number: u64) {
     rig.commit(Command::PutSecret { name: "password".into(), value });
 }
 
-fn server(needs: &[&str]) -> Spec {
+pub(super) fn server(needs: &[&str]) -> Spec {
     let mut spec = quick_service(0);
     spec.needs = needs.iter().map(|name| (*name).to_owned()).collect();
     spec.env_from_secret.insert("PASSWORD".into(), "password".into());
@@ -43,12 +44,12 @@ fn cluster(db: Spec) -> Rig {
     rig
 }
 
-fn versions(rig: &Rig, name: &str) -> Vec<u64> {
+pub(super) fn versions(rig: &Rig, name: &str) -> Vec<u64> {
     let replicas = rig.state.service(name).unwrap().replicas();
     replicas.filter(|(_, replica)| !replica.stopping).map(|(_, replica)| replica.version).collect()
 }
 
-fn verdict(rig: &Rig, name: &str) -> Verdict {
+pub(super) fn verdict(rig: &Rig, name: &str) -> Verdict {
     let service = rig.state.service(name).unwrap();
     ServiceFacts::gather(&rig.planner, service, MonoMs(rig.now)).verdict()
 }

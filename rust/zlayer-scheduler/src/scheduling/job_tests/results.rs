@@ -145,19 +145,6 @@ fn left_files_are_accepted_only_from_the_lanes_node() {
 }
 
 #[test]
-fn below_the_results_level_left_files_do_not_keep_a_run() {
-    let mut rig = Rig::new(&[1], 100);
-    rig.apply("train", command());
-    rig.finish("train", 1_000);
-    let left = model(&rig);
-    report_left(&mut rig, &left);
-    assert_eq!(rig.run("train").results, None);
-    rig.pass(PLAIN_MS);
-    assert!(rig.state.service("train").is_none());
-    assert_eq!(command().for_workers().min_level(), command().demand().feature_level);
-}
-
-#[test]
 fn blocked_task_is_an_alarm_while_it_is_blocked() {
     let mut rig = Rig::at_level(RESULTS_LEVEL, &[1], 60_000);
     rig.apply("train", command());

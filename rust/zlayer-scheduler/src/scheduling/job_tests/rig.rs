@@ -1,6 +1,7 @@
 //! The test rig: a leader, its log and model workers, advanced in ticks of a few milliseconds.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::command::{Command, Entry, Outcome, Refusal, Transition};
 use zlayer_core::events::record::EventKind;
 use zlayer_core::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
@@ -27,12 +28,12 @@ pub(super) struct Rig {
     /// Number of entries so far.
     pub(super) entries: u64,
     /// The workers that are alive.
-    pub(super) workers: SortedMap<NodeId, Worker>,
+    pub(super) workers: BTreeMap<NodeId, Worker>,
     pub(super) program: Program,
     pub(super) starts: Vec<Start>,
     pub(super) proposed: Vec<Decision>,
     /// What each worker reports about its private networks. By default it reaches everything.
-    pub(super) network_reports: SortedMap<NodeId, NetworkReport>,
+    pub(super) network_reports: BTreeMap<NodeId, NetworkReport>,
     /// The actor of requests, and whether they are forced.
     pub(super) caller: (&'static str, bool),
     /// The whole state is checked after each entry. That is too slow for a long history.
@@ -87,11 +88,11 @@ impl Rig {
             planner: Planner::default(),
             now: 1_000,
             entries: 0,
-            workers: SortedMap::new(),
+            workers: BTreeMap::new(),
             program: Box::new(move |_| (task_ms, TaskEnd::Succeeded)),
             starts: Vec::new(),
             proposed: Vec::new(),
-            network_reports: SortedMap::new(),
+            network_reports: BTreeMap::new(),
             caller: ("ada", false),
             checks_state: true,
         };
@@ -373,7 +374,7 @@ impl Rig {
     /// Check that each start of a task had a higher fence than the one before.
     #[track_caller]
     pub(super) fn assert_fences_rise(&self) {
-        let mut last = SortedMap::new();
+        let mut last = BTreeMap::new();
         for start in &self.starts {
             let before = last.insert((&start.job, start.run, start.task), start.fence);
             assert!(before < Some(start.fence), "{start:?} follows fence {before:?}");

@@ -116,6 +116,6 @@ fn changes_that_remove_a_paths_middleware_are_warned_about() {
         let route = rig.state.service("admin").unwrap().declared_route();
         let warnings = before.exposed_paths(&[("admin", route)].into()).concat();
         assert_eq!(!warnings.is_empty(), is_exposed, "{warnings}");
-        assert_eq!(warnings.contains("/admin go to web, and no longer pass staff:"), is_exposed);
+        assert_eq!(warnings.contains("/admin go to web, and no longer pass staff"), is_exposed);
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the lifecycle of runs: user requests, schedules, retention and restores.
 
 use zlayer_core::events::record::EventKind;
-use zlayer_core::job::{COUNT_MAX, JobSpec, JobVerb, RunState, TaskEnd};
+use zlayer_core::job::{BeforeRetry, COUNT_MAX, JobSpec, JobVerb, RunState, TaskEnd};
 use zlayer_core::schedule::{Overlap, Schedule};
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::time::{MonoMs, UnixMs};
@@ -47,6 +47,27 @@ fn cancel_stops_the_tasks_and_remove_forgets_the_job() {
         rig.request_job(name, JobVerb::Remove).unwrap();
         rig.pass(200);
         assert!(rig.state.service(name).is_none());
+    }
+}
+
+#[test]
+fn a_retried_run_keeps_its_first_times_from_level_10() {
+    for level in [9, 10] {
+        let mut rig = Rig::at_level(level, &[1], 60_000);
+        rig.apply("work", job(1, array(1)));
+        let created_ms = rig.run("work").created_ms;
+        let mut ran_ms = 0;
+        for _ in 0..2 {
+            rig.pass(100);
+            rig.request_job("work", JobVerb::Cancel { run: None }).unwrap();
+            let run = rig.finish("work", 1_000);
+            ran_ms += run.ended_ms.unwrap().0 - run.started_ms.unwrap().0;
+            rig.request_job("work", JobVerb::Retry { run: None }).unwrap();
+        }
+        let expected = (level == 10).then_some(BeforeRetry { created_ms, ran_ms });
+        assert_eq!(rig.run("work").before_retry, expected);
+        assert_eq!(rig.job("work").reopened, if level == 10 { 2 } else { 0 });
+        assert_eq!(rig.job("work").totals.cancelled, 2);
     }
 }
 

@@ -1,7 +1,8 @@
 //! Tests of services: changes that take several entries, and how often waiting services are
 //! reconciled.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::command::Outcome;
 use zlayer_core::record::{Liveness, NodeId, Reason};
 use zlayer_core::rollout::Stage;
@@ -38,7 +39,7 @@ fn decide(rig: &mut Rig) -> Option<Decision> {
 }
 
 /// Commit decisions until there are no more; return the nodes on which each started something.
-fn finish(rig: &mut Rig) -> Vec<SortedSet<NodeId>> {
+fn finish(rig: &mut Rig) -> Vec<BTreeSet<NodeId>> {
     let mut entries = Vec::new();
     while let Some(decision) = decide(rig) {
         assert!(decision.change.start.len() <= STARTS_MAX);
@@ -51,9 +52,9 @@ fn finish(rig: &mut Rig) -> Vec<SortedSet<NodeId>> {
 
 /// Return the number of replicas on each node, and check that the planner holds no other places.
 #[track_caller]
-fn placed(rig: &Rig) -> SortedMap<NodeId, usize> {
+fn placed(rig: &Rig) -> BTreeMap<NodeId, usize> {
     let service = rig.state.service("web").unwrap();
-    let mut counts: SortedMap<NodeId, usize> = rig.workers.keys().map(|id| (*id, 0)).collect();
+    let mut counts: BTreeMap<NodeId, usize> = rig.workers.keys().map(|id| (*id, 0)).collect();
     for (_, replica) in service.replicas() {
         *counts.entry(replica.grant.node).or_default() += 1;
     }
@@ -72,7 +73,7 @@ fn assert_even(rig: &Rig) {
 fn each_node_gets_its_part_of_a_large_change_in_one_entry() {
     let mut rig = begun();
     assert_eq!(rig.state.assigned_nodes().count(), 8);
-    assert_eq!(finish(&mut rig).iter().map(SortedSet::len).collect::<Vec<_>>(), [8, 4]);
+    assert_eq!(finish(&mut rig).iter().map(BTreeSet::len).collect::<Vec<_>>(), [8, 4]);
     assert_even(&rig);
 }
 
@@ -127,7 +128,7 @@ fn a_failing_version_ends_a_large_change_even_during_a_commit() {
     rig.planner.take_reports(&rig.state, now, &[(first, report)]);
     rig.commit(decision.command.clone());
     rig.planner.committed(&decision, &rig.state, now);
-    assert!(finish(&mut rig).iter().all(SortedSet::is_empty));
+    assert!(finish(&mut rig).iter().all(BTreeSet::is_empty));
     assert!(placed(&rig).values().sum::<usize>() <= 2 * STARTS_MAX);
 }
 
@@ -218,7 +219,7 @@ fn a_per_node_service_returns_to_a_worker_that_was_shut_down() {
     let mut spec = Spec::new(Run::Exec(vec!["serve".into()]));
     spec.kind = Kind::PerNode;
     rig.apply("edge", spec);
-    assert!(finish(&mut rig).iter().all(SortedSet::is_empty));
+    assert!(finish(&mut rig).iter().all(BTreeSet::is_empty));
 
     rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, NodeReport::default())]);
     assert_eq!(decide(&mut rig).unwrap().change.start.len(), 1);

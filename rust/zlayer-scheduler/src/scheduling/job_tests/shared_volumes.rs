@@ -1,6 +1,7 @@
 //! Tests of shared volumes: all their users run on one node, or not at all.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::job::RunState;
 use zlayer_core::record::secret::SealedSecret;
@@ -164,7 +165,7 @@ fn a_move_stops_all_users_and_switches_all_tied_volumes_or_none() {
     rig.apply("cron", sharing(job(1, array(1)), "", &["media"]));
     assert_eq!(settled(&mut rig), [1_000; 4]);
     let plan = |to| rig.planner.fleet().shared_move(&rig.state, ("_media", 0), to).unwrap();
-    assert_eq!(plan(None).slots, SortedSet::from([("_media".into(), 0), ("_static".into(), 0)]));
+    assert_eq!(plan(None).slots, BTreeSet::from([("_media".into(), 0), ("_static".into(), 0)]));
     assert_eq!(plan(None).target, Ok(1_002));
     assert!(plan(Some(1_001)).target.unwrap_err().contains("for proxy"));
     let slots = ["media", "static"].map(|name| SlotCopies {

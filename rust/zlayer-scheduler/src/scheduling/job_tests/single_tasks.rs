@@ -89,16 +89,13 @@ fn verbs_on_tasks_are_refused_with_their_reason() {
 }
 
 #[test]
-fn task_verbs_need_level_7_and_the_owner() {
+fn task_verbs_need_the_owner() {
     for verb in [cancel(&[[0, 0]]), requeue(0)] {
-        let mut rig = Rig::at_level(6, &[1], 9_000);
+        let mut rig = Rig::at_level(9, &[1], 9_000);
         let project = Box::new(ProjectRecord::new("lab"));
         rig.commit(Command::PutProject { project, if_revision: None });
         rig.apply("lab..a", job(1, array(2)));
         rig.pass(100);
-        assert_eq!(rig.run("lab..a").timeline, None);
-        assert!(rig.request_job("lab..a", verb.clone()).unwrap_err().contains("level 7"));
-        rig.commit(Command::RaiseFeatureLevel { to: 7 });
         rig.caller = ("bob", false);
         assert!(rig.request_job("lab..a", verb.clone()).unwrap_err().contains("ada"));
         rig.caller = ("ada", false);

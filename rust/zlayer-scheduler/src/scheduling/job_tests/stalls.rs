@@ -70,18 +70,16 @@ fn serving() -> (Rig, NodeReport) {
 
 #[test]
 fn worker_is_stalled_from_30_s_after_an_assignment_until_it_acknowledges_it() {
-    for (level, events) in [(6, vec![]), (7, vec![Stalled, StallEnded])] {
-        let (mut rig, worker) = frozen(level, &[4, 1]);
-        rig.pass(29_900);
-        assert_eq!(stall(&rig), None);
-        rig.pass(3_000);
-        assert_eq!(stall(&rig), Some(Stall::Daemon));
-        rig.workers.insert(FIRST, worker);
-        rig.pass(2_000);
-        assert_eq!((stall(&rig), incidents(&rig)), (None, events));
-        rig.apply("next", job(1, array(5)));
-        assert!(nodes_of(&rig, "next").contains(&FIRST));
-    }
+    let (mut rig, worker) = frozen(7, &[4, 1]);
+    rig.pass(29_900);
+    assert_eq!(stall(&rig), None);
+    rig.pass(3_000);
+    assert_eq!(stall(&rig), Some(Stall::Daemon));
+    rig.workers.insert(FIRST, worker);
+    rig.pass(2_000);
+    assert_eq!((stall(&rig), incidents(&rig)), (None, vec![Stalled, StallEnded]));
+    rig.apply("next", job(1, array(5)));
+    assert!(nodes_of(&rig, "next").contains(&FIRST));
 }
 
 #[test]
@@ -127,18 +125,16 @@ fn work_waits_for_a_busy_node_and_goes_to_a_stalled_one_only_if_no_other_suits()
 }
 
 #[test]
-fn a_new_leader_knows_of_a_stall_at_once_or_finds_it_again_below_level_7() {
-    for (level, within_ms, events) in [(7, 20, vec![Stalled]), (6, 33_000, vec![])] {
-        let (mut rig, _) = frozen(level, &[4, 1]);
-        rig.pass(33_000);
-        rig.fail_over(true);
-        send(&mut rig, &NodeReport::default());
-        rig.pass(within_ms);
-        assert_eq!(stall(&rig), Some(Stall::Daemon));
-        rig.apply("next", job(1, array(2)));
-        assert_eq!(rig.finish("next", 4_000).state(), RunState::Succeeded);
-        assert_eq!(incidents(&rig), events);
-    }
+fn a_new_leader_knows_of_a_stall_at_once() {
+    let (mut rig, _) = frozen(7, &[4, 1]);
+    rig.pass(33_000);
+    rig.fail_over(true);
+    send(&mut rig, &NodeReport::default());
+    rig.pass(20);
+    assert_eq!(stall(&rig), Some(Stall::Daemon));
+    rig.apply("next", job(1, array(2)));
+    assert_eq!(rig.finish("next", 4_000).state(), RunState::Succeeded);
+    assert_eq!(incidents(&rig), [Stalled]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn program(name: &str, volumes: &[&str]) -> Spec {
     spec
 }
 
-fn database(volumes: &[&str]) -> Spec {
+pub(super) fn database(volumes: &[&str]) -> Spec {
     program("postgres", volumes)
 }
 

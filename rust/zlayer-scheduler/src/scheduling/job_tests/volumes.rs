@@ -1,7 +1,8 @@
 //! Tests of named volumes: a slot runs only on the node that has its data, and never twice.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{Run, ServiceVerb, Spec, Volume, VolumeChange};
@@ -123,7 +124,7 @@ proptest! {
     ) {
         let (mut rig, first) = running();
         let nodes: Vec<NodeId> = rig.workers.keys().copied().collect();
-        let mut homes = SortedMap::from([(0, first)]);
+        let mut homes = BTreeMap::from([(0, first)]);
         for (action, number, ticks) in steps {
             let node = nodes[number as usize];
             match action {

@@ -1,13 +1,14 @@
 //! A model worker that runs the tasks of job replicas according to the protocol.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::assignment::Assignment;
 use zlayer_core::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome, TaskRange};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
 
-use crate::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
+use crate::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, WrittenFiles};
 
 /// One start of a task.
 #[derive(Debug, Clone)]
@@ -41,7 +42,7 @@ struct RunningLane {
 
 #[derive(Default)]
 pub(super) struct Worker {
-    lanes: SortedMap<u64, RunningLane>,
+    lanes: BTreeMap<u64, RunningLane>,
     /// If set, no job replica starts, and each is reported with this status.
     pub(super) refusal: Option<ReplicaStatus>,
     /// Whether the worker reports a stopped task as succeeded.
@@ -53,6 +54,8 @@ pub(super) struct Worker {
     pub(super) stop_ms: u64,
     /// The volumes that the worker reports.
     pub(super) volumes: Vec<DiskVolume>,
+    /// The written files that the worker reports.
+    pub(super) written: Vec<WrittenFiles>,
 }
 
 impl Worker {
@@ -64,9 +67,10 @@ impl Worker {
         starts: &mut Vec<Start>,
     ) -> NodeReport {
         let mut report = NodeReport { volumes: self.volumes.clone(), ..NodeReport::default() };
+        report.written.clone_from(&self.written);
         let Some(assigned) = state.assignments(node) else { return report };
         report.revision = assigned.revision();
-        let fences: SortedSet<u64> = assigned.items().map(|item| item.fence).collect();
+        let fences: BTreeSet<u64> = assigned.items().map(|item| item.fence).collect();
         self.lanes.retain(|fence, _| fences.contains(fence));
         for item in assigned.items() {
             let fence = item.fence;
@@ -75,7 +79,9 @@ impl Worker {
                 continue;
             }
             let spec = state.service_by_id(item.service).unwrap().spec(item.version).unwrap();
-            if spec.env.get("TAG").is_some_and(|tag| tag == "broken") {
+            let inputs = state.service_by_id(item.service).unwrap().inputs_of(fence, item.version);
+            let has_bad_secret = inputs.secrets.values().any(|id| id.ends_with("bad"));
+            if has_bad_secret || spec.env.get("TAG").is_some_and(|tag| tag == "broken") {
                 let cause = Some(ReplicaCause::Version);
                 let ended = ReplicaState::Ended;
                 report.replicas.push(ReplicaStatus {

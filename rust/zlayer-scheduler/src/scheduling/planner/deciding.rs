@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Refusal};
-use zlayer_core::job::{JobVerb, KILL_LEVEL};
+use zlayer_core::job::JobVerb;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::rollout::{Phase, Preparation, WaitFor};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep, ServiceVerb};
@@ -55,29 +55,13 @@ impl Planner {
             request.verb = known.rollback_verb().map_err(refused)?;
         }
         let ServiceRequest { name, verb, actor, .. } = &request;
-        // In mode `static`, an older node would refuse the job's copy, and so not even stop its
-        // tasks.
-        if matches!(verb, ServiceVerb::Job(JobVerb::Kill { .. }))
-            && !state.all_nodes_support(KILL_LEVEL)
-        {
-            let reason =
-                "needs version 0.4.0 on all servers: upgrade them, or cancel without it".into();
-            return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why: reason }));
-        }
-        if let Some(needed) =
-            verb.servers_level().filter(|needed| !state.all_nodes_support(*needed))
-        {
-            let command = "change_service".into();
-            let level = state.feature_level().min(needed - 1);
-            return Err(Undecided::Refused(Refusal::FeatureLevelTooLow { command, needed, level }));
-        }
         let known = state.service(name);
         if known.is_some_and(|known| self.fleet.expects_report_soon(state, known, now)) {
             return Err(Undecided::Busy);
         }
         let if_revision = known.map_or(0, |known| known.revision);
-        // Older CLIs assume that their run is the job's first, so they must not reuse a name. They
-        // can be recognized because they do not ask for results to be kept.
+        // A caller that does not ask for results to be kept may assume that its run is the job's
+        // first, so it must not reuse a name.
         let reuses_name = matches!(verb, ServiceVerb::Apply { spec, .. } if spec.keeps_results())
             && known.is_some_and(|known| known.is_kept_only_for_results(self.time(now)));
         let is_met = |wanted| wanted == if_revision || wanted == 0 && reuses_name;
@@ -109,6 +93,7 @@ impl Planner {
         state.check_secrets_of(&service, verb).map_err(Undecided::Refused)?;
         state.check_volumes_of(&service, verb).map_err(Undecided::Refused)?;
         self.fleet.check_shared(state, &service, verb).map_err(Undecided::Refused)?;
+        self.fleet.check_written_files(state, &service, verb)?;
         match verb.application() {
             Some(_) => state.check_routes_of_released_service(&service, verb)?,
             None => state.check_routes_of(&service, verb)?,
@@ -166,10 +151,19 @@ impl Planner {
             && state.outdated(&service, service.rollout.target()).is_some();
         let choices = self.fleet.choices(state, &service);
         let replicas_before = state.service(&service.name).map_or(0, |known| known.wanted);
+        let view = &self.fleet.view;
+        let with_other_work = view.keep_serving.iter().copied().filter(|node| {
+            service.is_per_node()
+                && u32::try_from(*node).is_ok_and(|slot| service.slots.contains_key(&slot))
+                && !view.shutting_down.contains(node)
+                && state.has_movable_work(*node)
+        });
         Ok(Draft {
+            with_other_work: with_other_work.collect(),
             if_revision: service.revision,
             replicas_before,
             order: restart_order(&evaluator, &self.dependants, &service),
+            implied: state.implied_volumes(&service, None),
             service,
             request,
             needs,
@@ -182,7 +176,16 @@ impl Planner {
     ///
     /// Until the outcome is reported ([`Planner::committed`], [`Planner::undone`] or
     /// [`Planner::lost`]), the planner decides nothing else about the service.
-    pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
+    pub fn decide(&mut self, mut draft: Draft, now: MonoMs) -> Option<Decision> {
+        let stored = self.fleet.adapt_versions(&mut draft.service, &draft.implied);
+        let mut decision = self.decide_adapted(draft, now)?;
+        if let Some(stored) = stored {
+            decision.service.versions = stored;
+        }
+        Some(decision)
+    }
+
+    fn decide_adapted(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
         let Draft {
             service,
             if_revision,
@@ -190,8 +193,10 @@ impl Planner {
             request,
             needs,
             mut order,
+            with_other_work,
             is_suspended,
             choices,
+            implied: _,
         } = draft;
         self.fleet.view.replicas_before = replicas_before;
         self.fleet.prepare_shared_view(&service, choices, now);
@@ -224,6 +229,11 @@ impl Planner {
         service.replacements.extend(unstored.clone());
         memory.skip_overdue(&mut order, now);
         self.fleet.view.order = order;
+        self.fleet.view.with_other_work = with_other_work;
+        let is_dry = request.as_ref().is_some_and(|request| request.dry_run);
+        if !is_dry && memory.outcomes.follow_inputs(&service) {
+            memory.failures = Failures::default();
+        }
         update_reserve::unreserve(service.id, &mut self.fleet.fleet, &mut self.fleet.view);
         let later = std::mem::take(&mut memory.later);
         if is_as_planned && !later.is_empty() {
@@ -247,8 +257,7 @@ impl Planner {
             _ => Vec::new(),
         };
         // A dry run shows the whole plan even without reports, because it has no effect.
-        let is_unheard = request.as_ref().is_some_and(|request| !request.dry_run)
-            && !self.fleet.has_all_reports(&service, now);
+        let is_unheard = request.is_some() && !is_dry && !self.fleet.has_all_reports(&service, now);
         let plan = if is_unheard { reconcile_without_reports } else { reconcile };
         let mut change = plan(&service, &mut self.fleet.fleet, &self.fleet.view, now);
         // These sets apply only to this service.
@@ -262,13 +271,7 @@ impl Planner {
         } else {
             service.change_replacements(&std::mem::take(&mut change.replacements));
         }
-        // The failure count is reset when a rollout gives up, so an increase of that count would
-        // miss this case. Detect it separately.
-        let gave_up = change.rollout.phase != service.rollout.phase
-            && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
-            || change.rollout.target() != service.rollout.target();
-        if gave_up || change.culprit.is_some() || change.rollout.failures > service.rollout.failures
-        {
+        if has_new_culprit(&service, &change) {
             self.record_culprit(&service, &change);
         }
         let is_applied = request
@@ -279,8 +282,9 @@ impl Planner {
         }
         // These replicas move with the next decisions, as many at a time as an update may change.
         change.leave = leave.into_iter().filter(|fence| !change.stop.contains(fence)).collect();
-        if !request.as_ref().is_some_and(|request| request.dry_run) {
+        if !is_dry {
             self.record_waits(&service, &mut change, now);
+            self.record_outcomes(&service, &change, request.is_some());
         }
         self.conclude(service, change, if_revision, request)
     }
@@ -315,6 +319,26 @@ impl Planner {
         self.end_override(service, change);
     }
 
+    /// Remember the repairs that have failed, and the replicas that a request is to move.
+    fn record_outcomes(&mut self, service: &ServiceRecord, change: &Change, is_request: bool) {
+        let under_repair = self.fleet.slots_under_repair(service);
+        let failures = service.replicas_among(&change.failed_repairs).map(|(slot, replica)| {
+            let description = self.describe(service, slot, replica.fence, replica.grant.node);
+            let name = local_name(&service.name);
+            (slot, description.unwrap_or_else(|| format!("{name}.{slot} is not healthy")))
+        });
+        let failures: Vec<_> = failures.collect();
+        let outcomes = &mut self.services.entry(service.name.clone()).or_default().outcomes;
+        outcomes.failed_repairs.extend(failures);
+        outcomes.failed_repairs.retain(|slot, _| under_repair.contains(slot));
+        if is_request {
+            let leaving = service.replicas_among(&change.leave);
+            outcomes.rebalanced = leaving
+                .map(|(slot, replica)| (slot, (replica.fence, replica.grant.node)))
+                .collect();
+        }
+    }
+
     /// Remember the replica whose failure a change counts against the version.
     fn record_culprit(&mut self, service: &ServiceRecord, change: &Change) {
         let target = service.rollout.target();
@@ -345,6 +369,7 @@ impl Planner {
         let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
         let mut volumes = self.fleet.volume_notes(&service, &change.start, new_id);
         let now = (!request.as_ref().is_some_and(|request| request.dry_run)).then_some(self.time.0);
+        volumes.extend(self.fleet.image_volume_notes(&service));
         volumes.extend(self.fleet.shared_notes(&service, &change.start, (new_id, now)));
         let memory = self.services.entry(service.name.clone()).or_default();
         self.stamp += 1;
@@ -388,4 +413,14 @@ impl Planner {
         };
         Some(Decision { command, change, service, is_new: if_revision == 0 })
     }
+}
+
+/// Whether a change reports a failure of the rollout.
+fn has_new_culprit(service: &ServiceRecord, change: &Change) -> bool {
+    // The failure count is reset when a rollout gives up, so an increase of that count would miss
+    // this case.
+    let gave_up = change.rollout.phase != service.rollout.phase
+        && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
+        || change.rollout.target() != service.rollout.target();
+    gave_up || change.culprit.is_some() || change.rollout.failures > service.rollout.failures
 }

@@ -4,9 +4,9 @@
 //! something of its own has changed, a large service batches its reports, and a pass defers work
 //! that would keep requests waiting.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zlayer_collections::SortedSet;
 use zlayer_core::service::ReplacementStep::{Returning, Vacating};
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
@@ -32,7 +32,7 @@ impl Planner {
 
     /// Mark these services as changed by workers' reports. A small service is due at once. A large
     /// one batches its reports, and is due when its pause between reconciliations is over.
-    pub(super) fn mark_due_after_report(&mut self, names: SortedSet<String>) {
+    pub(super) fn mark_due_after_report(&mut self, names: BTreeSet<String>) {
         for name in names {
             self.mark_changed(&name);
             match self.services.get(&name).filter(|memory| memory.pause_ms > 0) {

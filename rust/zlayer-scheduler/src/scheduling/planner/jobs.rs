@@ -12,7 +12,6 @@ use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
 use crate::scheduling::next_reconcile::{PLACEMENT_RETRY_MS, POLL_MS};
-use crate::scheduling::optional_keys::keeps_results;
 use crate::scheduling::report::{NodeReport, ReplicaCause, ReplicaState};
 
 /// Maximum reconcile interval for a job that waits for a time of day, in milliseconds. The clock
@@ -96,9 +95,6 @@ impl Planner {
     /// Keep a worker's report of the files that tasks have left on its node, for the next decisions
     /// about their jobs.
     pub(super) fn record_left_files(&mut self, state: &State, node: NodeId, report: &NodeReport) {
-        if report.left.is_empty() || !keeps_results(state) {
-            return;
-        }
         for left in &report.left {
             let Some(service) = state.service(&left.job) else { continue };
             let mut runs = service.job.iter().flat_map(|job| job.runs.values());

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use zlayer_core::application::{
-    APPLICATIONS_LEVEL, ApplicationChange, ApplicationRecord, NewPart, Progress, Release,
-    ReleaseState,
+    ApplicationChange, ApplicationRecord, NewPart, Progress, Release, ReleaseState,
 };
 use zlayer_core::command::{Command, Entry, Outcome, Refusal};
 use zlayer_core::job::{JobVerb, RunState};
@@ -38,13 +37,6 @@ impl Planner {
         request: &ApplicationRequest,
         now: MonoMs,
     ) -> Result<ApplicationDecision, Undecided> {
-        let level = state.feature_level();
-        let needed = APPLICATIONS_LEVEL;
-        if level < needed {
-            return Err(
-                Refusal::FeatureLevelTooLow { command: "--app".into(), needed, level }.into()
-            );
-        }
         let name = &request.name;
         let mut trial = state.clone();
         trial.remove_application_for_dry_run(name);
@@ -69,7 +61,8 @@ impl Planner {
                 let pruned = members.map(|member| local_name(&member.name).to_owned());
                 let pruned =
                     pruned.filter(|name| *prune && parts.iter().all(|part| part.name != *name));
-                ApplicationChange::Release { prune: pruned.collect(), note: note.clone(), parts }
+                let note = VersionNote { accept_volumes: Vec::new(), ..note.clone() };
+                ApplicationChange::Release { prune: pruned.collect(), note, parts }
             }
             ApplicationVerb::RollBack { to } => {
                 let app = state.existing_application(name)?;

@@ -3,7 +3,8 @@
 //! The runs are tried in queue order on a copy of the fleet. A run that fits gets the nodes on
 //! which it may start, and that permission lasts until the next round.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
 use zlayer_core::usage::Account;
@@ -23,7 +24,7 @@ const REFUSED_MAX: usize = 100;
 pub(super) struct Backfill<'a, 'b> {
     pub(super) timetable: &'b mut Timetable<'a>,
     pub(super) reservations: &'b mut Reservations,
-    pub(super) concerned: &'b mut SortedSet<String>,
+    pub(super) concerned: &'b mut BTreeSet<String>,
     /// The fleet as it is now, plus the replicas that this pass has allowed.
     pub(super) fleet: Fleet,
     /// The quota that is not reserved, and the quota that is not in use. A run needs both.
@@ -45,8 +46,8 @@ impl<'a> Backfill<'a, '_> {
         self.refused
     }
 
-    fn try_level(&mut self, level: &'a SortedMap<Account, Line>, turns: &mut Turns<'a>) {
-        let mut lines = SortedMap::new();
+    fn try_level(&mut self, level: &'a BTreeMap<Account, Line>, turns: &mut Turns<'a>) {
+        let mut lines = BTreeMap::new();
         for (account, line) in level {
             let candidates = line.backfill_candidates();
             if let Some((age, _)) = candidates.first() {
@@ -151,7 +152,7 @@ impl<'a> Backfill<'a, '_> {
             }
         }
         let mut grants: Vec<Allocation> = Vec::new();
-        let mut changed: SortedMap<NodeId, Vec<Booking>> = SortedMap::new();
+        let mut changed: BTreeMap<NodeId, Vec<Booking>> = BTreeMap::new();
         let mut searches_again = true;
         while std::mem::take(&mut searches_again) {
             for grant in self.fleet.place(service.id, demand, wanted - grants.len() as u32, &avoid)

@@ -5,7 +5,8 @@
 //! large run's capacity meanwhile. With a stream of such runs, the large run would never find all
 //! of its capacity free together.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::resources::{Allocation, Demand};
 use zlayer_core::rollout::Stage;
 
@@ -37,15 +38,14 @@ impl Round<'_> {
         Reservations { holders, claims, .. }: &mut Reservations,
     ) {
         let unstarted = waiters.iter().filter(|waiter| waiter.queued.is_unstarted());
-        let unstarted: SortedMap<_, _> =
-            unstarted.map(|waiter| (waiter.position, waiter)).collect();
+        let unstarted: BTreeMap<_, _> = unstarted.map(|waiter| (waiter.position, waiter)).collect();
         let first_on = |node| holders.get(&node).and_then(|(position, _)| unstarted.get(position));
         let leaving: Vec<_> = leaving
             .filter(|lane| {
                 first_on(lane.grant.node).is_some_and(|first| self.keeps_room(lane, first))
             })
             .collect();
-        let nodes: SortedSet<_> = leaving.iter().map(|lane| lane.grant.node).collect();
+        let nodes: BTreeSet<_> = leaving.iter().map(|lane| lane.grant.node).collect();
         places.retain(|Place { position, grant, .. }| {
             nodes.contains(&grant.node)
                 && first_on(grant.node).is_some_and(|first| first.position != *position)

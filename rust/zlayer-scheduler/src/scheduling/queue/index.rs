@@ -2,9 +2,9 @@
 //! work that does not fit is cheap.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::{JobRecord, JobSpec};
 use zlayer_core::service::{Kind, ServiceRecord};
 use zlayer_core::time::UnixMs;
@@ -21,11 +21,11 @@ pub(super) type Priority = Option<Reverse<i32>>;
 /// All running and waiting work, by priority and account.
 #[derive(Debug, Clone, Default)]
 pub(in crate::scheduling) struct Queue {
-    pub(super) levels: SortedMap<Priority, SortedMap<Account, Line>>,
+    pub(super) levels: BTreeMap<Priority, BTreeMap<Account, Line>>,
     /// Names of the jobs that have lanes (replicas that run tasks), including lanes of runs that
     /// have ended.
-    pub(in crate::scheduling) with_lanes: SortedSet<String>,
-    keys: SortedMap<Arc<str>, Vec<(Priority, Account, Key)>>,
+    pub(in crate::scheduling) with_lanes: BTreeSet<String>,
+    keys: BTreeMap<Arc<str>, Vec<(Priority, Account, Key)>>,
     /// Number of queue entries that wait for capacity.
     lacking: usize,
     /// Number of queue entries that have a time limit or are preemptible.

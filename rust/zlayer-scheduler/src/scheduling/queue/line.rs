@@ -1,10 +1,11 @@
 //! A line: the queue entries of one account at one priority. Entries with the same demand are
 //! grouped, so that a pass can skip them together.
 
+use std::collections::btree_map::Range;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use zlayer_collections::{Range, SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
 use zlayer_core::usage::Account;
@@ -64,9 +65,9 @@ impl Queued {
 struct Group {
     demand: Demand,
     needed: u32,
-    keys: SortedSet<Key>,
+    keys: BTreeSet<Key>,
     /// The same keys, by how long the entries' tasks can keep their resources.
-    by_tenure: SortedMap<Tenure, SortedSet<Key>>,
+    by_tenure: BTreeMap<Tenure, BTreeSet<Key>>,
 }
 
 impl Group {
@@ -89,11 +90,11 @@ impl Group {
 /// One account's entries at one priority, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Line {
-    entries: SortedMap<Key, Queued>,
+    entries: BTreeMap<Key, Queued>,
     /// Each entry for which capacity can be reserved (`has_turn`) is in one of these groups, or in
     /// `ungrouped`.
     groups: Vec<Group>,
-    ungrouped: SortedSet<Key>,
+    ungrouped: BTreeSet<Key>,
 }
 
 impl Line {
@@ -119,8 +120,8 @@ impl Line {
             self.groups.push(Group {
                 demand: queued.demand.clone(),
                 needed: queued.needed,
-                keys: SortedSet::new(),
-                by_tenure: SortedMap::new(),
+                keys: BTreeSet::new(),
+                by_tenure: BTreeMap::new(),
             });
         }
         self.groups.get_mut(index)
@@ -143,10 +144,10 @@ impl Line {
 
     /// Return the waiting entries that backfill tries first. Of grouped entries with the same
     /// demand and tenure, that is only the oldest; [`Line::next_alike`] finds the others.
-    pub(super) fn backfill_candidates(&self) -> SortedSet<&Key> {
+    pub(super) fn backfill_candidates(&self) -> BTreeSet<&Key> {
         let alike = self.groups.iter().flat_map(|group| group.by_tenure.values().take(TENURES_MAX));
         let is_waiting = |key: &&Key| self.get(key).is_some_and(|queued| queued.missing > 0);
-        alike.filter_map(SortedSet::first).chain(self.ungrouped.iter().filter(is_waiting)).collect()
+        alike.filter_map(BTreeSet::first).chain(self.ungrouped.iter().filter(is_waiting)).collect()
     }
 
     /// Return the entry that follows this one in its group and has the same tenure.
@@ -180,7 +181,7 @@ impl Line {
         after: &Key,
         is_hopeless: impl Fn(&Queued) -> bool,
     ) -> (Rest<'_>, Vec<&Queued>) {
-        let first_of = |keys: &SortedSet<Key>| {
+        let first_of = |keys: &BTreeSet<Key>| {
             self.entries.get_key_value(keys.range::<Key, _>((Excluded(after), Unbounded)).next()?)
         };
         let firsts = self.groups.iter().filter_map(|group| first_of(&group.keys));
@@ -264,7 +265,7 @@ mod tests {
             skipped.truncate(skipped.len() - rest.count());
             skipped.retain(|queued| queued.has_turn);
             prop_assert!(skipped.iter().all(|queued| queued.held == 0 && cpu(queued) > 3));
-            let demands = |all: Vec<&Queued>| all.into_iter().map(cpu).collect::<SortedSet<_>>();
+            let demands = |all: Vec<&Queued>| all.into_iter().map(cpu).collect::<BTreeSet<_>>();
             prop_assert_eq!(demands(named), demands(skipped));
         }
     }

@@ -1,9 +1,8 @@
 //! Lists the queue for users.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::project::Quota;
 use zlayer_core::resources::Amounts;
 use zlayer_core::usage::Account;
@@ -86,8 +85,8 @@ impl<'a> Round<'a> {
     fn visit_waiting(self, visit: &mut dyn FnMut(&'a Account, &'a Queued) -> bool) -> Option<()> {
         let mut turns = self.turns();
         for level in self.queue.levels.values() {
-            let mut reserved = SortedMap::new();
-            let mut lines = SortedMap::new();
+            let mut reserved = BTreeMap::new();
+            let mut lines = BTreeMap::new();
             for (account, line) in level {
                 let owner = turns.owner(account);
                 let mut rest = VecDeque::new();
@@ -128,7 +127,7 @@ impl<'a> Round<'a> {
 
     /// Return the totals of all projects, by name.
     pub(in crate::scheduling) fn totals(self) -> Vec<ProjectTotals> {
-        let mut totals = SortedMap::new();
+        let mut totals = BTreeMap::new();
         for record in self.state.projects() {
             let project = record.name.clone();
             let weight = record.weight;

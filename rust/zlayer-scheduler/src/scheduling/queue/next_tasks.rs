@@ -1,7 +1,7 @@
 //! Applies the rule of backfill to the next task of each existing lane (a replica that runs a job's
 //! tasks one after another).
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use super::occupant::{Occupant, UNKNOWN};
 use super::round::{HeldLane, Round, Waiter};
@@ -11,9 +11,9 @@ use crate::sharing::Allowances;
 
 impl Timetable<'_> {
     /// Close the lanes whose next task could delay a booking. Return the names of their jobs.
-    pub(super) fn close_lanes(&mut self, reservations: &mut Reservations) -> SortedSet<String> {
+    pub(super) fn close_lanes(&mut self, reservations: &mut Reservations) -> BTreeSet<String> {
         let round = self.round;
-        let mut concerned = SortedSet::new();
+        let mut concerned = BTreeSet::new();
         for (node, occupants) in &self.occupants {
             let Some(bookings) = self.bookings.get_mut(node) else { continue };
             for occupant in occupants {

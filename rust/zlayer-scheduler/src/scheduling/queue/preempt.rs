@@ -9,8 +9,8 @@
 //! preempting run. So preemption terminates.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
 
@@ -41,10 +41,10 @@ struct Trial {
 struct Attempt<'a> {
     waiter: &'a Waiter<'a>,
     wanted: usize,
-    avoid: SortedMap<NodeId, Avoid>,
+    avoid: BTreeMap<NodeId, Avoid>,
     /// For each node that is reserved for work ahead of this run in the queue, the number of
     /// replicas that the run may still start there.
-    shares: SortedMap<NodeId, u32>,
+    shares: BTreeMap<NodeId, u32>,
     grants: Vec<Allocation>,
 }
 
@@ -57,7 +57,7 @@ impl Round<'_> {
         lanes: &[HeldLane<'_>],
         waiters: &[Waiter<'_>],
         reservations: &mut Reservations,
-        concerned: &mut SortedSet<String>,
+        concerned: &mut BTreeSet<String>,
     ) -> Vec<NodeId> {
         let mut victims = self.victims(lanes);
         let is_above = |waiter: &Waiter<'_>, low: i32| {
@@ -120,7 +120,7 @@ impl Round<'_> {
             for home in
                 queued.awaited_homes.iter().filter(|home| !self.fleet.has_reserved(service, **home))
             {
-                if trial.fleet.place_on(service, &queued.demand, *home, &SortedMap::new()).is_ok() {
+                if trial.fleet.place_on(service, &queued.demand, *home, &BTreeMap::new()).is_ok() {
                     trial.quotas.hold(account.holder(), &queued.demand, 1);
                 }
             }
@@ -131,7 +131,7 @@ impl Round<'_> {
 
     /// Return the job replicas that may be preempted, in the order in which they are chosen.
     fn victims<'a>(self, lanes: &'a [HeldLane<'a>]) -> Vec<Victim<'a>> {
-        let mut groups: SortedMap<_, Victim<'a>> = SortedMap::new();
+        let mut groups: BTreeMap<_, Victim<'a>> = BTreeMap::new();
         for lane in lanes.iter().filter(|lane| !lane.stopping) {
             if let Some(job) = lane.spec.job.as_ref().filter(|job| job.preemptible) {
                 let key = (lane.service.id, lane.run, lane.fence.filter(|_| !job.gang));

@@ -11,8 +11,8 @@
 //! lanes that closed for it would get their capacity back.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -82,7 +82,7 @@ struct Filling<'a> {
     blocked: Vec<Waiter<'a>>,
     /// The rank of each job replica that keeps its node, by job and slot. The rank is the number of
     /// the first turn in the queue behind that replica.
-    kept_before: SortedMap<(ServiceId, u32), usize>,
+    kept_before: BTreeMap<(ServiceId, u32), usize>,
     /// For each entry of `waiters` that waits for its first replica: its index, and what it lacks.
     newcomers: Vec<(usize, Lack)>,
     /// The capacity that is reserved for the entries of `waiters`, in the same order.
@@ -90,13 +90,13 @@ struct Filling<'a> {
     /// Job replicas whose capacity has been reserved for a waiting run or service.
     displaced: Vec<HeldLane<'a>>,
     reservations: Reservations,
-    concerned: SortedSet<String>,
+    concerned: BTreeSet<String>,
 }
 
 impl Round<'_> {
     /// Compute the reservations. Return them with the names of the services and jobs that have to
     /// act on them.
-    pub(in crate::scheduling) fn reserve(self) -> (Reservations, SortedSet<String>) {
+    pub(in crate::scheduling) fn reserve(self) -> (Reservations, BTreeSet<String>) {
         let mut filling = Filling {
             round: self,
             turns: self.turns(),
@@ -106,12 +106,12 @@ impl Round<'_> {
             hopeless: Vec::new(),
             waiters: Vec::new(),
             blocked: Vec::new(),
-            kept_before: SortedMap::new(),
+            kept_before: BTreeMap::new(),
             newcomers: Vec::new(),
             places: Vec::new(),
             displaced: Vec::new(),
             reservations: Reservations::default(),
-            concerned: SortedSet::new(),
+            concerned: BTreeSet::new(),
         };
         let lanes = self.lanes();
         for HeldLane { service, spec, holder, grant, stopping, .. } in &lanes {
@@ -128,7 +128,7 @@ impl Round<'_> {
 
 impl<'a> Filling<'a> {
     /// Complete the reservations with their expected starts, preemptions and backfill.
-    fn finish(self, lanes: &'a [HeldLane<'a>]) -> (Reservations, SortedSet<String>) {
+    fn finish(self, lanes: &'a [HeldLane<'a>]) -> (Reservations, BTreeSet<String>) {
         let Self { round, waiters, mut reservations, mut concerned, .. } = self;
         let leaving = self.displaced.iter().chain(lanes.iter().filter(|lane| lane.stopping));
         let rank = |lane: &HeldLane<'_>| self.kept_before.get(&(lane.service.id, lane.slot));
@@ -185,8 +185,8 @@ impl<'a> Filling<'a> {
     }
 
     /// Give turns to the accounts of one priority, until no account wants another.
-    fn fill(&mut self, level: &'a SortedMap<Account, Line>) {
-        let mut lines = SortedMap::new();
+    fn fill(&mut self, level: &'a BTreeMap<Account, Line>) {
+        let mut lines = BTreeMap::new();
         for (account, line) in level {
             let owner = self.turns.owner(account);
             let mut rest = line.whole();

@@ -1,8 +1,8 @@
 //! The inputs of one scheduling round over the queue.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::job::{JobRecord, Lane, RunRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand};
@@ -29,7 +29,7 @@ const ADVANCE_MS: (u64, u64) = (5_000, 300_000);
 pub(in crate::scheduling) struct Round<'a> {
     pub(in crate::scheduling) queue: &'a Queue,
     pub(in crate::scheduling) state: &'a State,
-    pub(in crate::scheduling) memories: &'a SortedMap<String, ServiceMemory>,
+    pub(in crate::scheduling) memories: &'a BTreeMap<String, ServiceMemory>,
     pub(in crate::scheduling) fleet: &'a Fleet,
     pub(in crate::scheduling) view: &'a View,
     pub(in crate::scheduling) now: MonoMs,
@@ -76,7 +76,7 @@ pub(super) struct Waiter<'a> {
     pub(super) queued: &'a Queued,
     pub(super) service: &'a ServiceRecord,
     pub(super) position: QueuePosition,
-    pub(super) avoid: SortedMap<NodeId, Avoid>,
+    pub(super) avoid: BTreeMap<NodeId, Avoid>,
 }
 
 impl<'a> Round<'a> {

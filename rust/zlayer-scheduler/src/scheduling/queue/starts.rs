@@ -4,7 +4,8 @@
 //! unused. This module also books the capacity of those earlier runs. If their tasks have no time
 //! limits, such a booking has no expected start, but still keeps later runs from overtaking.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
 
@@ -78,7 +79,7 @@ impl Timetable<'_> {
             // A service gets no expected start, so nothing backfills its capacity.
             return nodes.iter().map(|&node| Opening { start: UNKNOWN, node }).collect();
         }
-        let mut counts: SortedMap<NodeId, u32> = SortedMap::new();
+        let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
         for node in nodes {
             *counts.entry(*node).or_default() += 1;
         }
@@ -135,7 +136,7 @@ impl Timetable<'_> {
         let needed = waiter.queued.needed;
         let openings = self.nodes_for(waiter).flat_map(|node| self.openings(node, waiter, needed));
         let mut openings: Vec<_> = openings.filter(|opening| opening.start < before).collect();
-        let current: SortedSet<_> = current.iter().copied().collect();
+        let current: BTreeSet<_> = current.iter().copied().collect();
         openings.sort_by_key(|&Opening { start, node }| (start, !current.contains(&node), node));
         self.first_allowed(openings, waiter)
     }

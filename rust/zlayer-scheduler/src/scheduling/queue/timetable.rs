@@ -1,6 +1,7 @@
 //! For each node, when its tasks end and when the runs that have reserved it will start.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
 use zlayer_core::time::UnixMs;
@@ -84,20 +85,20 @@ impl Booking {
 /// A booking has no end, so each resource is booked for at most one run.
 pub(super) struct Timetable<'a> {
     pub(super) round: Round<'a>,
-    pub(super) occupants: SortedMap<NodeId, Vec<Occupant<'a>>>,
+    pub(super) occupants: BTreeMap<NodeId, Vec<Occupant<'a>>>,
     /// The bookings of each node, in queue order.
-    pub(super) bookings: SortedMap<NodeId, Vec<Booking>>,
+    pub(super) bookings: BTreeMap<NodeId, Vec<Booking>>,
     /// The resources of each booked node, with those of its lanes and of its bookings all held.
-    booked: SortedMap<NodeId, NodeCopy>,
+    booked: BTreeMap<NodeId, NodeCopy>,
 }
 
 impl<'a> Timetable<'a> {
     pub(super) fn new(round: Round<'a>, all: impl Iterator<Item = Occupant<'a>>) -> Self {
-        let mut occupants: SortedMap<_, Vec<_>> = SortedMap::new();
+        let mut occupants: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for occupant in all {
             occupants.entry(occupant.lane.grant.node).or_default().push(occupant);
         }
-        Self { round, occupants, bookings: SortedMap::new(), booked: SortedMap::new() }
+        Self { round, occupants, bookings: BTreeMap::new(), booked: BTreeMap::new() }
     }
 
     pub(super) fn occupants_of(&self, node: NodeId) -> &[Occupant<'a>] {

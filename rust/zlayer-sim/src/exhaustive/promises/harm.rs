@@ -5,27 +5,29 @@
 //! that replica, which goes on as if there had been no stop. Capacity, cordons, labels and quotas
 //! excuse nothing, because the twin needs none of them.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 
 use super::scene::Scene;
 use crate::exhaustive::breach::{Checked, require};
 use crate::exhaustive::machine::Machine;
 use crate::exhaustive::process::{Phase, Process};
+use crate::exhaustive::release::Release;
 
 /// A stopped replica, as it would be if it still ran.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Twin {
     pub(crate) node: NodeId,
     fence: u64,
-    build: u64,
+    release: Release,
     /// The replica had a fault of its own, which has not been healed.
     pub(crate) has_fault: bool,
 }
 
 /// The twin of each slot that has not served since its replica was stopped.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Twins(pub(crate) SortedMap<u32, Twin>);
+pub(crate) struct Twins(pub(crate) BTreeMap<u32, Twin>);
 
 impl Twins {
     /// Record the stop of the replica with which a slot last served.
@@ -35,7 +37,7 @@ impl Twins {
             let twin = Twin {
                 node: machine.node,
                 fence: process.fence,
-                build: process.release.build,
+                release: process.release,
                 has_fault,
             };
             self.0.entry(process.slot).or_insert(twin);
@@ -51,8 +53,8 @@ impl Twins {
     }
 
     /// Drop the twins of the slots that serve again, or whose downtime the operator has asked for.
-    /// Also drop a twin whose place has gone to another slot of the service while a machine was
-    /// lost: as many slots serve as before.
+    /// Also drop a twin whose place another slot of the service fills while a machine is lost: that
+    /// slot came later, or leaves no room for the larger version that a rollback needs.
     pub(super) fn update(&mut self, scene: Scene<'_>) {
         self.0.retain(|slot, twin| {
             let is_requested = |machine: &Machine| {
@@ -62,8 +64,12 @@ impl Twins {
             };
             let is_displaced = scene.machines.iter().any(Machine::is_out_of_order)
                 && scene.replicas_on_machines().any(|(machine, other)| {
-                    let is_newcomer = other.slot != *slot && other.fence > twin.fence;
-                    machine.node == twin.node && is_newcomer && !scene.has_room(machine)
+                    let is_in_the_way = other.fence > twin.fence
+                        || twin.release.memory_gib < scene.declared.release.memory_gib;
+                    machine.node == twin.node
+                        && other.slot != *slot
+                        && is_in_the_way
+                        && !scene.has_room(machine)
                 });
             scene.wants_slot(*slot)
                 && !is_displaced
@@ -76,7 +82,7 @@ impl Twins {
     pub(super) fn check(&self, scene: Scene<'_>) -> Checked {
         let is_harmed = |(slot, twin): (&u32, &Twin)| {
             let would_serve = !twin.has_fault
-                && twin.build >= scene.data_format
+                && twin.release.build >= scene.data_format
                 && scene.machine(twin.node).is_some_and(|machine| !machine.is_out_of_order());
             // A fault that has hit the slot's new replica would otherwise have hit the twin. And the
             // cluster can't know that a migration has broken the version to which it returns.

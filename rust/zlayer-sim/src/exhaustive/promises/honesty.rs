@@ -19,6 +19,10 @@ pub(crate) fn check_status(
         !status.is_done || observations.served_versions.contains(&scene.declared.version),
         "an update succeeds although its version has never served",
     )?;
+    let is_stale = scene.serving().any(|process| process.is_stale);
+    require(!(status.is_done && is_stale), "`--wait` returns while a replica is stale")?;
+    let is_overrun = scene.requests.is_paused_midway && !scene.declared.is_paused;
+    require(!is_overrun, "a paused update ends although nobody has resumed it")?;
     // A connecting worker may have rebooted, and has not been able to report that yet.
     if scene.machines.iter().any(|machine| machine.worker == Worker::Connecting) {
         return Ok(());

@@ -6,7 +6,7 @@
 //! | `stops` | no stop causes unrequested downtime, and exclusive replicas never run twice |
 //! | `harm` | a slot serves if the replica that the cluster has stopped would serve |
 //! | `network` | no stop or endpoint cuts off a client in a private network |
-//! | `rest` | a slot serves again if it has a place, and the service recovers once faults end |
+//! | `rest` | a slot serves again if it has a place, no replica stays stale, and every change ends |
 //! | `rivals` | no machine is overcommitted, and other workloads are neither stopped nor starved |
 //! | `honesty` | the status never counts a replica that does not serve |
 //!
@@ -29,6 +29,6 @@ pub(super) use rest::{check_rest, needs_outage};
 pub(super) use rivals::check_capacity;
 pub(super) use scene::{Requests, Scene};
 pub(super) use stops::{
-    check_dependants_have_followed, check_exclusive, check_hold_is_kept,
-    check_returning_node_keeps_replicas, check_stop, is_replaced,
+    check_dependants_have_followed, check_exclusive, check_returning_node_keeps_replicas,
+    check_stop, is_replaced,
 };

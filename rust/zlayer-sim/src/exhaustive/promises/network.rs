@@ -1,6 +1,7 @@
 //! Promises to a client in the service's private network.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::record::NodeId;
 
 use super::observations::Gap;
@@ -78,7 +79,7 @@ pub(crate) fn check_successor_is_reached(
 }
 
 /// Check that a successor gets no requests while the client reaches only the replica before it.
-pub(crate) fn check_endpoints(scene: Scene<'_>, endpoints: &SortedSet<u64>) -> Checked {
+pub(crate) fn check_endpoints(scene: Scene<'_>, endpoints: &BTreeSet<u64>) -> Checked {
     let Some(client) = client(scene) else { return Ok(()) };
     let has_reached_predecessor = |new: &Process| {
         scene.replicas_on_machines().any(|(host, old)| {

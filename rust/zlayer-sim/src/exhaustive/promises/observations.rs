@@ -1,6 +1,7 @@
 //! What a client remembers of a service: where its slots have served, and why they are down.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::NodeId;
 
 use super::harm::Twins;
@@ -68,20 +69,16 @@ impl ObservedSlot {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observations {
     /// The wanted slots that have served.
-    pub(crate) slots: SortedMap<u32, ObservedSlot>,
+    pub(crate) slots: BTreeMap<u32, ObservedSlot>,
     pub(crate) twins: Twins,
     /// The versions that have served.
-    pub(crate) served_versions: SortedSet<u64>,
+    pub(crate) served_versions: BTreeSet<u64>,
     /// Number of replicas when the declared version changed. Once no other version serves, the
     /// current number.
     pub(crate) replicas_before_change: u32,
     /// For each slot that has stopped first and has no successor yet: the machines that the client
     /// could not reach at the stop. A further step clears this, as it may leave no other place.
-    pub(crate) cut_off_at_stop: SortedMap<u32, Vec<NodeId>>,
-    /// The slots that have left the machines of the current drains.
-    pub(crate) moved: SortedSet<u32>,
-    /// The machines on which a replica has failed that was to take over from a drained machine.
-    pub(crate) failed_destinations: SortedSet<NodeId>,
+    pub(crate) cut_off_at_stop: BTreeMap<u32, Vec<NodeId>>,
 }
 
 impl Observations {
@@ -94,7 +91,6 @@ impl Observations {
 
     /// Record that the cluster has stopped a replica, for whatever reason.
     pub(crate) fn record_stop(&mut self, machine: &Machine, process: &Process) {
-        self.moved.extend(machine.admission.is_drain().then_some(process.slot));
         let is_origin = |observed: &ObservedSlot| observed.origin == machine.node;
         if is_evicted(machine, process) {
             self.twins.0.remove(&process.slot);
@@ -111,13 +107,7 @@ impl Observations {
         process: &Process,
         accepts_gap: bool,
     ) {
-        if self.moved.contains(&process.slot) && !machine.admission.is_drain() {
-            self.failed_destinations.insert(machine.node);
-        }
         let Some(observed) = self.slots.get_mut(&process.slot) else { return };
-        if observed.origin != machine.node {
-            self.failed_destinations.insert(machine.node);
-        }
         let is_evicted = is_evicted(machine, process);
         if is_evicted || accepts_gap {
             *observed =
@@ -139,8 +129,6 @@ impl Observations {
             if let (Some(home), Some(origin)) =
                 (scene.machine(observed.home), scene.machine(observed.origin))
             {
-                let has_left = origin.admission.is_drain() && home.node != origin.node;
-                self.moved.extend(has_left.then_some(*slot));
                 observed.has_lost_machine |= home.is_out_of_order() || origin.is_out_of_order();
                 let cannot_return = observed.has_lost_machine || origin.admission.is_drain();
                 observed.is_reserved &= observed.keeps_resources(scene, home);
@@ -158,10 +146,6 @@ impl Observations {
         }
         self.slots.retain(|slot, _| scene.wants_slot(*slot));
         self.twins.update(scene);
-        if !scene.machines.iter().any(|machine| machine.admission.is_drain()) {
-            self.moved.clear();
-            self.failed_destinations.clear();
-        }
         if scene.serving().all(|process| process.version == scene.declared.version) {
             self.replicas_before_change = scene.replicas();
         }

@@ -33,26 +33,25 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
         process.release.build < scene.data_format && process.keeps_exiting()
     };
     let has_broken_slot = scene.replicas_on_machines().any(is_broken_by_migration);
-    let has_fault = scene.machines.iter().any(Machine::has_fault)
-        || scene.holds_bad_version() && has_broken_slot;
+    let has_fault =
+        scene.machines.iter().any(Machine::has_fault) || scene.is_halted() && has_broken_slot;
     if has_fault || needs_outage(scene) {
         return Ok(());
     }
     // A change that had a reason to fail may wait for one `resume`, if the operator is told.
     let awaits_operator = scene.may_fail() && status.is_alarm && !scene.requests.has_just_resumed;
-    let is_held = scene.holds_bad_version() || awaits_operator;
+    let is_held = scene.is_halted() || awaits_operator;
     for machine in scene.machines.iter().filter(|machine| machine.admission.is_drain()) {
-        // A move is not tried again where it has failed.
-        let is_untried = |other: &&Machine| !observations.failed_destinations.contains(&other.node);
-        let untried: Vec<Machine> = scene.machines.iter().filter(is_untried).cloned().collect();
-        let may_stay = !Scene { machines: &untried, ..scene }.has_room_elsewhere(machine)
-            && !scene.shape.has(Setting::PerNode);
+        let may_stay = !scene.has_room_elsewhere(machine) && !scene.shape.has(Setting::PerNode);
         // A slot that a scale-down has removed stands in until the held update has ended.
         let stands_in = |process: &Process| is_held && !scene.wants_slot(process.slot);
         let has_ended = machine.processes.iter().all(stands_in);
         // A drain must not stop the last serving replica.
         let is_last = is_held && has_broken_slot && scene.serving().count() == 1;
         require(may_stay || has_ended || is_last, "a drain never ends, though it could")?;
+    }
+    if !scene.is_restricted() && !scene.requests.has_rivals() {
+        check_nothing_is_stale(scene)?;
     }
     if scene.is_restricted() || is_held {
         return Ok(());
@@ -61,6 +60,19 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
         return check_rival_has_free_memory(scene, status);
     }
     check_recovery(scene, status)
+}
+
+/// Check that every replica has the present secret, and every dependant the present address.
+fn check_nothing_is_stale(scene: Scene<'_>) -> Checked {
+    let is_stale = scene.replicas_on_machines().any(|(_, process)| process.is_stale);
+    require(!is_stale, "a replica keeps an old secret")?;
+    let needed = scene.replicas_on_machines().find(|(_, other)| other.slot == 0 && other.serves());
+    for dependant in scene.machines.iter().flat_map(|machine| machine.dependants.values()) {
+        require(!dependant.is_stale, "a dependant keeps an old secret")?;
+        let has_address = needed.is_none_or(|(host, process)| dependant.reaches(host, process));
+        require(has_address, "a dependant keeps an old address")?;
+    }
+    Ok(())
 }
 
 /// Whether a slot that is down could serve, given the current faults, cordons and drains.
@@ -114,7 +126,9 @@ fn can_return(scene: Scene<'_>, slot: u32, observed: ObservedSlot, home: &Machin
 /// declared with several.
 pub(crate) fn needs_outage(scene: Scene<'_>) -> bool {
     let shape = scene.shape;
-    let is_outdated = scene.serving().any(|process| process.version != scene.declared.version);
+    let is_outdated = scene
+        .serving()
+        .any(|process| process.version != scene.declared.version || process.is_stale);
     is_outdated
         && (shape.stops_first() || shape.is_tight())
         && scene.serving().count() == 1

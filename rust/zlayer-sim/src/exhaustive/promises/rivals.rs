@@ -1,7 +1,7 @@
 //! Checks of memory, and of the *rivals*: the workloads that compete for it with the service under
 //! test.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::scene::{Requests, Scene};
 use crate::exhaustive::breach::{Checked, require};
@@ -14,7 +14,7 @@ use crate::exhaustive::step::Rival;
 /// until now.
 pub(crate) fn check_capacity(
     machine: &Machine,
-    rivals_before: &SortedMap<u64, Rival>,
+    rivals_before: &BTreeMap<u64, Rival>,
     requests: &Requests,
 ) -> Checked {
     require(machine.used_gib() <= MACHINE_GIB, "a machine is assigned more memory than it has")?;

@@ -1,6 +1,7 @@
 //! A snapshot of the cluster, as its operator and its clients see it.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 
 use crate::exhaustive::machine::{Admission, Machine, Worker};
@@ -21,8 +22,8 @@ pub(crate) struct Requests {
     /// A fault, a restriction or a rival has met the last requested change of version.
     pub(crate) is_disturbed: bool,
     pub(crate) has_lowered_quota: bool,
-    /// A secret has changed during the hold of this version, and no operator has ended the hold.
-    pub(crate) held_after: Option<u64>,
+    /// A paused update has come to rest before its last slot, and no request has followed.
+    pub(crate) is_paused_midway: bool,
     /// The last step was `resume`.
     pub(crate) has_just_resumed: bool,
     /// A service in a private network has been resumed, which accepts failed requests.
@@ -30,7 +31,7 @@ pub(crate) struct Requests {
     /// A volume is being exported or moved.
     pub(crate) is_copying: bool,
     /// The rivals that were submitted, and whether each is still wanted.
-    pub(crate) rivals: SortedMap<Rival, bool>,
+    pub(crate) rivals: BTreeMap<Rival, bool>,
 }
 
 impl Requests {
@@ -110,8 +111,10 @@ impl<'a> Scene<'a> {
 
     fn is_version_bad(self) -> bool {
         let release = self.declared.release;
-        matches!(release.program, Program::Crashing | Program::Flaky | Program::Slow)
-            || release.memory_gib > MACHINE_GIB
+        matches!(
+            release.program,
+            Program::Crashing | Program::Flaky | Program::Slow | Program::Unfetchable
+        ) || release.memory_gib > MACHINE_GIB
     }
 
     /// Whether the last requested change of version has a reason to fail. An election is none.
@@ -136,6 +139,16 @@ impl<'a> Scene<'a> {
         self.replicas_on_machines().all(|(_, process)| {
             self.wants_slot(process.slot) && process.version == self.declared.version
         })
+    }
+
+    /// Whether a wanted slot serves with another version than the declared one.
+    pub(crate) fn has_slot_to_update(self) -> bool {
+        self.serving().any(|old| self.wants_slot(old.slot) && old.version != self.declared.version)
+    }
+
+    /// Whether slots may keep their versions until an operator acts.
+    pub(super) fn is_halted(self) -> bool {
+        self.holds_bad_version() || self.declared.is_paused
     }
 
     /// Whether a slot's volume has been copied to another machine than `node`.

@@ -1,7 +1,6 @@
 //! Promises about stopping replicas, checked after each log entry.
 
 use zlayer_core::rollout::Preparation;
-use zlayer_core::workload::needs::Address;
 use zlayer_scheduler::scheduling::Successor;
 
 use super::network::check_client_can_follow;
@@ -44,8 +43,10 @@ fn classify_stop(
     process: &Process,
 ) -> Checked<Option<Gap>> {
     let shape = scene.shape;
-    // During a hold, a replica that moves keeps its version.
-    if scene.holds_bad_version() && machine.admission.is_drain() {
+    // During a pause or a hold, a replica that moves or is repaired keeps its version.
+    let is_outgoing =
+        machine.admission.is_drain() || scene.requests.has_rebalanced || process.is_stale;
+    if scene.is_halted() && is_outgoing {
         scene.declared.release = process.release;
     }
     if scene.slot_serves(process.slot) {
@@ -110,7 +111,8 @@ fn reason_to_stop_first(scene: Scene<'_>, machine: &Machine, process: &Process) 
         && scene.replicas() == 1
         && scene.machines.iter().all(|machine| !machine.has_failed);
     let lacks_room = !scene.has_room(machine) && !can_start_elsewhere;
-    (is_outdated && (shape.stops_first() || lacks_room)).then_some(Gap::Update)
+    ((is_outdated || process.is_stale) && (shape.stops_first() || lacks_room))
+        .then_some(Gap::Update)
 }
 
 /// Check a stop after which no replica serves.
@@ -161,23 +163,13 @@ pub(crate) fn check_dependants_have_followed(
     process: &Process,
     now: Ms,
 ) -> Checked {
-    let is_its_address = |address: &Address| {
-        address.host == machine.address && address.ports.values().next() == process.port.as_ref()
-    };
-    let mut addresses = scene.machines.iter().flat_map(|host| host.dependants.values().flatten());
+    let mut dependants = scene.machines.iter().flat_map(|host| host.dependants.values());
     let successor = scene.serving().find(|other| other.slot == process.slot);
     let is_early = successor.is_some_and(|other| other.healthy_for_ms(now) < HEALTHY_WITHIN_MS);
     require(
-        !(is_early && addresses.any(is_its_address)),
+        !(is_early && dependants.any(|dependant| dependant.reaches(machine, process))),
         "a replica stops before its dependant has the successor's address",
     )
-}
-
-/// Check that no replica runs a version that a changed secret has made of a held one.
-pub(crate) fn check_hold_is_kept(scene: Scene<'_>) -> Checked {
-    let Some(held) = scene.requests.held_after else { return Ok(()) };
-    let is_kept = scene.replicas_on_machines().all(|(_, process)| process.version <= held);
-    require(is_kept, "a changed secret starts a held version again")
 }
 
 /// Check the stops that a worker is about to carry out.

@@ -1,7 +1,8 @@
 //! Invariant: after a quiet period, exactly the declared replicas run and are healthy, and the
 //! planner makes no more changes.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::{Kind, ServiceRecord, ServiceStep};
 
@@ -23,7 +24,7 @@ impl Invariant for Convergence {
         if !is_settled(context) {
             return Ok(());
         }
-        let mut assigned = SortedSet::new();
+        let mut assigned = BTreeSet::new();
         for name in NAMES {
             let service = context.state.service(name).ok_or_else(|| format!("{name} is gone"))?;
             let replicas =
@@ -60,7 +61,7 @@ pub(super) fn is_settled(context: &Context<'_>) -> bool {
 }
 
 /// Check one service; return the node and the fence of each replica.
-fn check(context: &Context<'_>, service: &ServiceRecord) -> Result<SortedSet<(u64, u64)>, String> {
+fn check(context: &Context<'_>, service: &ServiceRecord) -> Result<BTreeSet<(u64, u64)>, String> {
     if service.rollout.phase != Phase::Done {
         return Err(format!("its rollout is {:?}", service.rollout.phase));
     }
@@ -72,7 +73,7 @@ fn check(context: &Context<'_>, service: &ServiceRecord) -> Result<SortedSet<(u6
     let target = service.rollout.target();
     let assigned =
         service.replicas().filter(|(_, replica)| !replica.stopping && replica.version == target);
-    let assigned: SortedSet<(u64, u64)> =
+    let assigned: BTreeSet<(u64, u64)> =
         assigned.map(|(_, replica)| (replica.grant.node, replica.fence)).collect();
     if assigned.len() != wanted {
         return Err(format!("{wanted} wanted, {assigned:?} assigned"));

@@ -5,7 +5,8 @@
 //! a remaining slot after scaling down, and otherwise in any slot. This holds for every kind of
 //! service, including under the delays that the exhaustive search leaves out.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::{Liveness, NodeId, NodeRecord};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::{Order, Phase};
@@ -24,17 +25,17 @@ const LAG_MS: Ms = 15_000;
 #[derive(Default)]
 pub(super) struct Floor {
     /// Last time at which each node had each amount of CPU allocated, by node and millicores.
-    allocated_at: SortedMap<(NodeId, u32), Ms>,
+    allocated_at: BTreeMap<(NodeId, u32), Ms>,
     /// Last time at which each service had each amount of CPU reserved, by node, service and
     /// millicores.
-    reserved_at: SortedMap<(NodeId, ServiceId, u32), Ms>,
+    reserved_at: BTreeMap<(NodeId, ServiceId, u32), Ms>,
     /// Last time at which each node was being drained by force, which stops its replicas
     /// immediately.
-    forced_at: SortedMap<NodeId, Ms>,
+    forced_at: BTreeMap<NodeId, Ms>,
     /// When each node was last being drained in any way.
-    drained_at: SortedMap<NodeId, Ms>,
+    drained_at: BTreeMap<NodeId, Ms>,
     /// The lowest replica count that each service has had declared since its current update began.
-    replicas_before: SortedMap<ServiceId, u32>,
+    replicas_before: BTreeMap<ServiceId, u32>,
 }
 
 impl Invariant for Floor {
@@ -95,7 +96,7 @@ impl Floor {
     /// Return the millicores that other services may have had reserved on a node when a decision
     /// was made that is committed `now`.
     fn reserved_by_others(&self, node: NodeId, except: ServiceId, now: Ms) -> u32 {
-        let mut largest = SortedMap::new();
+        let mut largest = BTreeMap::new();
         for (&(_, service, millicores), at) in
             self.reserved_at.range((node, 0, 0)..(node + 1, 0, 0))
         {

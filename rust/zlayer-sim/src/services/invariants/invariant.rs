@@ -1,8 +1,7 @@
 //! The `Invariant` trait for services and jobs, and the context that an invariant receives.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -36,7 +35,7 @@ fn is_steady(service: &ServiceRecord) -> bool {
 pub(in crate::services) struct Context<'a> {
     pub(in crate::services) now: Ms,
     pub(in crate::services) state: &'a State,
-    pub(in crate::services) hosts: &'a SortedMap<NodeId, Host>,
+    pub(in crate::services) hosts: &'a BTreeMap<NodeId, Host>,
     pub(in crate::services) planner: Option<&'a Planner>,
     /// The leader's decisions that are not committed yet.
     pub(in crate::services) proposals: Option<&'a VecDeque<Proposal>>,
@@ -77,8 +76,8 @@ impl<'a> Context<'a> {
 
     /// Millicores that each service has reserved on a node for its update or rollback. A service
     /// that the log shows to be steady has no right to any, so a leaked reservation excuses nothing.
-    pub(in crate::services) fn reserved_cpu(&self, node: NodeId) -> SortedMap<ServiceId, u32> {
-        let mut reserved = SortedMap::new();
+    pub(in crate::services) fn reserved_cpu(&self, node: NodeId) -> BTreeMap<ServiceId, u32> {
+        let mut reserved = BTreeMap::new();
         let planner = self.planner.into_iter();
         for (service, demand) in planner.flat_map(|planner| planner.fleet().fleet.reserved_on(node))
         {

@@ -1,6 +1,6 @@
 //! Invariant: a singleton never has more than one process, even if its node is lost.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::invariant::{CheckResult, Context, Invariant};
 
@@ -12,7 +12,7 @@ impl Invariant for OneOwner {
     }
 
     fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
-        let mut owners = SortedMap::new();
+        let mut owners = BTreeMap::new();
         for host in context.hosts.values() {
             for (fence, process) in &host.guard.processes {
                 if !process.is_singleton || !process.is_alive() {

@@ -1,6 +1,6 @@
 //! Invariant: no port is allocated twice, and no node's CPU is overcommitted.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use super::invariant::{CheckResult, Context, Invariant};
 use crate::services::host::CPU_MILLICORES;
@@ -15,7 +15,7 @@ impl Invariant for Room {
     fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
         for node in context.hosts.keys() {
             let Some(assigned) = context.state.assignments(*node) else { continue };
-            let mut ports = SortedSet::new();
+            let mut ports = BTreeSet::new();
             for assignment in assigned.items() {
                 if let Some(port) = assignment.grant.ports.iter().find(|port| !ports.insert(**port))
                 {

@@ -9,7 +9,8 @@
 //!   node in contact is no alarm.
 //! * Once the cluster has reached its declared state, everything is `ok`.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::Phase;
@@ -75,9 +76,9 @@ enum Truth {
 pub(in crate::services) struct Verdicts {
     bug: Option<VerdictBug>,
     /// The conditions that hold, and the time since which each has held continuously.
-    since: SortedMap<Truth, Ms>,
+    since: BTreeMap<Truth, Ms>,
     /// Slots that have had a healthy process since the last restore.
-    served: SortedSet<(ServiceId, u32)>,
+    served: BTreeSet<(ServiceId, u32)>,
     first_fence: u64,
 }
 
@@ -95,7 +96,7 @@ impl Verdicts {
             self.served.clear();
         }
         let mut truths = Vec::new();
-        let mut healthy = SortedSet::new();
+        let mut healthy = BTreeSet::new();
         for (id, host) in context.hosts {
             truths.push(Truth::Connected(*id, host.is_connected(context.now)));
             let processes =

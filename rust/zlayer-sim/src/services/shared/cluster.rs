@@ -1,7 +1,8 @@
 //! Model of a shared cluster: a leader whose decisions take a step or two to commit, its log, and
 //! its workers.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::MAX;
 use zlayer_core::job::JobSpec;
@@ -28,7 +29,7 @@ pub(super) struct Cluster {
     pub(super) journal: Journal,
     planner: Planner,
     proposed: Vec<Decision>,
-    pub(super) workers: SortedMap<NodeId, Worker>,
+    pub(super) workers: BTreeMap<NodeId, Worker>,
     pub(super) truth: Truth,
     /// The leader changes once in this many steps; 0 for never.
     pub(super) elections: u64,
@@ -57,7 +58,7 @@ impl Cluster {
             journal,
             planner: Planner::default(),
             proposed: Vec::new(),
-            workers: SortedMap::new(),
+            workers: BTreeMap::new(),
             truth: Truth::default(),
             elections: 600,
             elected_at: 0,

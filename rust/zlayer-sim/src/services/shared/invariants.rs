@@ -6,7 +6,8 @@
 //!   with a higher priority then starts.
 //! * `needs`: no task starts before all tasks of the jobs that it needs have succeeded.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::project::{project_of, sibling};
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::MIN_RUN_MS;
@@ -35,14 +36,14 @@ pub(super) struct Tally {
 
 #[derive(Default)]
 pub(super) struct Truth {
-    tallies: SortedMap<String, Tally>,
+    tallies: BTreeMap<String, Tally>,
     pub(super) started: u64,
     pub(super) succeeded: u64,
     pub(super) preempted: u64,
     /// Preemptions that have not been checked yet: the time, and the job's priority and name.
     open: Vec<(Ms, i32, String)>,
     /// When a task of each priority last started.
-    starts: SortedMap<i32, Ms>,
+    starts: BTreeMap<i32, Ms>,
     disturbed: Ms,
 }
 
@@ -75,7 +76,7 @@ impl Truth {
         processes: impl Iterator<Item = &'a Process>,
         facts: &[TaskFact],
     ) -> Checked {
-        let mut held: SortedMap<&str, u64> = SortedMap::new();
+        let mut held: BTreeMap<&str, u64> = BTreeMap::new();
         for process in processes.filter(|process| process.ends_at.is_none_or(|at| at > now)) {
             *held.entry(project_of(&process.name)).or_default() +=
                 u64::from(process.cpu_millicores);

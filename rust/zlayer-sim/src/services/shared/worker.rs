@@ -1,6 +1,7 @@
 //! Model of a worker that is always connected. Its lanes follow the guard's real rules.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
@@ -28,7 +29,7 @@ pub(super) struct Process {
 #[derive(Default)]
 pub(super) struct Worker {
     /// Processes by fence.
-    pub(super) processes: SortedMap<u64, Process>,
+    pub(super) processes: BTreeMap<u64, Process>,
     /// The last report that the leader has received.
     pub(super) last_report: Option<NodeReport>,
 }

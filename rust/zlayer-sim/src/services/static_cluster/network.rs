@@ -1,6 +1,7 @@
 //! The links between the nodes of mode `static`, and the messages in flight on them.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::desired::{DesiredState, ItemKey};
 use zlayer_core::record::NodeId;
 use zlayer_scheduler::scheduling::NodeReport;
@@ -39,9 +40,9 @@ pub(super) struct Envelope {
 #[derive(Debug, Default)]
 pub(super) struct Network {
     /// Time until which the first node cannot connect to the second.
-    cut_until: SortedMap<(NodeId, NodeId), Ms>,
+    cut_until: BTreeMap<(NodeId, NodeId), Ms>,
     /// Messages in flight, by arrival time and sequence number.
-    in_flight: SortedMap<(Ms, u64), Envelope>,
+    in_flight: BTreeMap<(Ms, u64), Envelope>,
     sent: u64,
 }
 
@@ -91,7 +92,8 @@ impl Network {
 
     /// Take the next message that has arrived.
     pub(super) fn arrived(&mut self, now: Ms) -> Option<Envelope> {
-        self.in_flight.pop_first_if(|(arrival, _)| *arrival <= now)
+        let first = self.in_flight.first_entry()?;
+        (first.key().0 <= now).then(|| first.remove())
     }
 
     /// Return the items of which a copy is in flight.

@@ -1,7 +1,8 @@
 //! A node of mode `static`: its control state, its view of its peers, and its planner while it acts
 //! as the leader.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::command::Command;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::servers::peer_view::{PeerView, StaticRules};
@@ -23,9 +24,9 @@ pub(super) struct Process {
     started_at: Ms,
     pub(super) view: PeerView,
     /// Time of the last good response from each peer.
-    contacts: SortedMap<NodeId, Ms>,
+    contacts: BTreeMap<NodeId, Ms>,
     /// When each other node is probed next.
-    pub(super) probes: SortedMap<NodeId, Ms>,
+    pub(super) probes: BTreeMap<NodeId, Ms>,
     /// None while the node does not act as the leader.
     pub(super) planner: Option<Planner>,
     /// For a planted bug: the previous leader.

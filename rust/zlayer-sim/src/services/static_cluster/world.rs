@@ -1,8 +1,7 @@
 //! The main loop of the simulation of mode `static`, which checks every invariant after each step.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, DeclaredNode, Outcome};
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
 use zlayer_core::record::{Labels, NodeId};
@@ -45,8 +44,8 @@ pub struct StaticWorld {
     bug: Option<StaticBug>,
     now: Ms,
     ids: Vec<NodeId>,
-    nodes: SortedMap<NodeId, Node>,
-    hosts: SortedMap<NodeId, Host>,
+    nodes: BTreeMap<NodeId, Node>,
+    hosts: BTreeMap<NodeId, Host>,
     network: Network,
     /// Pending requests, each with the node that receives it.
     requests: VecDeque<(NodeId, OperatorRequest)>,
@@ -75,7 +74,7 @@ impl StaticWorld {
                 inventory: Some(host::inventory()),
             }),
         );
-        let mut nodes: SortedMap<_, _> =
+        let mut nodes: BTreeMap<_, _> =
             ids.iter().map(|id| (*id, Node::new(*id, &commands))).collect();
         for node in nodes.values_mut() {
             node.start(0, &ids);

@@ -1,7 +1,8 @@
 //! Invariants of updates, restarts and drains. Each checking function has the name of its
 //! invariant.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
 use zlayer_core::rollout::Phase;
@@ -23,7 +24,7 @@ pub(super) fn fresh_placement(
     for record in state.nodes() {
         fleet.set_node(&Node::from_record(record, Some(record.id) == without));
     }
-    let grants = fleet.place(1, &scenario.spec.place, scenario.replicas, &SortedMap::new());
+    let grants = fleet.place(1, &scenario.spec.place, scenario.replicas, &BTreeMap::new());
     grants.into_iter().map(|grant| grant.node).collect()
 }
 
@@ -46,8 +47,8 @@ pub(super) fn spread(
 
 /// Replicas by zone and by node, the fullest first.
 fn counts(state: &State, demand: &Demand, nodes: &[NodeId]) -> [Vec<u32>; 2] {
-    let mut in_zone = SortedMap::new();
-    let mut on_node = SortedMap::new();
+    let mut in_zone = BTreeMap::new();
+    let mut on_node = BTreeMap::new();
     for node in nodes {
         let zone = state.node(*node).and_then(|record| record.labels.get(&demand.over));
         *in_zone.entry(zone).or_insert(0) += 1;

@@ -1,7 +1,8 @@
 //! Model of a worker that is always connected, and reports start failures with the same messages as
 //! a real worker.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::assignment::Assignment;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -25,7 +26,7 @@ struct Process {
 /// A worker with its replicas, by fence.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
-    processes: SortedMap<u64, Process>,
+    processes: BTreeMap<u64, Process>,
 }
 
 impl Worker {

@@ -1,9 +1,9 @@
 //! The main loop of the tight simulation, which makes one change after another and checks the
 //! invariants for each.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Labels, Liveness, NodeId};
 use zlayer_core::rollout::Phase;
@@ -53,7 +53,7 @@ pub struct TightWorld {
     journal: Journal,
     planner: Planner,
     /// Each worker, with the last report that the leader has received from it.
-    workers: SortedMap<NodeId, (Worker, Option<NodeReport>)>,
+    workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
     fault: Fault,
     rng: SimRng,
     /// Events since the current change began.
@@ -69,7 +69,7 @@ impl TightWorld {
         journal.apply(0, Command::RaiseFeatureLevel { to: 2 });
         let (jti, token) = journal.token(scenario.nodes as u32);
         journal.apply(0, token);
-        let mut workers = SortedMap::new();
+        let mut workers = BTreeMap::new();
         for key in 0..scenario.nodes {
             let Some(node_id) = journal.enrol(0, &jti, key) else { continue };
             let inventory = Some(scenario.inventory.clone());

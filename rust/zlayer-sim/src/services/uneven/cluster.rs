@@ -1,6 +1,7 @@
 //! Model of the cluster: a leader, its log, and workers that are always connected.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Inventory, Liveness, NodeId};
 use zlayer_core::service::{ServiceVerb, Spec};
@@ -27,7 +28,7 @@ pub(super) struct Cluster {
     pub(super) journal: Journal,
     pub(super) planner: Planner,
     /// Each worker, with the last report that the leader has received from it.
-    pub(super) workers: SortedMap<NodeId, (Worker, Option<NodeReport>)>,
+    pub(super) workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
     pub(super) fault: Fault,
     pub(super) rng: SimRng,
     pub(super) facts: Vec<(Ms, String)>,
@@ -45,7 +46,7 @@ impl Cluster {
             now: 0,
             journal,
             planner: Planner::default(),
-            workers: SortedMap::new(),
+            workers: BTreeMap::new(),
             fault: Fault::default(),
             rng,
             facts: Vec::new(),

@@ -8,7 +8,8 @@
 //! * `same_words`: while nothing changes, the reason stays as it was at submission, even under a
 //!   new leader.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::record::Device;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::resources::{Demand, DeviceDemand, PortDemand};
@@ -93,7 +94,7 @@ fn draw(rng: &mut SimRng) -> Spec {
 fn nearest(cluster: &Cluster, service: &ServiceRecord) -> Option<Obstacle> {
     let spec = service.spec(1).ok()?;
     let run = service.job.as_ref().map(|job| job.last_run);
-    let wanted = Wanted { service, spec, slots: &[], run, avoid: &SortedMap::new() };
+    let wanted = Wanted { service, spec, slots: &[], run, avoid: &BTreeMap::new() };
     cluster.planner.fleet().shortage(&wanted)?.nearest
 }
 
@@ -163,7 +164,7 @@ fn check(state: &State, service: &ServiceRecord, obstacle: Option<&Obstacle>) ->
         return violation("nearest");
     }
     let real = held(state, miss.node, resource).into_iter().filter(|_| !miss.is_too_small);
-    let real: SortedSet<&str> = real.map(|(name, _)| name).collect();
+    let real: BTreeSet<&str> = real.map(|(name, _)| name).collect();
     if real != holders.iter().map(String::as_str).collect() {
         return violation("holders");
     }

@@ -5,7 +5,8 @@
 //!   versions that it declares.
 //! * `outcome`: a release has succeeded if and only if none of its services crashes.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::application::{APPLICATIONS_LEVEL, ReleaseState};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::rollout::Phase;
@@ -25,7 +26,7 @@ const SETTLE_MS: Ms = 180_000;
 
 /// The files of a release: for each service, the number of the release that last changed it, and
 /// its replica count.
-type Files = SortedMap<String, (u64, u32)>;
+type Files = BTreeMap<String, (u64, u32)>;
 
 /// Run the scenario of a seed; return the number of releases that failed.
 pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {

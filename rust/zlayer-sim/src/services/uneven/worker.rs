@@ -1,7 +1,8 @@
 //! Model of a worker whose guard restarts programs with the default backoff, and reports them as a
 //! real worker does.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::assignment::Assignment;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -49,7 +50,7 @@ struct Process {
 /// A worker with its replicas, by fence.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
-    processes: SortedMap<u64, Process>,
+    processes: BTreeMap<u64, Process>,
     /// Fences of the replicas whose program actually works.
     pub(super) working: Vec<u64>,
 }

@@ -1,8 +1,8 @@
 //! Model of the cluster: a leader, its log, and machines with disks.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
-use zlayer_collections::SortedSet;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Inventory, Liveness, NodeId};
 use zlayer_core::service::{
@@ -62,7 +62,7 @@ pub(super) struct Cluster {
     pub(super) facts: Vec<(Ms, String)>,
     pub(super) summary: VolumeSummary,
     /// The nodes of the last restored backup that have not reported yet.
-    pub(super) unreported: SortedSet<NodeId>,
+    pub(super) unreported: BTreeSet<NodeId>,
     enrolled: u64,
 }
 
@@ -82,7 +82,7 @@ impl Cluster {
             bug,
             facts: Vec::new(),
             summary: VolumeSummary::default(),
-            unreported: SortedSet::new(),
+            unreported: BTreeSet::new(),
             enrolled: 0,
         };
         cluster.journal.apply(0, Command::RaiseFeatureLevel { to: DISK_RECORDS_LEVEL });

@@ -1,6 +1,7 @@
 //! A machine with its disk, and the worker that starts replicas on it.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{DiskVolume, SlotVolumes};
 use zlayer_core::state::State;
@@ -40,11 +41,11 @@ pub(super) struct Machine {
     /// The name under which the volumes are recorded.
     pub(super) key: &'static str,
     /// The volumes' folders, by slot.
-    pub(super) disk: SortedMap<u32, Data>,
+    pub(super) disk: BTreeMap<u32, Data>,
     /// Complete copies that are not active yet, by slot and id.
-    pub(super) staged: SortedMap<(u32, u64), Content>,
+    pub(super) staged: BTreeMap<(u32, u64), Content>,
     /// Slots of the replicas that run, by fence.
-    pub(super) running: SortedMap<u64, u32>,
+    pub(super) running: BTreeMap<u64, u32>,
     /// The last report that the leader has received.
     pub(super) last_report: Option<NodeReport>,
 }

@@ -1,6 +1,6 @@
 //! A record of what each slot has actually written.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 /// A result whose error is the name of a violated invariant and a description.
 pub(super) type Checked<T = ()> = Result<T, (&'static str, String)>;
@@ -15,9 +15,9 @@ pub(super) const EMPTY: Content = 0;
 pub(super) struct Truth {
     /// The content that each slot last wrote. A replica must start on this content, or on one in
     /// `offered`.
-    last: SortedMap<u32, Content>,
+    last: BTreeMap<u32, Content>,
     /// The contents that an operator's commands have chosen for each slot since its last write.
-    offered: SortedMap<u32, Vec<Content>>,
+    offered: BTreeMap<u32, Vec<Content>>,
     contents: Content,
 }
 

@@ -6,7 +6,8 @@
 //! The program tells which nodes are broken. The outcomes are counted here, independently of the
 //! run's history.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::job::{JobRecord, JobStep, TaskEnd};
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::resources::ServiceId;
@@ -23,19 +24,19 @@ const OPEN_MS: Ms = 10_000;
 /// The outcomes that the log has recorded for a run since it was last opened.
 #[derive(Default)]
 struct Recorded {
-    failed: SortedMap<NodeId, SortedSet<u32>>,
-    succeeded_on: SortedSet<NodeId>,
+    failed: BTreeMap<NodeId, BTreeSet<u32>>,
+    succeeded_on: BTreeSet<NodeId>,
     /// Tasks that have run and failed.
-    spent: SortedSet<u32>,
+    spent: BTreeSet<u32>,
 }
 
 #[derive(Default)]
 pub(super) struct BrokenNode {
     /// The recorded outcomes of each run. The key is [`Context::first_fence`], the job, the run's
     /// number, and the time at which the run was last opened.
-    runs: SortedMap<(u64, ServiceId, u64, u64), Recorded>,
+    runs: BTreeMap<(u64, ServiceId, u64, u64), Recorded>,
     /// Time since which each node has continuously been schedulable.
-    open_since: SortedMap<NodeId, Ms>,
+    open_since: BTreeMap<NodeId, Ms>,
 }
 
 impl Invariant for BrokenNode {
@@ -77,7 +78,7 @@ impl Invariant for BrokenNode {
                 |node| self.open_since.get(node).is_some_and(|at| at + OPEN_MS < context.now);
             let has_other = recorded.succeeded_on.iter().any(is_open);
             let is_blamed = |node: NodeId| {
-                let failed = recorded.failed.get(&node).map_or(0, SortedSet::len);
+                let failed = recorded.failed.get(&node).map_or(0, BTreeSet::len);
                 has_other && failed >= 3 && Program::from_spec(spec).is_broken_on(node)
             };
             let fail =

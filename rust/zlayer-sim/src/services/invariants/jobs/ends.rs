@@ -1,7 +1,8 @@
 //! Invariant: every run makes progress, or waits for a real reason. After a quiet period all runs
 //! have ended, except the run that can never fit.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::job::RunRecord;
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
@@ -29,7 +30,7 @@ type Progress = (u32, u64, u32);
 pub(super) struct Ends {
     /// Runs that had no reason to wait at the last check, by [`Context::first_fence`], job and
     /// number: their progress, and the time since which it has not changed.
-    stalled: SortedMap<(u64, ServiceId, u64), (Progress, Ms)>,
+    stalled: BTreeMap<(u64, ServiceId, u64), (Progress, Ms)>,
 }
 
 impl Invariant for Ends {

@@ -4,7 +4,8 @@
 //! The instants are computed here, independently of the core's calendar. A restore rewinds a
 //! schedule to the time of the backup.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::job::JobRecord;
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::Intent;
@@ -31,7 +32,7 @@ struct Position {
 #[derive(Default)]
 pub(super) struct Instants {
     /// The last known state of each schedule, keyed by [`Context::first_fence`] and the job.
-    positions: SortedMap<(u64, ServiceId), Position>,
+    positions: BTreeMap<(u64, ServiceId), Position>,
 }
 
 impl Invariant for Instants {

@@ -4,7 +4,8 @@
 //! A restore forgets what was recorded since the backup, so lanes from before the restore are
 //! ignored.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -18,11 +19,11 @@ pub(super) struct RecordedSuccess {
     /// [`Context::first_fence`] of the history to which `recorded` belongs.
     history: u64,
     /// Tasks that the control state has shown as succeeded at any time.
-    recorded: SortedSet<TaskId>,
+    recorded: BTreeSet<TaskId>,
     /// Number of successes that each run had at the last check.
-    counted: SortedMap<(ServiceId, u64), u32>,
+    counted: BTreeMap<(ServiceId, u64), u32>,
     /// Tasks that have succeeded on a machine.
-    succeeded: SortedSet<TaskId>,
+    succeeded: BTreeSet<TaskId>,
 }
 
 impl RecordedSuccess {

@@ -1,6 +1,7 @@
 //! Invariant: each start of a task has a higher fence than its previous start.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::NodeId;
 
 use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
@@ -9,7 +10,7 @@ use crate::services::jobs::{TaskFact, TaskId};
 #[derive(Default)]
 pub(super) struct RisingFences {
     /// The fence of each task's last start.
-    last: SortedMap<TaskId, u64>,
+    last: BTreeMap<TaskId, u64>,
 }
 
 impl Invariant for RisingFences {

@@ -1,7 +1,8 @@
 //! Invariant: a gang is scheduled all or nothing. The log has all members of an attempt or none,
 //! and no member starts without the others.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceRecord;
@@ -12,9 +13,9 @@ use crate::services::jobs::TaskFact;
 #[derive(Default)]
 pub(super) struct WholeGang {
     /// Fences of the members that were assigned together with all others.
-    assigned: SortedSet<u64>,
+    assigned: BTreeSet<u64>,
     /// Fences of the members that have started.
-    started: SortedSet<u64>,
+    started: BTreeSet<u64>,
 }
 
 impl Invariant for WholeGang {
@@ -60,8 +61,8 @@ impl WholeGang {
         }
         let members = lanes.iter().filter_map(|(_, _, lane)| Some((lane.gang.as_ref()?, lane)));
         let ranks = members.clone().filter(|(member, lane)| member.rank == lane.tasks[0].first);
-        let ranks: SortedSet<u32> = ranks.map(|(member, _)| member.rank).collect();
-        let masters: SortedSet<_> =
+        let ranks: BTreeSet<u32> = ranks.map(|(member, _)| member.rank).collect();
+        let masters: BTreeSet<_> =
             members.map(|(member, _)| (&member.master_addr, member.master_port)).collect();
         if !ranks.iter().copied().eq(0..count) || masters.len() != 1 {
             return Err(format!(

@@ -1,7 +1,8 @@
 //! Invariant: soon after all faults end, all nodes have the same desired state, and they differ
 //! only briefly afterwards.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::desired::{DesiredItem, DesiredState, ItemKey};
 use zlayer_core::service::ServiceRecord;
 
@@ -46,7 +47,7 @@ impl Agreement {
     ) -> CheckResult {
         let Some(since) = self.healed_at else { return Ok(()) };
         let digests = nodes.clone().map(|node| node.journal.state().desired_digest());
-        if digests.collect::<SortedSet<_>>().len() == 1 {
+        if digests.collect::<BTreeSet<_>>().len() == 1 {
             self.agreed = Some((self.agreed.map_or(now, |(first, _)| first), now));
             return check_same_content(nodes);
         }
@@ -66,7 +67,7 @@ impl Agreement {
 
 /// Whether the nodes have seen the same changes of all items except `keys`.
 fn agree_except_for<'a>(
-    keys: &SortedSet<ItemKey>,
+    keys: &BTreeSet<ItemKey>,
     mut nodes: impl Iterator<Item = &'a Node>,
 ) -> bool {
     let others = |node: &'a Node| {

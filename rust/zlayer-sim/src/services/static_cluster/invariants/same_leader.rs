@@ -1,12 +1,12 @@
 //! Invariant: nodes that see the same set of live nodes have the same leader.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::super::node::Node;
 use crate::services::invariants::CheckResult;
 
 pub(in super::super) fn check<'a>(nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
-    let mut leaders = SortedMap::new();
+    let mut leaders = BTreeMap::new();
     for node in nodes.filter(|node| node.process.is_some()) {
         let alive = node.alive();
         let view = (node.id, node.leader());
