@@ -19,7 +19,7 @@ const NUMBERS: [&str; 6] = ["fence", "level", "limit", "needed", "node_id", "rev
 /// Return the gRPC code of a refusal, and the milliseconds after which a retry may succeed.
 fn code_and_retry_delay(refusal: &Refusal) -> (Code, Option<u64>) {
     match refusal {
-        Refusal::Invalid { .. } => (Code::InvalidArgument, None),
+        Refusal::Invalid { .. } | Refusal::InvalidTtl { .. } => (Code::InvalidArgument, None),
         Refusal::NotGranted { .. } | Refusal::NotAssigned { .. } => (Code::PermissionDenied, None),
         Refusal::LockHeld { .. } | Refusal::FeatureLevelTooLow { .. } => {
             (Code::FailedPrecondition, Some(RETRY_SOON_MS))
@@ -114,7 +114,7 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
                 })
                 .collect();
             fields.insert("code".into(), reason.into());
-            let refusal = zlayer_serde::erased(Value::Object(fields))
+            let refusal = serde_json::from_value(Value::Object(fields))
                 .unwrap_or(Refusal::Invalid { field: "request".into(), why: text });
             Ok(Ok(Outcome::Refused { refusal }.into()))
         }
@@ -174,6 +174,9 @@ mod tests {
             Refusal::LimitReached { what: "keys".into(), limit: 3 },
             Refusal::BindingEnded { key: key.clone(), to: "lock a".into() },
             Refusal::LockNotHeld { name: "7".into(), fence: 9 },
+            Refusal::InvalidTtl { key: "é".into() },
+            Refusal::NotACounter { key: key.clone() },
+            Refusal::CounterOverflow { key: key.clone() },
             Refusal::NotGranted { node_id: 1_000, grant },
             Refusal::NotAssigned { node_id: 1_000, fence: 7 },
             Refusal::FeatureLevelTooLow { command: key, needed: 3, level: 2 },

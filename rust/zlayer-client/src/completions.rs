@@ -2,44 +2,17 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::iter::once;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 use zlayer_core::command::Outcome;
 use zlayer_net::wake_fd::WakeFd;
 use zlayer_raft::ProposeError;
 use zlayer_requests::{AdminError, AdminResponse, ValueAnswer};
 
-/// The answer to one `ServerNode::submit` or `ServerNode::admin_request`.
-#[derive(Debug)]
-pub struct Completion {
-    /// The caller's number of the request.
-    pub ticket: u64,
-    /// The answer, or the failure.
-    pub result: Result<AdminResponse, AdminError>,
-}
-
-/// Receives the completion of one request. The waiting thread is woken directly, without an event
-/// loop in between.
-#[derive(Debug, Default)]
-pub struct ResponseSlot {
-    completion: Mutex<Option<Completion>>,
-    filled: Condvar,
-}
-
-impl ResponseSlot {
-    fn fill(&self, completion: Completion) {
-        *self.completion.lock().unwrap_or_else(PoisonError::into_inner) = Some(completion);
-        self.filled.notify_one();
-    }
-
-    /// Wait for the completion and take it; `None` if it has not arrived within `limit`.
-    pub fn wait(&self, limit: Duration) -> Option<Completion> {
-        let slot = self.completion.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.filled.wait_timeout_while(slot, limit, |slot| slot.is_none());
-        waited.unwrap_or_else(PoisonError::into_inner).0.take()
-    }
-}
+use crate::response_slot::Unstarted;
+pub use crate::response_slot::{Completion, ResponseSlot, RuntimeLoan};
 
 /// Counts requests in progress, and queues their answers.
 #[derive(Debug)]
@@ -48,6 +21,8 @@ pub struct Completions {
     /// Wakes the event loop that drains the queue.
     wake: Arc<WakeFd>,
     queue: Mutex<Queue>,
+    /// Whether a [`RuntimeLoan`] exists.
+    is_lent: Arc<RwLock<bool>>,
 }
 
 #[derive(Debug, Default)]
@@ -88,7 +63,7 @@ fn overloaded(ticket: u64) -> Completion {
 impl Completions {
     /// Create a queue for at most `commands_max` commands in flight, which signals `wake`.
     pub fn new(commands_max: usize, wake: Arc<WakeFd>) -> Arc<Self> {
-        Arc::new(Self { commands_max, wake, queue: Mutex::default() })
+        Arc::new(Self { commands_max, wake, queue: Mutex::default(), is_lent: Arc::default() })
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -101,9 +76,29 @@ impl Completions {
         Arc::clone(self.queue().expected.entry(ticket).or_default())
     }
 
-    /// Undo [`Completions::expect`], for a caller that has stopped waiting.
+    /// Undo [`Completions::expect`], for a caller that has stopped waiting. Its request goes on.
     pub fn forget(&self, ticket: u64) {
-        self.queue().expected.remove(&ticket);
+        let slot = self.queue().expected.remove(&ticket);
+        if let Some(request) = slot.and_then(|slot| slot.take_unstarted()) {
+            request.spawn();
+        }
+    }
+
+    /// Let the threads that expect an answer begin their requests themselves, until the loan is
+    /// dropped.
+    pub fn lend_runtime(&self) -> RuntimeLoan {
+        RuntimeLoan::new(&self.is_lent)
+    }
+
+    /// Start the work that answers `ticket`, on `runtime`. If a thread expects the answer, that
+    /// thread's wait starts the work. Pass no ticket for work that answers several.
+    pub fn start(&self, ticket: Option<u64>, runtime: &Handle, work: BoxFuture<'static, ()>) {
+        let Some(slot) = ticket.and_then(|ticket| self.queue().expected.get(&ticket).cloned())
+        else {
+            return drop(runtime.spawn(work));
+        };
+        let is_lent = Arc::clone(&self.is_lent);
+        slot.defer(Unstarted { work, runtime: runtime.clone(), is_lent });
     }
 
     /// Pass each answer to the thread that expects it, or else to the event loop.
@@ -189,6 +184,11 @@ impl Drop for PendingCompletion {
 }
 
 impl PendingWrites {
+    /// Return the ticket, if there is exactly one write.
+    pub fn only_ticket(&self) -> Option<u64> {
+        if let [ticket] = self.tickets[..] { Some(ticket) } else { None }
+    }
+
     /// Split off the first `count` requests, to be answered separately.
     pub(crate) fn take_first(&mut self, count: usize) -> Self {
         let tickets = self.tickets.drain(..count.min(self.tickets.len())).collect();
@@ -230,7 +230,45 @@ impl Drop for PendingWrites {
 mod tests {
     #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+    use std::thread::{self, ThreadId};
+    use std::time::Duration;
+
     use super::*;
+
+    /// Start a request under ticket 1; the receiver gets the thread that runs it.
+    fn start(completions: &Arc<Completions>) -> tokio::sync::oneshot::Receiver<ThreadId> {
+        let pending = completions.begin(1).unwrap();
+        let (ran, thread) = tokio::sync::oneshot::channel();
+        let work = async move {
+            ran.send(thread::current().id()).unwrap();
+            pending.complete(Ok(Outcome::Done.into()));
+        };
+        completions.start(Some(1), &Handle::current(), Box::pin(work));
+        thread
+    }
+
+    #[tokio::test]
+    async fn a_waiting_thread_runs_its_request_only_while_the_runtime_is_lent() {
+        let completions = Completions::new(1, Arc::new(WakeFd::new().unwrap()));
+        let loan = completions.lend_runtime();
+        for loan in [Some(loan), None] {
+            let slot = completions.expect(1);
+            let ran = start(&completions);
+            let waiting = thread::spawn(move || slot.wait(Duration::ZERO, true).is_some());
+            let waiter = waiting.thread().id();
+            assert_eq!(waiting.join().unwrap(), loan.is_some());
+            assert_eq!(ran.await.unwrap() == waiter, loan.is_some());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_runs_even_if_its_caller_never_waits() {
+        let completions = Completions::new(1, Arc::new(WakeFd::new().unwrap()));
+        let _slot = completions.expect(1);
+        let ran = start(&completions);
+        completions.forget(1);
+        ran.await.unwrap();
+    }
 
     #[test]
     fn each_write_of_a_batch_completes_once_and_only_the_excess_is_refused() {
@@ -273,11 +311,12 @@ mod tests {
         let slots = [1, 2, 3].map(|ticket| completions.expect(ticket));
         let first = completions.begin(1).unwrap();
         assert!(completions.begin(2).is_none());
-        assert!(slots[0].wait(Duration::ZERO).is_none());
+        assert!(slots[0].wait(Duration::ZERO, false).is_none());
         drop(first);
         completions.forget(3);
         drop(completions.begin(3));
-        let results = slots.map(|slot| slot.wait(Duration::ZERO).map(|answer| answer.result));
+        let results =
+            slots.map(|slot| slot.wait(Duration::ZERO, false).map(|answer| answer.result));
         assert_eq!(results, [Some(stopped()), Some(overloaded(2).result), None]);
         assert_eq!(completions.take(9).0.iter().map(|c| c.ticket).collect::<Vec<_>>(), [3]);
     }

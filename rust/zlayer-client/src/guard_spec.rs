@@ -80,6 +80,7 @@ pub fn guard_spec(
         extra_requirements: _,
         python_version: _,
         exact_requirements: _,
+        strict: _,
         env_from_secret: _,
         files: _,
         certificates: _,
@@ -88,6 +89,8 @@ pub fn guard_spec(
         mounts: _,
         build: _,
         volumes: _,
+        keep: _,
+        disposable: _,
         allow: _,
     } = spec;
     check_version(spec, version)?;

@@ -8,6 +8,8 @@ pub mod client;
 pub mod completions;
 mod guard_spec;
 pub mod locks;
+mod response_slot;
 pub mod session;
+pub mod value_messages;
 
 pub use guard_spec::guard_spec;

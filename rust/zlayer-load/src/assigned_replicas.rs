@@ -1,7 +1,8 @@
 //! Replicas of one worker of the swarm: no process is started, but all that is assigned is reported as healthy.
 
+use std::collections::BTreeSet;
+
 use zlayer_client::session::Control;
-use zlayer_collections::SortedSet;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{Assignment, Inventory, ReplicaReport, WatchAssignmentsResponse};
 
@@ -9,14 +10,14 @@ use zlayer_wire::v1::{Assignment, Inventory, ReplicaReport, WatchAssignmentsResp
 pub(crate) struct AssignedReplicas {
     control: Control,
     /// Fences of the replicas that are to run.
-    fences: SortedSet<u64>,
+    fences: BTreeSet<u64>,
     /// Replicas that are new since the last report.
     started: usize,
 }
 
 impl AssignedReplicas {
     pub(crate) fn new(control: Control) -> Self {
-        Self { control, fences: SortedSet::new(), started: 0 }
+        Self { control, fences: BTreeSet::new(), started: 0 }
     }
 
     /// Take a response of the watch, and report the replicas once it is complete. Returns how many are new; none while
@@ -31,7 +32,7 @@ impl AssignedReplicas {
                 for fence in &delta.removed {
                     self.fences.remove(fence);
                 }
-                self.set(&delta.set, &SortedSet::new());
+                self.set(&delta.set, &BTreeSet::new());
             }
             Some(
                 Kind::Servers(_)
@@ -57,7 +58,7 @@ impl AssignedReplicas {
         Some(std::mem::take(&mut self.started))
     }
 
-    fn set(&mut self, assignments: &[Assignment], before: &SortedSet<u64>) {
+    fn set(&mut self, assignments: &[Assignment], before: &BTreeSet<u64>) {
         for Assignment { fence, stopping, .. } in assignments {
             if *stopping {
                 self.fences.remove(fence);
@@ -111,7 +112,7 @@ mod tests {
         let stopping = Assignment { stopping: true, ..replica(1) };
         let changed = delta(vec![stopping, replica(4)], vec![2]);
         assert_eq!(replicas.take(response(changed, false)), Some(1));
-        assert_eq!(replicas.fences, SortedSet::from([3, 4]));
+        assert_eq!(replicas.fences, BTreeSet::from([3, 4]));
         assert_eq!(replicas.take(response(snapshot(&[3, 4, 5]), false)), Some(1));
     }
 }

@@ -1,7 +1,8 @@
 //! Placement on a large fleet: full passes by shape, and single changes on the full fleet. In the core alone, on one thread.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Serialize;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::record::PortRange;
@@ -28,7 +29,7 @@ pub(crate) struct PlacementReport {
     nodes: u32,
     classes: u32,
     repeats: u32,
-    shapes: SortedMap<&'static str, ShapeReport>,
+    shapes: BTreeMap<&'static str, ShapeReport>,
     /// One more replica of one service, on the fleet of 1,000 services.
     one_change_p50_ms: f64,
     one_change_p99_ms: f64,
@@ -61,7 +62,7 @@ struct Service {
 /// Measure placement on a fleet that is made from the options.
 pub(crate) fn measure(options: &PlacementOptions) -> PlacementReport {
     let (nodes, repeats) = (options.nodes, options.repeats.max(1));
-    let mut shapes = SortedMap::new();
+    let mut shapes = BTreeMap::new();
     for (name, services, replicas) in SHAPES {
         let mut times = Vec::new();
         let mut placed = 0;
@@ -71,7 +72,7 @@ pub(crate) fn measure(options: &PlacementOptions) -> PlacementReport {
             let begin = thread_cpu_ms();
             let grants: Vec<Vec<Allocation>> = (1..)
                 .zip(&demands)
-                .map(|(id, demand)| fleet.place(id, demand, replicas, &SortedMap::new()))
+                .map(|(id, demand)| fleet.place(id, demand, replicas, &BTreeMap::new()))
                 .collect();
             times.push(since(begin));
             placed = grants.iter().map(Vec::len).sum();
@@ -88,7 +89,7 @@ pub(crate) fn measure(options: &PlacementOptions) -> PlacementReport {
         many_lost(&mut fleet, &mut services, nodes);
     PlacementReport {
         nodes,
-        classes: (0..nodes).map(labels).collect::<SortedSet<_>>().len() as u32,
+        classes: (0..nodes).map(labels).collect::<BTreeSet<_>>().len() as u32,
         repeats,
         shapes,
         one_change_p50_ms: at(&changes, 50),
@@ -155,7 +156,7 @@ fn full_fleet(nodes: u32) -> (Fleet, Vec<Service>) {
     let services = (0..services)
         .map(|number| {
             let (id, demand) = (ServiceId::from(number) + 1, demand(number, services));
-            let grants = fleet.place(id, &demand, replicas, &SortedMap::new());
+            let grants = fleet.place(id, &demand, replicas, &BTreeMap::new());
             Service { id, demand, grants }
         })
         .collect();
@@ -166,7 +167,7 @@ fn one_change(fleet: &mut Fleet, services: &mut [Service]) -> Vec<f64> {
     let mut times = Vec::new();
     for service in services {
         let begin = thread_cpu_ms();
-        let grants = fleet.place(service.id, &service.demand, 1, &SortedMap::new());
+        let grants = fleet.place(service.id, &service.demand, 1, &BTreeMap::new());
         times.push(since(begin));
         service.grants.extend(grants);
     }
@@ -181,7 +182,7 @@ fn one_node_lost(fleet: &mut Fleet, services: &mut [Service], nodes: u32) -> Vec
         let id = 1_000 + NodeId::from(number);
         let begin = thread_cpu_ms();
         fleet.set_availability(id, Availability::NotReady(Liveness::Unreachable));
-        let moved = move_from(fleet, services, &SortedSet::from([id]));
+        let moved = move_from(fleet, services, &BTreeSet::from([id]));
         times.push(since(begin) - moved.lookup_ms);
         fleet.set_availability(id, Availability::Available);
     }
@@ -196,7 +197,7 @@ struct Moved {
     lookup_ms: f64,
 }
 
-fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &SortedSet<NodeId>) -> Moved {
+fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &BTreeSet<NodeId>) -> Moved {
     let mut moved = Moved { lost: 0, placed: 0, lookup_ms: 0.0 };
     let begin = thread_cpu_ms();
     let mut affected: Vec<(&mut Service, Vec<Allocation>)> = Vec::new();
@@ -213,7 +214,7 @@ fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &SortedSet<NodeI
             fleet.release(service.id, &service.demand, grant);
         }
         let wanted = lost.len() as u32;
-        let grants = fleet.place(service.id, &service.demand, wanted, &SortedMap::new());
+        let grants = fleet.place(service.id, &service.demand, wanted, &BTreeMap::new());
         moved.lost += lost.len();
         moved.placed += grants.len();
         service.grants.extend(grants);
@@ -223,7 +224,7 @@ fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &SortedSet<NodeI
 
 fn many_lost(fleet: &mut Fleet, services: &mut [Service], nodes: u32) -> (f64, usize, usize) {
     let step = (nodes as usize / LOST_AT_ONCE).max(1);
-    let ids: SortedSet<NodeId> =
+    let ids: BTreeSet<NodeId> =
         (0..nodes).step_by(step).map(|number| 1_000 + NodeId::from(number)).collect();
     let begin = thread_cpu_ms();
     for id in &ids {
@@ -240,7 +241,7 @@ fn explain(fleet: &Fleet) -> f64 {
     let mut reasons = 0;
     for number in 0..EXPLAINED / 100 {
         let id = 1_000_000 + ServiceId::from(number);
-        reasons += fleet.explain(id, &wanted, None, &SortedMap::new()).len();
+        reasons += fleet.explain(id, &wanted, None, &BTreeMap::new()).len();
     }
     assert_eq!(reasons, fleet.len() * EXPLAINED as usize / 100);
     since(begin) / f64::from(EXPLAINED / 100)

@@ -1,6 +1,7 @@
 //! Listening sockets: binding, accepting despite a shortage of descriptors, and configuring
 //! accepted sockets.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::future::poll_fn;
 use std::io;
@@ -12,7 +13,6 @@ use std::time::Duration;
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::runtime::Handle;
-use zlayer_collections::SortedSet;
 
 use crate::descriptors::is_reserved;
 use crate::error::NodeError;
@@ -56,11 +56,11 @@ pub fn bind(listen: &str) -> Result<BoundListener, NodeError> {
     let addresses = listen
         .to_socket_addrs()
         .map_err(|error| NodeError::option("listen", format!("{listen}: {error}")))?;
-    let addresses: SortedSet<SocketAddr> = addresses.collect();
+    let addresses: BTreeSet<SocketAddr> = addresses.collect();
     bind_all(&addresses).map_err(|error| NodeError::io(format!("listen on {listen}"), error))
 }
 
-fn bind_all(addresses: &SortedSet<SocketAddr>) -> io::Result<BoundListener> {
+fn bind_all(addresses: &BTreeSet<SocketAddr>) -> io::Result<BoundListener> {
     let mut sockets = Vec::new();
     let mut absent = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in addresses {

@@ -3,12 +3,11 @@
 //! A new connection is always admitted. At a limit, the oldest connection is closed instead. An
 //! honest peer finishes within milliseconds, so this evicts the peers that only occupy slots.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
-use zlayer_collections::SortedMap;
 
 /// Reason for an eviction: the connection's source has reached the limit per source.
 pub const SOURCE_LIMIT: &str = "source_limit";
@@ -40,7 +39,7 @@ pub struct Admission {
 struct Admitted {
     total: usize,
     last_id: u64,
-    by_source: HashMap<IpAddr, SortedMap<u64, oneshot::Sender<&'static str>>>,
+    by_source: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<&'static str>>>,
 }
 
 /// The slot of one connection; dropping it frees the slot.
@@ -63,7 +62,7 @@ impl Admission {
         let source = source_address(address);
         let (close, closed) = oneshot::channel();
         let mut open = self.open();
-        let source_count = open.by_source.get(&source).map_or(0, SortedMap::len);
+        let source_count = open.by_source.get(&source).map_or(0, BTreeMap::len);
         if source_count >= self.source_max {
             open.close_oldest(source, SOURCE_LIMIT);
         } else if open.total >= self.total_max
@@ -91,7 +90,7 @@ impl Admission {
 impl Admitted {
     /// Return the source with the most connections; on a tie, the one with the oldest connection.
     fn busiest_source(&self) -> Option<IpAddr> {
-        let rank = |open: &SortedMap<u64, _>| {
+        let rank = |open: &BTreeMap<u64, _>| {
             let oldest = open.first_key_value().map_or(0, |(id, _)| *id);
             (open.len(), std::cmp::Reverse(oldest))
         };

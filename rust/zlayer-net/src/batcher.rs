@@ -3,7 +3,6 @@
 //! A call costs both ends more than the small write that it carries. With few calls in flight, each
 //! item is sent immediately and alone, so that batching adds no latency.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -39,8 +38,6 @@ struct OpenBatch<T, A> {
 pub struct Batcher<T, A> {
     calls: Arc<Semaphore>,
     open: Mutex<Option<OpenBatch<T, A>>>,
-    /// Number of the last connection whose server does not support batches.
-    unsupported: AtomicU64,
 }
 
 /// The result of submitting an item.
@@ -56,17 +53,12 @@ pub enum Batched<A> {
 
 impl<T, A> Default for Batcher<T, A> {
     fn default() -> Self {
-        Self {
-            calls: Arc::new(Semaphore::new(CALLS_MAX)),
-            open: Mutex::default(),
-            unsupported: AtomicU64::new(u64::MAX),
-        }
+        Self { calls: Arc::new(Semaphore::new(CALLS_MAX)), open: Mutex::default() }
     }
 }
 
 impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
-    /// Send an item of `bytes` bytes in a batch, if enough calls are in flight. `connection` is the
-    /// number of the current connection.
+    /// Send an item of `bytes` bytes in a batch, if enough calls are in flight.
     ///
     /// `send` is used if the item begins a batch. It returns an answer for each item, in their
     /// order: `None` for one that was certainly not carried out. It runs on a task of its own, so
@@ -75,13 +67,12 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
         &self,
         item: &T,
         bytes: usize,
-        connection: u64,
         send: impl FnOnce(Vec<T>) -> F + Send + 'static,
     ) -> Batched<A>
     where
         F: Future<Output = Vec<Option<A>>> + Send + 'static,
     {
-        self.submit_group(item, (1, bytes), connection, send).await
+        self.submit_group(item, (1, bytes), send).await
     }
 
     /// As [`Batcher::submit`], for an item that counts as several on the wire.
@@ -89,14 +80,13 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
         &self,
         item: &T,
         (count, bytes): (usize, usize),
-        connection: u64,
         send: impl FnOnce(Vec<T>) -> F + Send + 'static,
     ) -> Batched<A>
     where
         F: Future<Output = Vec<Option<A>>> + Send + 'static,
     {
         let permit = Arc::clone(&self.calls).try_acquire_owned().ok();
-        if permit.is_some() || bytes > BYTES_MAX || !self.is_supported(connection) {
+        if permit.is_some() || bytes > BYTES_MAX {
             return Batched::Alone(permit);
         }
         let (answer, answered) = oneshot::channel();
@@ -108,17 +98,6 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
             Ok(None) => Batched::Alone(None),
             Err(_) => Batched::Lost,
         }
-    }
-
-    /// Stop batching on this connection, whose server is too old for batches. Such a server rejects
-    /// a batch unread, and HTTP/2 closes a connection on which that happens often.
-    pub fn mark_unsupported(&self, connection: u64) {
-        self.unsupported.store(connection, Ordering::Relaxed);
-    }
-
-    /// Whether the server of this connection may support batches.
-    pub fn is_supported(&self, connection: u64) -> bool {
-        self.unsupported.load(Ordering::Relaxed) != connection
     }
 
     /// Put an item into the open batch, or into a new one, whose queue is returned.
@@ -193,7 +172,7 @@ mod tests {
         let send = |items: Vec<u32>| async move {
             items.iter().map(|item| (*item != 0).then_some(items.len())).collect()
         };
-        batcher.submit(&item, bytes, 1, send).await
+        batcher.submit(&item, bytes, send).await
     }
 
     /// Return a batcher that already has `CALLS_MAX` calls in flight, and those calls.
@@ -245,8 +224,7 @@ mod tests {
     async fn a_group_counts_as_all_of_its_items() {
         let (batcher, _calls) = busy().await;
         let send = |items: Vec<u32>| async move { vec![Some(items.len()); items.len()] };
-        let groups =
-            [ITEMS_MAX - 2, 2, 1].map(|count| batcher.submit_group(&1, (count, 1), 1, send));
+        let groups = [ITEMS_MAX - 2, 2, 1].map(|count| batcher.submit_group(&1, (count, 1), send));
         assert_eq!(sizes(join_all(groups).await), [Some(2), Some(2), Some(1)]);
     }
 
@@ -265,23 +243,14 @@ mod tests {
             let _held = held;
             std::future::pending().await
         };
-        assert!(timeout(2 * WAIT_MAX, batcher.submit(&1, 1, 1, hang)).await.is_err());
+        assert!(timeout(2 * WAIT_MAX, batcher.submit(&1, 1, hang)).await.is_err());
         assert!(timeout(WAIT_MAX, released).await.is_ok(), "it goes on");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn batching_is_disabled_only_on_the_unsupported_connection() {
-        let (batcher, _calls) = busy().await;
-        batcher.mark_unsupported(1);
-        assert_eq!(sizes(vec![submit(&batcher, 1, 1).await]), [None]);
-        let next = batcher.submit(&1, 1, 2, |_| async { vec![Some(1)] }).await;
-        assert_eq!(sizes(vec![next]), [Some(1)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_item_without_an_answer_is_lost_and_not_sent_again() {
         let (batcher, _calls) = busy().await;
-        let unanswered = batcher.submit(&1, 1, 1, |_| async { Vec::new() }).await;
+        let unanswered = batcher.submit(&1, 1, |_| async { Vec::new() }).await;
         assert!(matches!(unanswered, Batched::Lost), "{unanswered:?}");
     }
 }

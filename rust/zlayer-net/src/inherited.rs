@@ -9,8 +9,9 @@ use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicI32, Ordering};
 
 /// Maximum number of registered sockets. A process has one session, which has two sockets during a
-/// handover, and a few listeners. A swarm of thousands of sessions does not fork.
-const SLOTS: usize = 64;
+/// handover, a few listeners, and the connections of its guests. A swarm of thousands of sessions
+/// does not fork.
+pub const SLOTS: usize = 4_096;
 const FREE: i32 = -1;
 
 /// Registered sockets. There is no lock: if another thread held one at the fork, it would stay
@@ -32,7 +33,8 @@ impl ForkEntry {
     /// Register a socket until the entry is dropped.
     pub fn new(socket: RawFd) -> Self {
         let take = |slot: &&AtomicI32| {
-            slot.compare_exchange(FREE, socket, Ordering::AcqRel, Ordering::Relaxed).is_ok()
+            slot.load(Ordering::Relaxed) == FREE
+                && slot.compare_exchange(FREE, socket, Ordering::AcqRel, Ordering::Relaxed).is_ok()
         };
         Self(SOCKETS.iter().find(take))
     }

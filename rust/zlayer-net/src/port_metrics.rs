@@ -1,14 +1,13 @@
 //! Counters of a port's rejections, by reason.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
-
-use zlayer_collections::SortedMap;
 
 use crate::handshakes::HandshakeError;
 
 /// Monotonic counters by reason, for rare events. Heartbeats never take their lock.
 #[derive(Debug, Default)]
-pub struct ByReason(Mutex<SortedMap<&'static str, u64>>);
+pub struct ByReason(Mutex<BTreeMap<&'static str, u64>>);
 
 impl ByReason {
     /// Count one occurrence of `reason`.
@@ -17,12 +16,12 @@ impl ByReason {
     }
 
     /// Return the counts by reason.
-    pub(crate) fn read(&self) -> SortedMap<&'static str, u64> {
+    pub(crate) fn read(&self) -> BTreeMap<&'static str, u64> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Add the sum under `name`, and each count with its reason as a suffix.
-    pub fn read_into(&self, name: &str, counters: &mut SortedMap<String, u64>) {
+    pub fn read_into(&self, name: &str, counters: &mut BTreeMap<String, u64>) {
         let by_reason = self.read();
         counters.insert(name.to_owned(), by_reason.values().sum());
         counters.extend(by_reason.into_iter().map(|(reason, n)| (format!("{name}_{reason}"), n)));
@@ -50,7 +49,7 @@ impl PortMetrics {
     }
 
     /// Add every counter under its metric name, which begins with `prefix`.
-    pub fn read_into(&self, prefix: &str, counters: &mut SortedMap<String, u64>) {
+    pub fn read_into(&self, prefix: &str, counters: &mut BTreeMap<String, u64>) {
         self.refused_connections.read_into(&format!("{prefix}refused_connections_total"), counters);
         self.handshakes_failed.read_into(&format!("{prefix}handshakes_failed_total"), counters);
     }
@@ -59,7 +58,7 @@ impl PortMetrics {
 /// A port's rejections because of a limit, counted between two log lines.
 #[derive(Debug, Default)]
 pub struct RejectionLog {
-    logged: SortedMap<&'static str, u64>,
+    logged: BTreeMap<&'static str, u64>,
 }
 
 impl RejectionLog {

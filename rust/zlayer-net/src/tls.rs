@@ -22,12 +22,11 @@ pub const STREAM_ALPN: &[u8] = b"zlayer-stream/1";
 /// ALPN name of the compact transport of sessions.
 pub const COMPACT_ALPN: &[u8] = b"zlayer-session/2";
 
-/// ALPN name of the compact transport for workers of release a44bb0f0, whose calls are HTTP/2
-/// inside frames.
-pub const FIRST_COMPACT_ALPN: &[u8] = b"zlayer-session/1";
-
 /// The compact transport without a session, for clients.
 pub const CALLS_ALPN: &[u8] = b"zlayer-calls/1";
+
+/// As [`CALLS_ALPN`], for a direct connection, which carries one call at a time.
+pub const DIRECT_ALPN: &[u8] = b"zlayer-direct/1";
 
 /// Return the TLS server name for workers' sessions.
 pub fn server_name(cluster_id: &str) -> String {
@@ -114,7 +113,7 @@ pub fn server_config(
         .with_single_cert(chain, private_key(key_pem)?)
         .map_err(identity)?;
     config.alpn_protocols =
-        [COMPACT_ALPN, FIRST_COMPACT_ALPN, CALLS_ALPN, b"h2", ARTIFACT_ALPN, STREAM_ALPN]
+        [COMPACT_ALPN, DIRECT_ALPN, CALLS_ALPN, b"h2", ARTIFACT_ALPN, STREAM_ALPN]
             .map(Vec::from)
             .into();
     // A resumed connection would skip the certificate checks.

@@ -22,7 +22,9 @@ use crate::wire_tasks::{
     add_outcomes, lane_from_wire, lane_to_wire, left_files_from_wire, left_files_to_wire,
     outcome_from_wire,
 };
-use crate::wire_volumes::{disk_volume_from_wire, disk_volumes_to_wire};
+use crate::wire_volumes::{
+    disk_volume_from_wire, disk_volumes_to_wire, written_from_wire, written_to_wire,
+};
 
 /// Read an assignment. The allocation's node is not sent, because it is always the receiving node.
 pub fn assignment_from_wire(wire: v1::Assignment) -> Assignment {
@@ -138,8 +140,7 @@ pub fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
     }
 }
 
-/// Maximum number of fences in the short form. That many also fit into a message in the long form,
-/// which an older leader needs.
+/// Maximum number of fences in the short form. That many also fit into a message in the long form.
 const HEALTHY_MAX: usize = 32_768;
 
 /// Read a worker's report; texts are truncated, and replicas in a state that is not known are taken
@@ -202,6 +203,7 @@ pub fn report_from_wire(wire: &v1::ReplicaReport) -> NodeReport {
         outcomes: wire.outcomes.iter().filter_map(outcome_from_wire).collect(),
         left: wire.left.iter().map(left_files_from_wire).collect(),
         volumes: wire.volumes.iter().filter_map(disk_volume_from_wire).collect(),
+        written: written_from_wire(&wire.written),
     }
 }
 
@@ -269,7 +271,8 @@ pub fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         silent: limit_peers(&network.silent),
     });
     let peer_count = network.as_ref().map_or(0, |sent| sent.unconfirmed.len() + sent.silent.len());
-    let node_bytes = deletions.len() * DELETION_BYTES + peer_count * PEER_BYTES;
+    let (written, written_bytes) = written_to_wire(&report.written);
+    let node_bytes = deletions.len() * DELETION_BYTES + peer_count * PEER_BYTES + written_bytes;
     let replicas_bytes = report.replicas.len() * (REPLICA_BYTES + SUCCESSOR_BYTES);
     let available = REPORT_BYTES.saturating_sub(replicas_bytes + node_bytes);
     let (volumes, volumes_bytes) = disk_volumes_to_wire(&report.volumes, available);
@@ -336,6 +339,7 @@ pub fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         outcomes: Vec::new(),
         left: left_files_to_wire(&report.left),
         volumes,
+        written,
     };
     add_outcomes(&mut wire, &report.outcomes);
     wire
@@ -455,6 +459,15 @@ mod tests {
             }],
             outcomes: Vec::new(),
             left: Vec::new(),
+            written: vec![zlayer_scheduler::scheduling::WrittenFiles {
+                service: "lab..web".into(),
+                slot: 1,
+                fence: 5,
+                files: 2,
+                names: vec!["media/a.png".into()],
+                databases: vec!["db.sqlite3".into()],
+                folder: "/var/lib/web.1.5".into(),
+            }],
             volumes: vec![zlayer_core::service::DiskVolume {
                 service: "lab..db".into(),
                 slot: 1,

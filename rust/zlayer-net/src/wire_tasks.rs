@@ -1,6 +1,7 @@
 //! Conversions of lanes and task outcomes to and from their wire messages.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::job::{
     GangMember, LEFT_NAMES_MAX, Lane, LeftFiles, Output, TaskEnd, TaskOutcome, TaskRange, Usage,
 };
@@ -165,7 +166,7 @@ pub(crate) fn add_outcomes(report: &mut v1::ReplicaReport, outcomes: &[TaskOutco
         bytes <= OUTCOMES_BYTES
     };
     report.outcomes = outcomes.iter().map(outcome_to_wire).take_while(fits).collect();
-    let unsent_fences: SortedSet<u64> =
+    let unsent_fences: BTreeSet<u64> =
         outcomes[report.outcomes.len()..].iter().map(|outcome| outcome.fence).collect();
     for replica in &mut report.replicas {
         if replica.state() == v1::ReplicaState::Ended && unsent_fences.contains(&replica.fence) {

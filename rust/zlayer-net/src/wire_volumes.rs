@@ -1,10 +1,15 @@
-//! Named volumes on the wire: their identities in assignments, and the copies in a worker's report.
+//! Replicas' data on the wire: the identities of volumes in assignments, and the copies of volumes
+//! and the written files in a worker's report.
 
 use zlayer_core::service::{DiskVolume, SlotVolumes};
+use zlayer_scheduler::scheduling::WrittenFiles;
 use zlayer_wire::{Message, v1};
 
 /// Encoding overhead of a volume copy in a report, in bytes.
 const FRAMING_BYTES: usize = 4;
+
+/// Maximum bytes of the written files in a report.
+const WRITTEN_BYTES: usize = 32 << 10;
 
 /// Write the identities of a slot's volumes.
 pub fn identities_to_wire(volumes: &SlotVolumes) -> Vec<v1::AssignedVolume> {
@@ -42,4 +47,37 @@ pub(crate) fn disk_volumes_to_wire(
         written.push(wire);
     }
     (written, used)
+}
+
+/// Return the first entries that fit into a report.
+fn fitting(entries: impl Iterator<Item = WrittenFiles>) -> impl Iterator<Item = WrittenFiles> {
+    let mut used = 0;
+    entries.take_while(move |entry| {
+        used += entry.bytes();
+        used <= WRITTEN_BYTES
+    })
+}
+
+/// Read the written files of a report, without the paths that have control characters.
+pub(crate) fn written_from_wire(wire: &[v1::WrittenFiles]) -> Vec<WrittenFiles> {
+    let is_printable = |text: &String| !text.contains(char::is_control);
+    let entries = wire.iter().filter(|entry| is_printable(&entry.folder)).cloned().map(|entry| {
+        let v1::WrittenFiles { service, slot, fence, files, mut names, mut databases, folder } =
+            entry;
+        names.retain(is_printable);
+        databases.retain(is_printable);
+        WrittenFiles { service, slot, fence, files, names, databases, folder }
+    });
+    fitting(entries).collect()
+}
+
+/// Write as many of the first entries as fit; return them with a bound of their encoded size.
+pub(crate) fn written_to_wire(written: &[WrittenFiles]) -> (Vec<v1::WrittenFiles>, usize) {
+    let mut used = 0;
+    let entries = fitting(written.iter().cloned()).map(|entry| {
+        used += entry.bytes();
+        let WrittenFiles { service, slot, fence, files, names, databases, folder } = entry;
+        v1::WrittenFiles { service, slot, fence, files, names, databases, folder }
+    });
+    (entries.collect(), used)
 }

@@ -2,11 +2,10 @@
 //! server announced, and the configured one. A wrong address does no harm, because the server's
 //! certificate is verified.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_net::admission::source_address;
 
 /// Maximum number of hosts kept per server; the oldest is forgotten first. Enough for several
@@ -25,10 +24,10 @@ struct ServerAddresses {
 
 /// Further addresses of the other servers, by id.
 #[derive(Debug, Default)]
-pub struct AddressBook(Mutex<SortedMap<u64, ServerAddresses>>);
+pub struct AddressBook(Mutex<BTreeMap<u64, ServerAddresses>>);
 
 impl AddressBook {
-    fn known(&self) -> MutexGuard<'_, SortedMap<u64, ServerAddresses>> {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<u64, ServerAddresses>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -108,7 +108,6 @@ impl PeerNet {
             credentials: Arc::clone(&credentials),
             addresses: Arc::clone(transport.addresses()),
             handler: Arc::clone(&handler),
-            old_peers: Arc::clone(&transport.old_peers),
             metrics: Arc::clone(&metrics),
             closing: closing.clone(),
             is_public: options.static_cluster.is_some(),

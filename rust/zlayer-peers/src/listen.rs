@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use zlayer_net::accept::{self, BoundListener, Listener};
 use zlayer_net::client_verifier;
 use zlayer_net::clock::Clock;
-use zlayer_net::compat::OldPeers;
 use zlayer_net::handshakes::{Handshake, HandshakeError};
 use zlayer_net::limits::ConnectionLimit;
 use zlayer_net::peer_identity::{self, ServerIdentity};
@@ -47,7 +46,6 @@ pub(super) struct PeerListener {
     pub(super) addresses: Arc<AddressBook>,
     pub(super) handler: Arc<OnceLock<Arc<dyn RequestHandler>>>,
     pub(super) transfers: Arc<OnceLock<TransferHandler>>,
-    pub(super) old_peers: Arc<OldPeers>,
     pub(super) metrics: Arc<PortMetrics>,
     pub(super) closing: CancellationToken,
     /// Whether `GET /health` without TLS is answered.
@@ -112,8 +110,7 @@ impl PeerListener {
             return self.metrics.refused_connections.add("connections");
         };
         let others = self.threads.others.clone();
-        let old_peers = Arc::clone(&self.old_peers);
-        let service = HyperService::new(identity.node_id, &self.handler, others, old_peers);
+        let service = HyperService::new(identity.node_id, &self.handler, others);
         let closing = self.closing.clone();
         let valid_ms = identity.not_after.0.saturating_sub(Clock::unix().0);
         let connection = http2::Builder::new(TokioExecutor::new())

@@ -14,7 +14,6 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status, Streaming};
-use zlayer_net::compat::OldPeers;
 use zlayer_raft::AppendRequests;
 use zlayer_wire::raft::peer_service_server::{PeerService, PeerServiceServer};
 use zlayer_wire::raft::{
@@ -77,7 +76,7 @@ pub trait RequestHandler: Send + Sync + 'static {
 
     /// Answer `GET /health` with a JSON document; `None` in modes whose servers do not probe each
     /// other.
-    fn health(&self, _from: u64) -> Option<Bytes> {
+    fn health(&self) -> Option<Bytes> {
         None
     }
 }
@@ -167,9 +166,7 @@ impl PeerService for CallerService {
 
 /// The HTTP service for the server at the other end of one connection: the RPCs, and `/health`.
 pub(super) struct HyperService {
-    from: u64,
     rpcs: PeerServiceServer<CallerService>,
-    old_peers: Arc<OldPeers>,
     handler: Arc<OnceLock<Arc<dyn RequestHandler>>>,
 }
 
@@ -180,10 +177,9 @@ impl HyperService {
         from: u64,
         handler: &Arc<OnceLock<Arc<dyn RequestHandler>>>,
         others: Handle,
-        old_peers: Arc<OldPeers>,
     ) -> Self {
         let rpcs = CallerService::server(from, others, Arc::clone(handler));
-        Self { from, rpcs, old_peers, handler: Arc::clone(handler) }
+        Self { rpcs, handler: Arc::clone(handler) }
     }
 }
 
@@ -194,13 +190,10 @@ impl hyper::service::Service<HttpRequest<Incoming>> for HyperService {
 
     fn call(&self, request: HttpRequest<Incoming>) -> Self::Future {
         if request.uri().path() == HEALTH_PATH
-            && let Some(document) = self.handler.get().and_then(|handler| handler.health(self.from))
+            && let Some(document) = self.handler.get().and_then(|handler| handler.health())
         {
             let body = tonic::body::Body::new(Full::new(document));
             return Box::pin(ready(Ok(HttpResponse::new(body))));
-        }
-        if let Some(refusal) = self.old_peers.refuse(self.from, request.uri().path()) {
-            return Box::pin(ready(Ok(refusal)));
         }
         // The generated service is always ready.
         self.rpcs.clone().call(request)

@@ -24,7 +24,6 @@ use tonic::{Code, Response, Status};
 use zlayer_client::session::H2Client;
 use zlayer_net::artifacts::link::Source;
 use zlayer_net::batcher::Batched;
-use zlayer_net::compat::OldPeers;
 use zlayer_raft::{
     AppendAnswers, AppendRequests as Entries, Lane, RequestKind, Target, Transport, TransportError,
     TransportFuture,
@@ -68,13 +67,12 @@ pub struct PeerTransport {
     addresses: Arc<AddressBook>,
     /// Channels by server and kind.
     channels: Mutex<HashMap<(u64, ChannelKind), Addressed>>,
-    pub(super) old_peers: Arc<OldPeers>,
 }
 
 impl PeerTransport {
     pub(super) fn new(threads: Threads, credentials: Arc<Credentials>) -> Self {
-        let (addresses, channels, old_peers) = Default::default();
-        Self { threads, credentials, addresses, channels, old_peers }
+        let (addresses, channels) = Default::default();
+        Self { threads, credentials, addresses, channels }
     }
 
     /// Further addresses of the other servers.
@@ -131,9 +129,6 @@ impl PeerTransport {
     pub async fn forward(&self, target: &Target, request: Bytes) -> Result<Bytes, TransportError> {
         let mut client = self.sessions(target).await?;
         let answer = client.forward(ForwardRequest { body: request }).await;
-        // Detect old servers here: every server, whatever its role, requests the others' clocks
-        // through this call.
-        let answer = answer.inspect_err(|status| self.old_peers.check_response(target.id, status));
         answer.map(|answer| answer.into_inner().body).map_err(|status| forward_error(&status))
     }
 
@@ -149,7 +144,7 @@ impl PeerTransport {
         let channel = self.channel(target, ChannelKind::Sessions);
         let batch_channel = Arc::clone(&channel);
         let send = move |commands| forward_batch(batch_channel, commands);
-        match channel.commands.submit(&command, command.len(), channel.number(), send).await {
+        match channel.commands.submit(&command, command.len(), send).await {
             Batched::Answered(answer) => answer,
             Batched::Alone(_permit) => Box::pin(self.forward(target, command)).await,
             Batched::Lost => {
@@ -256,7 +251,7 @@ fn forward_error(status: &Status) -> TransportError {
 }
 
 /// Forward commands in one call, and return the response to each. All are `None` if no command was
-/// executed, as when the server is too old for batches.
+/// executed.
 async fn forward_batch(
     channel: Arc<PeerChannel>,
     bodies: Vec<Bytes>,
@@ -264,11 +259,7 @@ async fn forward_batch(
     let count = bodies.len();
     let call = async {
         let mut client = channel.client().await?;
-        let connection = channel.number();
         let answer = client.forward_batch(ForwardBatchRequest { bodies }).await;
-        if answer.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
-            channel.commands.mark_unsupported(connection);
-        }
         answer.map(|answer| answer.into_inner().bodies).map_err(|status| forward_error(&status))
     };
     match timeout(COMMAND_LIMIT, call).await.unwrap_or(Err(TransportError::TimedOut)) {

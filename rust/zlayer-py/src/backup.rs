@@ -39,7 +39,7 @@ pub(crate) fn restore_backup(
 ) -> PyResult<()> {
     let path = Path::new(path);
     let dir = Path::new(control_dir);
-    let secrets = secrets_json.map(zlayer_serde::from_json).transpose();
+    let secrets = secrets_json.map(serde_json::from_slice).transpose();
     let secrets = secrets.map_err(|error| CoreError::new_err(format!("secrets: {error}")))?;
     let restored = py.detach(|| backup::restore_with(path, dir, (cluster_id, node_id), secrets));
     restored.map(drop).map_err(|error| CoreError::new_err(error.to_string()))

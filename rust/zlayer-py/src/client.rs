@@ -1,5 +1,8 @@
 //! The client for locks, values and watches, which `_bridge/client.py` wraps.
 
+use std::path::PathBuf;
+use std::time::Duration;
+
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use zlayer_client::client::{ClientRequest, ClusterClient as Client, Watched};
@@ -23,29 +26,64 @@ pub(crate) struct ClusterClient {
 impl ClusterClient {
     #[staticmethod]
     fn start(options_json: &[u8]) -> PyResult<Self> {
-        let options = zlayer_serde::from_json(options_json)
+        let options = serde_json::from_slice(options_json)
             .map_err(|error| CoreError::new_err(format!("client options: {error}")))?;
         let client =
             Client::start(&options).map_err(|error| CoreError::new_err(error.to_string()))?;
         Ok(Self { owner: OwnerProcess::current(), client })
     }
 
-    fn request(&self, ticket: u64, request_json: &[u8]) -> PyResult<()> {
+    #[staticmethod]
+    fn start_guest(socket: PathBuf) -> PyResult<Self> {
+        let client =
+            Client::start_guest(socket).map_err(|error| CoreError::new_err(error.to_string()))?;
+        Ok(Self { owner: OwnerProcess::current(), client })
+    }
+
+    fn wait_connected(&self, ticket: u64, wanted: bool) -> PyResult<()> {
         self.owner.check()?;
-        let request: ClientRequest = zlayer_serde::from_json(request_json)
-            .map_err(|error| CoreError::new_err(format!("request: {error}")))?;
-        self.client.request(ticket, request);
+        self.client.wait_connected(ticket, wanted);
         Ok(())
     }
 
-    fn write(&self, writes: Vec<(u64, Bound<'_, PyTuple>)>) -> PyResult<Vec<(u64, String)>> {
+    #[pyo3(signature = (ticket, request_json, timeout_ms=None))]
+    fn request(&self, ticket: u64, request_json: &[u8], timeout_ms: Option<u64>) -> PyResult<()> {
         self.owner.check()?;
-        Ok(send_writes(writes, |writes| self.client.write(writes)))
+        let request: ClientRequest = serde_json::from_slice(request_json)
+            .map_err(|error| CoreError::new_err(format!("request: {error}")))?;
+        self.client.request(ticket, request, timeout_ms.map(Duration::from_millis));
+        Ok(())
+    }
+
+    /// As `request` for one value, without the detour through JSON.
+    fn get_value(
+        &self,
+        ticket: u64,
+        key: String,
+        stale: bool,
+        timeout_ms: Option<u64>,
+    ) -> PyResult<()> {
+        self.owner.check()?;
+        let request = ClientRequest::GetValue { key, stale };
+        self.client.request(ticket, request, timeout_ms.map(Duration::from_millis));
+        Ok(())
+    }
+
+    #[pyo3(signature = (writes, timeout_ms=None))]
+    fn write(
+        &self,
+        writes: Vec<(u64, Bound<'_, PyTuple>)>,
+        timeout_ms: Option<u64>,
+    ) -> PyResult<Vec<(u64, String)>> {
+        self.owner.check()?;
+        Ok(send_writes(writes, |writes| {
+            self.client.write(writes, timeout_ms.map(Duration::from_millis));
+        }))
     }
 
     fn next(&self, ticket: u64, watch: u64, watched_json: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let watched: Watched = zlayer_serde::from_json(watched_json)
+        let watched: Watched = serde_json::from_slice(watched_json)
             .map_err(|error| CoreError::new_err(format!("watch: {error}")))?;
         self.client.next(ticket, watch, watched);
         Ok(())
@@ -73,7 +111,7 @@ impl ClusterClient {
 
     fn acquire_lock(&self, ticket: u64, ended: u64, wanted_json: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let wanted: LockRequest = zlayer_serde::from_json(wanted_json)
+        let wanted: LockRequest = serde_json::from_slice(wanted_json)
             .map_err(|error| CoreError::new_err(format!("lock: {error}")))?;
         self.client.acquire_lock(ticket, ended, wanted);
         Ok(())
@@ -82,6 +120,12 @@ impl ClusterClient {
     fn cancel_acquire(&self, ticket: u64) -> PyResult<()> {
         self.owner.check()?;
         self.client.cancel_acquire(ticket);
+        Ok(())
+    }
+
+    fn forget_lock(&self, name: String, fence: u64) -> PyResult<()> {
+        self.owner.check()?;
+        self.client.forget_lock(&HeldLock { name, fence });
         Ok(())
     }
 
@@ -145,7 +189,7 @@ impl ClusterClient {
     }
 
     fn set_servers(&self, py: Python<'_>, servers_json: &[u8]) -> PyResult<()> {
-        let servers: Vec<String> = zlayer_serde::from_json(servers_json)
+        let servers: Vec<String> = serde_json::from_slice(servers_json)
             .map_err(|error| CoreError::new_err(error.to_string()))?;
         self.owner.run_detached(py, || {
             self.client.set_servers(&servers).map_err(|error| CoreError::new_err(error.to_string()))

@@ -1,5 +1,6 @@
 //! Converts completed requests to tuples, for `_bridge/completions.py`.
 
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use zlayer_client::completions::Completion;
@@ -7,6 +8,7 @@ use zlayer_core::command::Outcome;
 use zlayer_requests::{AdminError, AdminResponse};
 
 use crate::errors::{CoreError, request_error};
+use crate::key_value::unix_seconds;
 use crate::values;
 
 /// `(ticket, outcome, error)`, where either the outcome or the error is `None`. An outcome is JSON
@@ -38,6 +40,10 @@ pub(crate) fn completion_tuple(
                 fields.insert("message".into(), refusal.to_string().into());
             }
             error
+        }
+        Ok(AdminResponse::Outcome(Outcome::Updated { revision, counter, expires_ms })) => {
+            let updated = (revision, counter, expires_ms.map(unix_seconds));
+            return Ok((ticket, Some(updated.into_bound_py_any(py)?), None));
         }
         Ok(AdminResponse::Outcome(outcome)) => {
             let bytes = serde_json::to_vec(&outcome).map_err(to_core_error)?;

@@ -7,8 +7,10 @@ use pyo3::ffi;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyList, PyString, PyTuple, PyType};
+use pyo3::types::{PyBytes, PyFloat, PyList, PyString, PyTuple, PyType};
 use zlayer_core::record::ValueRecord;
+use zlayer_core::state::ExpiryTime;
+use zlayer_core::time::UnixMs;
 use zlayer_requests::StoredValue;
 
 static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
@@ -19,20 +21,31 @@ pub(crate) struct Fields<'a> {
     value: &'a [u8],
     revision: u64,
     created_revision: u64,
+    expires_ms: Option<UnixMs>,
 }
 
 impl<'a> From<&'a StoredValue> for Fields<'a> {
     fn from(stored: &'a StoredValue) -> Self {
-        let StoredValue { key, value, revision, created_revision } = stored;
-        Self { key, value: &value.0, revision: *revision, created_revision: *created_revision }
+        let &StoredValue { ref key, ref value, revision, created_revision, expires_ms } = stored;
+        Self { key, value: &value.0, revision, created_revision, expires_ms }
     }
 }
 
-impl<'a> From<&'a ValueRecord> for Fields<'a> {
-    fn from(record: &'a ValueRecord) -> Self {
-        let ValueRecord { key, value, revision, created_revision, .. } = record;
-        Self { key, value: &value.0, revision: *revision, created_revision: *created_revision }
+impl<'a> From<(&'a ValueRecord, ExpiryTime)> for Fields<'a> {
+    fn from((record, time): (&'a ValueRecord, ExpiryTime)) -> Self {
+        Self {
+            key: record.key(),
+            value: record.value(),
+            revision: record.revision(),
+            created_revision: record.created_revision(),
+            expires_ms: time.expires_ms(record),
+        }
     }
+}
+
+/// Convert a time to Unix seconds.
+pub(crate) fn unix_seconds(time: UnixMs) -> f64 {
+    time.0 as f64 / 1_000.0
 }
 
 /// Create a list of `KeyValue`.
@@ -52,14 +65,18 @@ pub(crate) fn key_value<'a>(
     py: Python<'_>,
     fields: impl Into<Fields<'a>>,
 ) -> PyResult<Bound<'_, PyAny>> {
-    let Fields { key, value, revision, created_revision } = fields.into();
+    let Fields { key, value, revision, created_revision, expires_ms } = fields.into();
     let instance = new_instance(CLASS.import(py, "zlayer_native.model.values", "KeyValue")?)?;
-    for (name, field) in [
+    // Without an expiry, the class's default applies.
+    let expiry = expires_ms
+        .map(|at| (intern!(py, "expires_at"), PyFloat::new(py, unix_seconds(at)).into_any()));
+    let fields = [
         (intern!(py, "key"), PyString::new(py, key).into_any()),
         (intern!(py, "value"), PyBytes::new(py, value).into_any()),
         (intern!(py, "revision"), revision.into_pyobject(py)?.into_any()),
         (intern!(py, "created_revision"), created_revision.into_pyobject(py)?.into_any()),
-    ] {
+    ];
+    for (name, field) in fields.into_iter().chain(expiry) {
         // SAFETY: the GIL is held, and all three pointers are to live objects.
         if unsafe { ffi::PyObject_GenericSetAttr(instance.as_ptr(), name.as_ptr(), field.as_ptr()) }
             < 0

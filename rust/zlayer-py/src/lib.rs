@@ -76,7 +76,7 @@ mod _native {
     #[pymodule_export]
     use crate::spec::{fencing_deadlines, guard_fields, spec_keys};
     #[pymodule_export]
-    use crate::syscalls::{getxattr, listxattr, memfd_create, pidfd_open, setns, setxattr};
+    use crate::syscalls::{memfd_create, pidfd_open};
     #[pymodule_export]
     use crate::ttl::AdaptiveTtlConfig;
 
@@ -92,10 +92,10 @@ mod _native {
         schemas.to_json().to_string()
     }
 
-    /// Return the lowest and the highest feature level that this version supports.
+    /// Return the lowest and the highest feature level at which this version serves.
     #[pyo3::pyfunction]
     fn feature_levels() -> (u32, u32) {
-        (zlayer_core::feature_level::MIN, zlayer_core::feature_level::MAX)
+        (zlayer_core::feature_level::MIN_RUNNING, zlayer_core::feature_level::MAX)
     }
 
     /// Return the names and values of the limits that all of the cluster's interfaces enforce.

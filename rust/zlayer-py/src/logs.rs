@@ -12,10 +12,9 @@ use arc_swap::ArcSwapOption;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use tracing::field::{Field, Visit};
-use tracing::subscriber::Interest;
-use tracing::{Event, Level, Metadata, Subscriber};
-use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::layer::{Context, Filter, Layer, SubscriberExt};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::{Registry, reload};
 use zlayer_net::wake_fd::WakeFd;
 
@@ -25,18 +24,6 @@ use crate::errors::CoreError;
 const QUEUE_MAX: usize = 4096;
 /// Maximum bytes of one field's text. Longer text is truncated.
 const TEXT_MAX: usize = 2048;
-
-/// The crates that release 0.5.0 had as `zlayer_node`, and their modules in it. Users' log filters
-/// and Python's loggers have those names.
-const RELEASED_MODULES: [(&str, &str); 7] = [
-    ("zlayer_client", "zlayer_node"),
-    ("zlayer_net", "zlayer_node"),
-    ("zlayer_peers", "zlayer_node::peers"),
-    ("zlayer_requests", "zlayer_node::requests"),
-    ("zlayer_server", "zlayer_node::server"),
-    ("zlayer_server_admin", "zlayer_node::server"),
-    ("zlayer_server_sessions", "zlayer_node::server"),
-];
 
 /// One event: Unix time in seconds, level of Python's `logging`, target, message, and fields.
 type LogEvent = (f64, u8, String, String, Vec<(&'static str, String)>);
@@ -61,38 +48,7 @@ static QUEUE: ArcSwapOption<LogQueue> = ArcSwapOption::const_empty();
 
 /// Handle for replacing the filter, because `tracing` allows only one global subscriber per
 /// process.
-static FILTER: Mutex<Option<reload::Handle<TargetFilter, Registry>>> = Mutex::new(None);
-
-/// Return the name under which users see and filter an event.
-fn public_target(metadata: &Metadata<'_>) -> String {
-    let target = metadata.target();
-    let (crate_name, rest) = target.split_at(target.find("::").unwrap_or(target.len()));
-    let released = RELEASED_MODULES.iter().find(|(name, _)| *name == crate_name);
-    format!("{}{rest}", released.map_or(crate_name, |(_, module)| module))
-}
-
-/// A user's filter, applied to [`public_target`]. `tracing` caches the result for each call site.
-struct TargetFilter(Targets);
-
-impl TargetFilter {
-    fn allows(&self, metadata: &Metadata<'_>) -> bool {
-        self.0.would_enable(&public_target(metadata), metadata.level())
-    }
-}
-
-impl Filter<Registry> for TargetFilter {
-    fn enabled(&self, metadata: &Metadata<'_>, _context: &Context<'_, Registry>) -> bool {
-        self.allows(metadata)
-    }
-
-    fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
-        if self.allows(metadata) { Interest::always() } else { Interest::never() }
-    }
-
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        Filter::<Registry>::max_level_hint(&self.0)
-    }
-}
+static FILTER: Mutex<Option<reload::Handle<Targets, Registry>>> = Mutex::new(None);
 
 /// Layer that puts events into the queue.
 struct QueueLayer;
@@ -108,7 +64,7 @@ impl<S: Subscriber> Layer<S> for QueueLayer {
         queue.push((
             now.as_secs_f64(),
             level,
-            public_target(metadata),
+            metadata.target().to_owned(),
             text_fields.message,
             text_fields.fields,
         ));
@@ -207,10 +163,10 @@ pub(crate) fn start_logs(filter: &str) -> PyResult<i32> {
     };
     let mut installed = FILTER.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(filter) = installed.as_ref() {
-        let changed = filter.reload(TargetFilter(targets));
+        let changed = filter.reload(targets);
         changed.map_err(|error| CoreError::new_err(error.to_string()))?;
     } else {
-        let (filter, handle) = reload::Layer::new(TargetFilter(targets));
+        let (filter, handle) = reload::Layer::new(targets);
         let subscriber = Registry::default().with(QueueLayer.with_filter(filter));
         tracing::subscriber::set_global_default(subscriber)
             .map_err(|error| CoreError::new_err(error.to_string()))?;

@@ -2,24 +2,26 @@
 //! documents.
 
 use std::os::fd::IntoRawFd;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use pyo3::prelude::*;
-use pyo3::types::{PyList, PyTuple};
+use pyo3::types::PyTuple;
 use zlayer_client::locks::LockRequest;
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::HeldLock;
-use zlayer_core::state::EventsQuery;
+use zlayer_core::state::{EventsQuery, ValueReading};
 use zlayer_requests::options::ServerOptions;
 use zlayer_requests::{NodesQuery, TokensQuery, admin_request_from_json, command_from_json};
 use zlayer_server::{ScopedServer, ServerNode as Node};
 
 use crate::completion::{CompletionTuple, completion_tuples};
 use crate::errors::{CoreError, LoadError};
-use crate::key_value::{key_value, key_values};
+use crate::key_value::key_value;
 use crate::owner_process::OwnerProcess;
 use crate::response::ExpectedResponse;
 use crate::session::duration;
-use crate::values::send_writes;
+use crate::values::{reading, send_writes, value_read};
 
 /// Core of a server: worker port, sessions, leases and control log, all on Rust threads.
 #[pyclass(frozen, module = "zlayer_native._native")]
@@ -39,7 +41,7 @@ impl ServerNode {
 impl ServerNode {
     #[staticmethod]
     fn start(py: Python<'_>, options_json: &[u8]) -> PyResult<Self> {
-        let options: ServerOptions = zlayer_serde::from_json(options_json)
+        let options: ServerOptions = serde_json::from_slice(options_json)
             .map_err(|error| CoreError::new_err(format!("server options: {error}")))?;
         let owner = OwnerProcess::current();
         let node = py
@@ -48,21 +50,42 @@ impl ServerNode {
         Ok(Self { owner, node })
     }
 
+    #[allow(clippy::needless_pass_by_value, reason = "PyO3 converts a path to an owned one")]
+    fn admit_guests(&self, socket: PathBuf) -> PyResult<()> {
+        self.owner.check()?;
+        Ok(self.node.admit_guests(&socket)?)
+    }
+
     fn local_addr(&self) -> String {
         self.node.local_addr().to_string()
     }
 
-    fn submit(&self, ticket: u64, command_json: &[u8]) -> PyResult<()> {
+    #[pyo3(signature = (ticket, command_json, timeout_ms=None))]
+    fn submit(&self, ticket: u64, command_json: &[u8], timeout_ms: Option<u64>) -> PyResult<()> {
         self.owner.check()?;
         let command = command_from_json(command_json)
             .map_err(|error| CoreError::new_err(format!("command: {error}")))?;
-        self.node.submit(ticket, command);
+        self.node.submit_within(ticket, command, timeout_ms.map(Duration::from_millis));
         Ok(())
     }
 
-    fn write(&self, writes: Vec<(u64, Bound<'_, PyTuple>)>) -> PyResult<Vec<(u64, String)>> {
+    #[pyo3(signature = (ticket, timeout_ms=None))]
+    fn read_barrier(&self, ticket: u64, timeout_ms: Option<u64>) -> PyResult<()> {
         self.owner.check()?;
-        Ok(send_writes(writes, |writes| self.node.write(writes)))
+        self.node.read_barrier(ticket, timeout_ms.map(Duration::from_millis));
+        Ok(())
+    }
+
+    #[pyo3(signature = (writes, timeout_ms=None))]
+    fn write(
+        &self,
+        writes: Vec<(u64, Bound<'_, PyTuple>)>,
+        timeout_ms: Option<u64>,
+    ) -> PyResult<Vec<(u64, String)>> {
+        self.owner.check()?;
+        Ok(send_writes(writes, |writes| {
+            self.node.write(writes, timeout_ms.map(Duration::from_millis));
+        }))
     }
 
     fn raft_addr(&self) -> Option<String> {
@@ -85,7 +108,7 @@ impl ServerNode {
 
     fn acquire_lock(&self, ticket: u64, ended: u64, wanted_json: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let wanted: LockRequest = zlayer_serde::from_json(wanted_json)
+        let wanted: LockRequest = serde_json::from_slice(wanted_json)
             .map_err(|error| CoreError::new_err(format!("lock: {error}")))?;
         self.node.acquire_lock(ticket, ended, wanted);
         Ok(())
@@ -94,6 +117,12 @@ impl ServerNode {
     fn cancel_acquire(&self, ticket: u64) -> PyResult<()> {
         self.owner.check()?;
         self.node.cancel_acquire(ticket);
+        Ok(())
+    }
+
+    fn forget_lock(&self, name: String, fence: u64) -> PyResult<()> {
+        self.owner.check()?;
+        self.node.forget_lock(&HeldLock { name, fence });
         Ok(())
     }
 
@@ -119,7 +148,7 @@ impl ServerNode {
 
     fn await_lock(&self, ticket: u64, name: String, fence: u64, wait_ms: u64) -> PyResult<()> {
         self.owner.check()?;
-        let limit = std::time::Duration::from_millis(wait_ms);
+        let limit = Duration::from_millis(wait_ms);
         self.node.await_lock(ticket, HeldLock { name, fence }, limit);
         Ok(())
     }
@@ -148,14 +177,19 @@ impl ServerNode {
         self.node.stored_value(key).map(|stored| key_value(py, &stored)).transpose()
     }
 
-    fn snapshot_values<'py>(
-        &self,
-        py: Python<'py>,
-        prefix: &str,
-    ) -> PyResult<(Bound<'py, PyList>, u64)> {
+    fn read_values<'py>(&self, py: Python<'py>, read_json: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         self.owner.check()?;
-        let listing = self.node.value_listing(prefix);
-        Ok((key_values(py, listing.remaining().map(|record| &**record))?, listing.revision()))
+        reading(py, self.node.read_values(&value_read(read_json)?))
+    }
+
+    fn has_due_values(&self) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.node.has_due_values())
+    }
+
+    fn must_expire_before(&self, read_json: &[u8]) -> PyResult<bool> {
+        self.owner.check()?;
+        Ok(self.node.must_expire_before(&value_read(read_json)?))
     }
 
     fn is_always_current(&self) -> PyResult<bool> {
@@ -198,7 +232,7 @@ impl ServerNode {
 
     #[pyo3(signature = (query_json, project=None))]
     fn nodes(&self, py: Python<'_>, query_json: &[u8], project: Option<&str>) -> PyResult<Vec<u8>> {
-        let query: NodesQuery = zlayer_serde::from_json(query_json)
+        let query: NodesQuery = serde_json::from_slice(query_json)
             .map_err(|error| CoreError::new_err(format!("query: {error}")))?;
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).nodes_json(&query)))
     }
@@ -214,7 +248,7 @@ impl ServerNode {
     }
 
     fn tokens(&self, py: Python<'_>, query_json: &[u8]) -> PyResult<Vec<u8>> {
-        let query: TokensQuery = zlayer_serde::from_json(query_json)
+        let query: TokensQuery = serde_json::from_slice(query_json)
             .map_err(|error| CoreError::new_err(format!("query: {error}")))?;
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.tokens_json(&query)))
     }
@@ -340,11 +374,6 @@ impl ServerNode {
             .run_detached(py, || Ok::<_, PyErr>(self.node.token_nodes_json(jti, after, limit)))
     }
 
-    fn token_origin(&self, jti: &str) -> PyResult<(bool, bool)> {
-        self.owner.check()?;
-        Ok(self.node.token_origin(jti))
-    }
-
     fn node_count(&self) -> PyResult<usize> {
         self.owner.check()?;
         Ok(self.node.node_count())
@@ -364,8 +393,12 @@ impl ServerNode {
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.values_json(prefix, after, limit)))
     }
 
-    fn values_snapshot(&self, py: Python<'_>, prefix: &str) -> PyResult<Vec<u8>> {
-        self.owner.run_detached(py, || Ok::<_, PyErr>(self.node.values_snapshot_json(prefix)))
+    fn values_document(&self, py: Python<'_>, read_json: &[u8]) -> PyResult<Vec<u8>> {
+        let read = value_read(read_json)?;
+        self.owner.run_detached(py, || match self.node.read_values(&read) {
+            ValueReading::Values(listing) => Ok(self.node.listing_json(&listing)),
+            _ => Err(CoreError::new_err("read: its result is a number")),
+        })
     }
 
     fn lock(&self, name: &str) -> PyResult<Option<Vec<u8>>> {
@@ -384,7 +417,7 @@ impl ServerNode {
         query_json: &[u8],
         project: Option<&str>,
     ) -> PyResult<Vec<u8>> {
-        let query: EventsQuery = zlayer_serde::from_json(query_json)
+        let query: EventsQuery = serde_json::from_slice(query_json)
             .map_err(|error| CoreError::new_err(format!("query: {error}")))?;
         self.owner.run_detached(py, || Ok::<_, PyErr>(self.scoped(project).events_json(&query)))
     }

@@ -22,7 +22,7 @@ pub(crate) struct WorkerSession {
 impl WorkerSession {
     #[staticmethod]
     fn start(py: Python<'_>, options_json: &[u8]) -> PyResult<Self> {
-        let options = zlayer_serde::from_json(options_json)
+        let options = serde_json::from_slice(options_json)
             .map_err(|error| CoreError::new_err(format!("session options: {error}")))?;
         let owner = OwnerProcess::current();
         let session = py
@@ -51,7 +51,7 @@ impl WorkerSession {
 
     fn set_replicas(&self, report_json: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let report = zlayer_serde::from_json(report_json)
+        let report = serde_json::from_slice(report_json)
             .map_err(|error| CoreError::new_err(format!("a report of replicas: {error}")))?;
         self.session.set_replicas(&report);
         Ok(())
@@ -65,7 +65,7 @@ impl WorkerSession {
 
     fn send_logs(&self, answer_json: &[u8], data: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let answer = zlayer_serde::from_json(answer_json)
+        let answer = serde_json::from_slice(answer_json)
             .map_err(|error| CoreError::new_err(format!("an answer with logs: {error}")))?;
         self.session.send_logs(answer, data);
         Ok(())
@@ -78,7 +78,7 @@ impl WorkerSession {
 
     fn set_containers(&self, support_json: &[u8]) -> PyResult<()> {
         self.owner.check()?;
-        let support = zlayer_serde::from_json(support_json)
+        let support = serde_json::from_slice(support_json)
             .map_err(|error| CoreError::new_err(format!("containers: {error}")))?;
         self.session.set_containers(support);
         Ok(())

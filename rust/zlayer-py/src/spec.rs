@@ -26,7 +26,7 @@ pub(crate) fn guard_fields(
     run: Option<u64>,
     version: u32,
 ) -> PyResult<String> {
-    let spec = zlayer_serde::from_json(spec_json.as_bytes()).map_err(|error| {
+    let spec = serde_json::from_slice(spec_json.as_bytes()).map_err(|error| {
         CoreError::new_err(format!(
             "this worker's version does not support this declaration: upgrade the worker ({error})"
         ))

@@ -5,10 +5,12 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBool, PyBytes, PyTuple};
-use zlayer_core::command::{Condition, HeldLock, Write};
+use zlayer_core::command::{Condition, HeldLock, ValueUpdate, Write};
 use zlayer_core::record::Value;
+use zlayer_core::state::{ValueRead, ValueReading};
 use zlayer_requests::{ChangedValue, ValueAnswer, ValueWrite};
 
+use crate::errors::CoreError;
 use crate::key_value::key_values;
 
 /// Converts writes and passes the valid ones to `send`. Returns the ticket and error of each
@@ -29,8 +31,9 @@ pub(crate) fn send_writes(
     invalid
 }
 
-/// Converts `(key, value, if_revision)` to a put, `(prefix, lock)` to the deletion of a prefix, and
-/// `((writes, conditions), lock)` to a transaction.
+/// Converts `(key, value, if_revision)` to a put, and `(write, locks)` to any other write. `write` is
+/// a prefix to delete, a [`ValueUpdate`] as JSON in `bytes`, or a transaction:
+/// `(writes, conditions, ttls_ms)`.
 fn value_write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
     type Any<'py> = Bound<'py, PyAny>;
     if fields.len() == 3 {
@@ -39,18 +42,25 @@ fn value_write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
         let if_revision = expected.as_ref().map(revision).transpose()?;
         return Ok(ValueWrite::Put { key: key(&name)?, value: Value(value.to_vec()), if_revision });
     }
-    let (write, lock): (Any<'_>, Option<(String, u64)>) = fields.extract()?;
-    let lock = lock.map(|(name, fence)| HeldLock { name, fence });
+    let (write, locks): (Any<'_>, Vec<(String, u64)>) = fields.extract()?;
+    let locks = locks.into_iter().map(|(name, fence)| HeldLock { name, fence }).collect();
     if let Ok(prefix) = write.extract() {
-        return Ok(ValueWrite::DeletePrefix { prefix, lock });
+        return Ok(ValueWrite::DeletePrefix { prefix, locks });
     }
-    let (writes, conditions): (Vec<Any<'_>>, Vec<Any<'_>>) = write.extract()?;
+    if let Ok(json) = write.cast::<PyBytes>() {
+        let update = serde_json::from_slice(json.as_bytes())
+            .map_err(|error| PyTypeError::new_err(error.to_string()))?;
+        return Ok(ValueWrite::Update { update, locks });
+    }
+    let (writes, conditions, ttls_ms): (Vec<Any<'_>>, Vec<Any<'_>>, Vec<(String, u64)>) =
+        write.extract()?;
     let conditions = conditions.iter().map(condition).collect::<PyResult<_>>()?;
     let writes = writes.iter().map(key_write).collect::<PyResult<_>>()?;
-    Ok(match lock {
-        Some(lock) => ValueWrite::TransactIfHeld { conditions, writes, lock },
-        None => ValueWrite::Transact { conditions, writes },
-    })
+    if ttls_ms.is_empty() {
+        return Ok(ValueWrite::Transact { conditions, writes, locks });
+    }
+    let ttls_ms = ttls_ms.into_iter().collect();
+    Ok(ValueWrite::Update { update: ValueUpdate::Transact { conditions, writes, ttls_ms }, locks })
 }
 
 fn condition(fields: &Bound<'_, PyAny>) -> PyResult<Condition> {
@@ -61,7 +71,7 @@ fn condition(fields: &Bound<'_, PyAny>) -> PyResult<Condition> {
 fn key_write(fields: &Bound<'_, PyAny>) -> PyResult<Write> {
     let (name, value, binding): (Bound<'_, PyAny>, Option<PyBackedBytes>, Option<String>) =
         fields.extract()?;
-    let binding = binding.map(|json| zlayer_serde::from_json(json.as_bytes())).transpose();
+    let binding = binding.map(|json| serde_json::from_slice(json.as_bytes())).transpose();
     Ok(Write {
         key: key(&name)?,
         value: value.map(|value| Value(value.to_vec())),
@@ -80,12 +90,33 @@ fn revision(revision: &Bound<'_, PyAny>) -> PyResult<u64> {
     })
 }
 
+/// Converts a read from JSON.
+pub(crate) fn value_read(json: &[u8]) -> PyResult<ValueRead> {
+    let invalid = |reason: String| CoreError::new_err(format!("read: {reason}"));
+    let read: ValueRead =
+        serde_json::from_slice(json).map_err(|error| invalid(error.to_string()))?;
+    read.check().map_err(|refusal| invalid(refusal.to_string()))?;
+    Ok(read)
+}
+
+/// Converts the result of a read on a server to what [`response`] returns for a client's.
+pub(crate) fn reading(py: Python<'_>, reading: ValueReading) -> PyResult<Bound<'_, PyAny>> {
+    match reading {
+        ValueReading::Values(listing) => {
+            let records = listing.remaining().map(|record| (record, listing.expiry_time()));
+            (key_values(py, records)?, listing.revision()).into_bound_py_any(py)
+        }
+        ValueReading::Count(listing) => listing.count().into_bound_py_any(py),
+        ValueReading::Time(now) => now.0.into_bound_py_any(py),
+    }
+}
+
 /// Converts a response. The result is never `bytes`, because `bytes` in a completion mean JSON.
 pub(crate) fn response(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, PyAny>> {
     match answer {
-        ValueAnswer::Revision(number) | ValueAnswer::Deleted(number) => {
-            number.into_bound_py_any(py)
-        }
+        ValueAnswer::Revision(number)
+        | ValueAnswer::Deleted(number)
+        | ValueAnswer::Number(number) => number.into_bound_py_any(py),
         ValueAnswer::Found(values) => key_values(py, &values).map(Bound::into_any),
         ValueAnswer::Snapshot { values, revision } => {
             (key_values(py, &values)?, revision).into_bound_py_any(py)

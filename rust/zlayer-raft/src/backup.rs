@@ -229,7 +229,7 @@ fn unframe(bytes: &[u8]) -> Result<(BackupHeader, &[u8]), String> {
     }
     let (head, rest) = rest.split_at_checked(length as usize).ok_or_else(cut_short)?;
     let body = rest.strip_suffix(&crc.to_le_bytes()).ok_or_else(cut_short)?;
-    Ok((zlayer_serde::from_json(head).map_err(|error| error.to_string())?, body))
+    Ok((serde_json::from_slice(head).map_err(|error| error.to_string())?, body))
 }
 
 fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {

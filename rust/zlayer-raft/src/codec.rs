@@ -62,7 +62,6 @@ pub(crate) fn encode_election(term: u64) -> Result<Vec<u8>, CodecError> {
 }
 
 pub(crate) fn decode_record(bytes: &[u8]) -> Result<SingleVoterRecord, CodecError> {
-    // Not erased, because followers decode every entry. The large fields of commands are.
     rmp_serde::from_slice(strip_format(bytes)?).map_err(|error| error.to_string())
 }
 
@@ -159,6 +158,5 @@ pub(crate) fn encode_named(value: &impl Serialize) -> Result<Vec<u8>, CodecError
 }
 
 pub(crate) fn decode_named<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-    zlayer_serde::erased(&mut reader).map_err(|error| error.to_string())
+    rmp_serde::from_slice(bytes).map_err(|error| error.to_string())
 }

@@ -17,8 +17,8 @@ pub type ProposeFuture<T> = Pin<Box<dyn Future<Output = Result<T, ProposeError>>
 /// The control log, as the rest of the server uses it.
 pub trait ControlLog: Send + Sync + 'static {
     /// Proposes a command. The future resolves when the command is durable and applied, with its outcome. The command
-    /// has been submitted when this returns, whether the future is polled or not. Never blocks; may be called from any
-    /// thread, with or without a runtime.
+    /// has been submitted when this returns, whether the future is polled or not. May be called from any thread, with or
+    /// without a runtime, and blocks only under a [`SyncInCaller`](crate::SyncInCaller).
     ///
     /// On [`ProposeError::Overloaded`], [`ProposeError::LogFull`], [`ProposeError::NotLeader`] and [`ProposeError::NoLeader`] nothing was done.
     /// After [`ProposeError::Unknown`] and [`ProposeError::Stopped`] it is unknown whether the command is committed.
@@ -52,8 +52,8 @@ pub trait ControlLog: Send + Sync + 'static {
     /// that a read is linearizable. A follower asks the leader.
     fn read_barrier(&self) -> ProposeFuture<()>;
 
-    /// Whether the state includes every acknowledged write at all times, so that a read needs no
-    /// [`ControlLog::read_barrier`].
+    /// Whether the state includes every acknowledged write because this server is the only voter, so that a read needs
+    /// no [`ControlLog::read_barrier`]. Ask again for each read: other voters may join.
     fn is_always_current(&self) -> bool {
         false
     }

@@ -25,6 +25,7 @@ mod single_voter;
 mod snapshot_throttle;
 mod spoken_levels;
 mod state_view;
+mod sync_in_caller;
 
 pub use codec::{pack_command, transcode_command, unpack_command};
 pub use control_log::{ControlLog, ProposeFuture};
@@ -45,4 +46,5 @@ pub use replicated::{
 pub use replicated::{bare_log, memory_network};
 pub use single_voter::SingleVoter;
 pub use state_view::StateView;
+pub use sync_in_caller::SyncInCaller;
 pub use zlayer_wal::{WalError, WalLimits};

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
-use zlayer_core::command::{Command, HeldLock};
+use zlayer_core::command::{Command, ValueUpdate};
+use zlayer_core::names::work_queues::claims_lock;
 use zlayer_core::state::State;
 
 /// The waiting calls, by the fences of their lock requests.
@@ -21,6 +22,25 @@ pub struct LockTurn<'a> {
     turns: &'a LockTurns,
     fences: Vec<u64>,
     decided: Arc<Notify>,
+}
+
+/// Return the locks that a command may have granted to waiters; `None` if that is not known.
+fn locks_handed_over(command: &Command) -> Option<Vec<String>> {
+    Some(match command {
+        Command::ReleaseLocks { items } => items.iter().map(|item| item.name.clone()).collect(),
+        Command::UpdateValues {
+            update:
+                ValueUpdate::Enqueue { queue, .. }
+                | ValueUpdate::Complete { queue, .. }
+                | ValueUpdate::PutBack { queue, .. },
+            ..
+        } => vec![claims_lock(queue)],
+        Command::Batch { writes } => {
+            writes.iter().filter_map(locks_handed_over).flatten().collect()
+        }
+        Command::AcquireLock { .. } | Command::AcquireInMode { .. } => Vec::new(),
+        _ => return None,
+    })
 }
 
 impl LockTurns {
@@ -48,20 +68,20 @@ impl LockTurns {
         let waiters_for = |fence: u64| waiting.get(&fence).into_iter().flatten().cloned();
         // A call may wait on a follower that has not yet applied the entry that requested the lock.
         let mut to_wake: Vec<_> = waiters_for(index).collect();
-        match command {
-            Command::AcquireLock { .. } => {}
-            Command::ReleaseLocks { items } => {
-                for HeldLock { name, fence } in items {
-                    to_wake.extend(waiters_for(*fence));
-                    to_wake.extend(
-                        state.lock(name).into_iter().flat_map(|next| waiters_for(next.fence)),
-                    );
+        if let Command::ReleaseLocks { items } = command {
+            to_wake.extend(items.iter().flat_map(|item| waiters_for(item.fence)));
+        }
+        match locks_handed_over(command) {
+            Some(names) => {
+                for lock in names.iter().filter_map(|name| state.lock(name)) {
+                    let holders = lock.leases().take(lock.holders);
+                    to_wake.extend(holders.flat_map(|(fence, _)| waiters_for(fence)));
                 }
             }
-            _ if state.locks_revision() == index => {
+            None if state.locks_revision() == index => {
                 to_wake.extend(waiting.values().flatten().cloned());
             }
-            _ => {}
+            None => {}
         }
         to_wake
     }
@@ -96,7 +116,7 @@ impl Drop for LockTurn<'_> {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use zlayer_core::command::Entry;
+    use zlayer_core::command::{Entry, HeldLock};
     use zlayer_core::time::UnixMs;
 
     use super::*;

@@ -5,6 +5,8 @@
 //! stamp, encode ──> queue ──> write, sync ──> apply ──> answer
 //!                                              └── copy ──────────> save, purge
 //! ```
+//!
+//! Under a [`SyncInCaller`], the proposer's thread does the work of the log's thread if that is idle.
 
 mod applier;
 mod snapshot_thread;
@@ -37,6 +39,7 @@ use crate::single_voter::applier::Applier;
 use crate::single_voter::snapshot_thread::{SnapshotCounts, SnapshotThread};
 use crate::spoken_levels;
 use crate::state_view::StateView;
+use crate::sync_in_caller::SyncInCaller;
 
 /// The control log of a cluster with one server. Dropping it shuts it down.
 pub struct SingleVoter {
@@ -198,7 +201,7 @@ impl ControlLog for SingleVoter {
         let began = Instant::now();
         let commit = Arc::clone(&self.commit);
         let applier = Arc::clone(&self.applier);
-        let appended = self.wal.append(record, move |result| {
+        let done = move |result: Result<u64, WalError>| {
             // The proposer may have gone; the command is committed regardless.
             let answer = |result| {
                 commit.add(began.elapsed());
@@ -208,7 +211,12 @@ impl ControlLog for SingleVoter {
                 Ok(index) => applier.apply_and_answer(index, &entry, bytes, answer),
                 Err(error) => answer(Err(ProposeError::stopped(&error))),
             }
-        });
+        };
+        let appended = if SyncInCaller::take() {
+            self.wal.append_in_caller(record, done)
+        } else {
+            self.wal.append(record, done)
+        };
         match appended {
             Ok(()) => Box::pin(async {
                 let lost = |_| Err(ProposeError::stopped(&"nobody answered"));

@@ -58,6 +58,9 @@ pub(crate) fn refuse(
     view: &StateView,
     command: &Command,
 ) -> Option<Refusal> {
+    if let Err(refusal) = view.with_state(|state| state.check_level_of_keys(command)) {
+        return Some(refusal);
+    }
     let level = command.raises_to().unwrap_or_else(|| command.min_level());
     if level <= MIN {
         return None;

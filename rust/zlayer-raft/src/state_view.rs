@@ -22,10 +22,11 @@ pub struct StateView {
     other_changes: AtomicU64,
 }
 
-/// Whether a command can change nothing but values.
+/// Whether a command can change nothing but values, and the claims of work queues.
 fn writes_only_values(command: &Command) -> bool {
     match command {
         Command::Batch { writes } => writes.iter().all(|write| write.write_bytes().is_some()),
+        Command::ExpireValues { .. } => true,
         _ => command.write_bytes().is_some(),
     }
 }
@@ -70,6 +71,11 @@ impl StateView {
     /// every change that the caller has already read.
     pub fn other_changes(&self) -> u64 {
         self.other_changes.load(Ordering::Acquire)
+    }
+
+    /// Returns [`State::is_migrated_by`], without locking the state for an ordinary command.
+    pub(crate) fn is_migrated_by(&self, command: &Command) -> bool {
+        command.raises_to().is_some() && self.with_state(|state| state.is_migrated_by(command))
     }
 
     /// Applies an entry. Returns its outcome and the newest event's revision after it.

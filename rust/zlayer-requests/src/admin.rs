@@ -2,10 +2,10 @@
 //! time limit, feature level and scope; `declare.rs` explains the keys. The variants' names and
 //! fields are the JSON format between servers, and never change.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{HeldLock, Refusal};
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
@@ -31,7 +31,7 @@ use crate::answers::applications::{
     ApplicationChanged, ApplicationView, ApplicationsPage, SourcesPage,
 };
 use crate::answers::artifacts::{ArtifactFile, ArtifactsInUse};
-use crate::answers::coordination::LocksRenewed;
+use crate::answers::coordination::{LastRenewals, LocksRenewed};
 use crate::answers::disks::DisksView;
 use crate::answers::jobs::{JobView, JobsPage};
 use crate::answers::load::{ClusterLoad, NodeLoads};
@@ -40,7 +40,7 @@ use crate::answers::members::{MembersView, Transferred, WallClock};
 use crate::answers::names::Localize;
 use crate::answers::nodes::ObservedView;
 use crate::answers::queue::{QueueView, UsageReport};
-use crate::answers::service_watch::{ReplicasOnNode, SelectedNews, TablePage, TablePosition};
+use crate::answers::service_watch::{ReplicasOnNode, SelectedNews, TablePage};
 use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::options::MemberOptions;
 
@@ -130,12 +130,19 @@ admin_requests! {
     Observed {
         /// Ids of the nodes.
         ids: Vec<u64>,
-    } => fn observed -> SortedMap<String, ObservedView>,
+    } => fn observed -> BTreeMap<String, ObservedView>,
         route: Observer, effect: Read, limit: Long, since: 3, scope: Shared;
 
     /// List the replicas for which a drain would find no other node.
     PreviewDrain(query: DrainQuery) => fn preview_drain -> DrainPreview,
         route: Leader, effect: Read, limit: Short, since: 7, scope: Cluster;
+
+    /// Refuse to drain a node if a replica there has a database that is in no volume.
+    CheckDrain {
+        /// Id of the node.
+        node_id: u64,
+    } => fn check_drain -> Done,
+        route: Leader, effect: Read, limit: Short, since: 10, scope: Cluster;
 
     /// List the replicas and tasks on a node.
     NodeReplicas(query: NodeReplicasQuery) => fn node_replicas -> ReplicasOnNode,
@@ -225,11 +232,6 @@ admin_requests! {
     SelectedNews(query: SelectedNewsQuery) => fn selected_news -> SelectedNews,
         route: Leader, effect: Background, limit: Long, since: 7, scope: Cluster;
 
-    /// Wait for changes of all services in the leader's feed. Followers send this if they or the
-    /// leader are older than 0.4.0.
-    ServiceNews(after: TablePosition) => fn service_news -> TablePage,
-        route: Leader, effect: Background, limit: Long, since: 3, scope: Cluster;
-
     // Applications.
 
     /// Release, roll back or remove an application. The response describes the change, also in a
@@ -268,6 +270,13 @@ admin_requests! {
     } => fn renew_locks -> LocksRenewed,
         route: RaftLeader, effect: Read, limit: Long, since: 1, scope: Cluster;
 
+    /// Read the renewals of locks that a server recorded when it last led; null if it has none.
+    LastRenewals {
+        /// Id of the server.
+        server: u64,
+    } => fn last_renewals -> Option<LastRenewals>,
+        route: Server(*server), effect: Read, limit: Short, since: 10, scope: Cluster;
+
     /// Store a one-time sign-in code of the dashboard on this server.
     KeepCode(code: SignInCode) => fn keep_code -> Done,
         route: Local, effect: Once, limit: Long, since: 5, scope: Cluster;
@@ -282,20 +291,11 @@ admin_requests! {
         route: Server(*server), effect: Once, limit: Short, since: 5, scope: Cluster;
 }
 
-/// Lowest level that added a field to a request of an earlier level.
-const FIRST_NEW_FIELDS: FeatureLevel = 4;
-
 impl AdminRequest {
     /// Return the refusal for a request that a leader at feature level `level` does not support,
     /// either entirely or in one of its fields.
     pub fn too_new_for(&self, level: FeatureLevel) -> Refusal {
-        if matches!(self, Self::PreviewDrain(_)) {
-            // Clients of 0.4.0 expect this code.
-            let why = "needs version 0.4.0 on the leader: upgrade the servers".into();
-            return Refusal::Invalid { field: "preview".into(), why };
-        }
-        let since = self.policy().since;
-        let needed = if since > level { since } else { FIRST_NEW_FIELDS.max(level + 1) };
+        let needed = self.policy().since.max(level + 1);
         Refusal::FeatureLevelTooLow { command: "this request".into(), needed, level }
     }
 }

@@ -60,9 +60,9 @@ pub fn classify_command(command: &Command) -> (Effect, InStaticMode) {
             (Effect::Idempotent, NeedsConsensus("rotation of the CA"))
         }
         // A repeated command is recognised by its holder.
-        Command::AcquireLock { .. } | Command::ReleaseLocks { .. } => {
-            (Effect::Idempotent, NeedsConsensus("locks"))
-        }
+        Command::AcquireLock { .. }
+        | Command::AcquireInMode { .. }
+        | Command::ReleaseLocks { .. } => (Effect::Idempotent, NeedsConsensus("locks")),
         // A repeated command would be refused, or would record a second event.
         Command::CreateToken { .. }
         | Command::RemoveProject { .. }
@@ -82,7 +82,9 @@ pub fn classify_command(command: &Command) -> (Effect, InStaticMode) {
         | Command::ChangeApplication { .. } => (Effect::Once, Supported),
         Command::RemoveNode { .. } => (Effect::Once, Configured("node_id")),
         Command::PutProject { .. } => (Effect::Once, NeedsConsensus("projects")),
+        Command::ExpireValues { .. } => (Effect::Idempotent, NeedsConsensus("values")),
         Command::Put { .. }
+        | Command::UpdateValues { .. }
         | Command::Delete { .. }
         | Command::Transact { .. }
         | Command::DeletePrefix { .. }

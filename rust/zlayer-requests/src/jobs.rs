@@ -1,8 +1,9 @@
 //! Requests about jobs, as JSON between the embedding program and the servers. Changes are requests
 //! about services.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedSet;
 
 /// A page of jobs, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,10 +17,9 @@ pub struct JobsQuery {
     pub project: Option<String>,
     /// Maximum number of jobs, up to 1,000; 0 means 200.
     pub limit: usize,
-    /// Only jobs with these names; empty for all. A leader before 0.4.0 refuses this field and the
-    /// following ones.
-    #[serde(skip_serializing_if = "SortedSet::is_empty")]
-    pub names: SortedSet<String>,
+    /// Only jobs with these names; empty for all.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub names: BTreeSet<String>,
     /// Only jobs with a run that has not ended.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub active: bool,

@@ -36,5 +36,5 @@ pub fn deserialize_command<'de, D: Deserializer<'de>>(json: D) -> Result<Command
 /// # Errors
 /// The bytes are not an admin request.
 pub fn admin_request_from_json(json: &[u8]) -> serde_json::Result<AdminRequest> {
-    zlayer_serde::from_json(json)
+    serde_json::from_slice(json)
 }

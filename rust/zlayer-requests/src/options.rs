@@ -191,8 +191,6 @@ pub struct RaftOptions {
     #[serde(default)]
     pub worker_addr: String,
     /// Another address of the worker port, in the same form, which is announced too; may be empty.
-    /// Below feature level 9 the log holds one address, and then holds this one: it is the address
-    /// that earlier releases announced.
     #[serde(default)]
     pub worker_fallback_addr: String,
     /// All servers that form the cluster, this one included, the same list on each: the one with
@@ -374,7 +372,7 @@ impl ServerOptions {
     /// # Errors
     /// [`NodeError::Option`] that names the field, or the place in the document.
     pub fn from_json(json: &[u8]) -> Result<Self, NodeError> {
-        let options: Self = zlayer_serde::from_json(json)
+        let options: Self = serde_json::from_slice(json)
             .map_err(|error| NodeError::option("options", error.to_string()))?;
         options.check()?;
         Ok(options)

@@ -28,8 +28,8 @@ pub enum Route {
     /// The Raft leader. In mode `static`, where each node has its own log, the node that the caller
     /// talks to.
     RaftLeader,
-    /// The leader. In mode `static` every node observes its peers, so it responds itself if the
-    /// leader is too old.
+    /// The leader. In mode `static` every node observes its peers, so it responds itself until the
+    /// leader has answered a probe.
     Observer,
     /// The server that has a session with this worker.
     Worker(NodeId),

@@ -1,9 +1,9 @@
 //! A selection of services to watch.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedSet;
 use zlayer_core::project::{is_qualified, project_of};
 
 /// Maximum number of names in a union of selections, so that it fits into a message between
@@ -18,9 +18,9 @@ pub struct ServiceSelection {
     /// Every service of the cluster.
     pub all: bool,
     /// Every service of these projects.
-    pub projects: SortedSet<String>,
+    pub projects: BTreeSet<String>,
     /// The services with these qualified names.
-    pub names: SortedSet<Arc<str>>,
+    pub names: BTreeSet<Arc<str>>,
 }
 
 impl ServiceSelection {

@@ -1,10 +1,13 @@
 //! Writes and reads of values between the core and the program that embeds it. Their contents are
 //! bytes, so they are not JSON.
 
-use zlayer_core::command::{Command, Condition, HeldLock, Write};
+use zlayer_core::command::{Command, Condition, HeldLock, ValueUpdate, Write};
 use zlayer_core::record::{Value, ValueRecord};
+use zlayer_core::state::ExpiryTime;
+use zlayer_core::time::UnixMs;
 
-/// A write of values. The response is [`ValueAnswer::Revision`], [`ValueAnswer::Deleted`] or a refusal.
+/// A write of values. The response is [`ValueAnswer::Revision`], [`ValueAnswer::Deleted`], the
+/// outcome `Updated` or a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ValueWrite {
     /// Write one key.
@@ -22,22 +25,22 @@ pub enum ValueWrite {
         conditions: Vec<Condition>,
         /// What to write.
         writes: Vec<Write>,
+        /// The locks that must be held, the innermost first.
+        locks: Vec<HeldLock>,
     },
-    /// As `Transact`, but only while a lock is held.
-    TransactIfHeld {
-        /// Revisions that keys must have.
-        conditions: Vec<Condition>,
-        /// What to write.
-        writes: Vec<Write>,
-        /// The lock that must be held.
-        lock: HeldLock,
+    /// Apply a write that involves expiry or a counter.
+    Update {
+        /// The write.
+        update: ValueUpdate,
+        /// The locks that must be held.
+        locks: Vec<HeldLock>,
     },
     /// Delete all keys that begin with a prefix.
     DeletePrefix {
         /// The prefix.
         prefix: String,
-        /// The lock that must be held, if any.
-        lock: Option<HeldLock>,
+        /// The locks that must be held, the innermost first.
+        locks: Vec<HeldLock>,
     },
 }
 
@@ -45,12 +48,14 @@ impl From<ValueWrite> for Command {
     fn from(write: ValueWrite) -> Self {
         match write {
             ValueWrite::Put { key, value, if_revision } => Self::Put { key, value, if_revision },
-            ValueWrite::Transact { conditions, writes } => Self::Transact { conditions, writes },
-            ValueWrite::TransactIfHeld { conditions, writes, lock } => {
-                Self::Transact { conditions, writes }.if_held(Some(lock))
+            ValueWrite::Transact { conditions, writes, locks } => {
+                Self::Transact { conditions, writes }.if_held(locks)
             }
-            ValueWrite::DeletePrefix { prefix, lock } => {
-                Self::DeletePrefix { prefix }.if_held(lock)
+            ValueWrite::Update { update, locks } => {
+                Self::UpdateValues { now_ms: 0, if_held: locks, update }
+            }
+            ValueWrite::DeletePrefix { prefix, locks } => {
+                Self::DeletePrefix { prefix }.if_held(locks)
             }
         }
     }
@@ -67,12 +72,20 @@ pub struct StoredValue {
     pub revision: u64,
     /// Revision of the write that created the key.
     pub created_revision: u64,
+    /// When the key expires.
+    pub expires_ms: Option<UnixMs>,
 }
 
-impl From<&ValueRecord> for StoredValue {
-    fn from(record: &ValueRecord) -> Self {
-        let ValueRecord { key, value, revision, created_revision, .. } = record.clone();
-        Self { key, value, revision, created_revision }
+impl StoredValue {
+    /// Convert a record of a state with this expiry time.
+    pub fn new(record: &ValueRecord, time: ExpiryTime) -> Self {
+        Self {
+            key: record.key().to_owned(),
+            value: Value(record.value().to_vec()),
+            revision: record.revision(),
+            created_revision: record.created_revision(),
+            expires_ms: time.expires_ms(record),
+        }
     }
 }
 
@@ -94,9 +107,11 @@ pub enum ValueAnswer {
     Revision(u64),
     /// The number of keys that the deletion of a prefix has deleted.
     Deleted(u64),
+    /// The number that a read has asked for.
+    Number(u64),
     /// The values that were found, in the order of their keys.
     Found(Vec<StoredValue>),
-    /// All values with a prefix at one revision.
+    /// Values at one revision.
     Snapshot {
         /// In the order of their keys.
         values: Vec<StoredValue>,

@@ -73,16 +73,18 @@ impl ControlRequest {
         }
     }
 
-    /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of
-    /// values use `MessagePack`, which avoids base64.
+    /// Encode the request for another server, as JSON. Writes of values use `MessagePack`, which
+    /// avoids base64.
     ///
     /// # Errors
     /// The request can't be serialized.
-    pub fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
-        if knows_packed
-            && let Self::Command(
-                command @ (Command::Put { .. } | Command::Transact { .. } | Command::Batch { .. }),
-            ) = self
+    pub fn encode(&self) -> Result<Vec<u8>, String> {
+        if let Self::Command(
+            command @ (Command::Put { .. }
+            | Command::Transact { .. }
+            | Command::UpdateValues { .. }
+            | Command::Batch { .. }),
+        ) = self
         {
             let mut bytes = PACKED_COMMAND.to_vec();
             return pack_command(&mut bytes, command).map(|()| bytes);
@@ -97,7 +99,7 @@ impl ControlRequest {
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.strip_prefix(PACKED_COMMAND) {
             Some(packed) => unpack_command(packed, PACKED_DEPTH_MAX).map(Self::Command),
-            None => zlayer_serde::from_json(bytes).map_err(|error| error.to_string()),
+            None => serde_json::from_slice(bytes).map_err(|error| error.to_string()),
         }
     }
 
@@ -136,7 +138,7 @@ impl ControlRequest {
 /// The reason why the outcome is unknown. That includes the other server stopping: if its error
 /// were passed on, the caller would conclude that this server has stopped.
 pub fn decode_response(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
-    match zlayer_serde::from_json(bytes) {
+    match serde_json::from_slice(bytes) {
         Ok(Err(
             error @ (AdminError::Log(ProposeError::Stopped { .. })
             | AdminError::Members(MembershipError::Stopped { .. })),
@@ -172,9 +174,9 @@ mod tests {
     fn a_write_round_trips_in_both_encodings() {
         let delete = Command::Delete { key: "a".into(), if_revision: Some(3) };
         let request = ControlRequest::Command(batch(vec![delete]));
-        for knows_packed in [false, true] {
-            let bytes = request.encode(knows_packed).unwrap();
-            assert_eq!(bytes.starts_with(PACKED_COMMAND), knows_packed);
+        let packed = request.encode().unwrap();
+        assert!(packed.starts_with(PACKED_COMMAND));
+        for bytes in [packed, serde_json::to_vec(&request).unwrap()] {
             assert_eq!(ControlRequest::decode(&bytes).unwrap(), request);
         }
     }
@@ -182,7 +184,7 @@ mod tests {
     #[test]
     fn a_packed_command_that_is_nested_too_deeply_is_refused() {
         let nested = (0..PACKED_DEPTH_MAX).fold(batch(Vec::new()), |inner, _| batch(vec![inner]));
-        let bytes = ControlRequest::Command(nested).encode(true).unwrap();
+        let bytes = ControlRequest::Command(nested).encode().unwrap();
         assert_eq!(ControlRequest::decode(&bytes).unwrap_err(), "depth limit exceeded");
     }
 }

@@ -1,17 +1,17 @@
 //! Tracks the state of each server's scheduled backups, which the Python layer makes.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_scheduler::verdict::BackupReport;
 
 /// The latest report of each server that has a schedule, including this one.
 #[derive(Debug, Default)]
-pub struct BackupReports(Mutex<SortedMap<NodeId, BackupReport>>);
+pub struct BackupReports(Mutex<BTreeMap<NodeId, BackupReport>>);
 
 impl BackupReports {
-    fn lock(&self) -> MutexGuard<'_, SortedMap<NodeId, BackupReport>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, BackupReport>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

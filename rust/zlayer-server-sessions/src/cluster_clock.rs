@@ -11,9 +11,9 @@
 //! affects it only if a majority of the clocks jump; a single server is its own majority. See
 //! decision 0013.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_net::clock::Clock;
@@ -71,14 +71,14 @@ struct Inner {
     offset: Option<i64>,
     /// The log's newest timestamp at startup.
     stamp: UnixMs,
-    readings: SortedMap<NodeId, Reading>,
+    readings: BTreeMap<NodeId, Reading>,
     /// Another offset that a majority agrees on, and since when.
     candidate: Option<(i64, MonoMs)>,
     is_agreed: bool,
     /// Whether `offset` was chosen while too few servers responded. Such an offset may come from
     /// the log's newest timestamp, so it is not used to decide that a clock is wrong.
     is_guessed: bool,
-    wrong: SortedSet<NodeId>,
+    wrong: BTreeSet<NodeId>,
 }
 
 /// The cluster's time.
@@ -122,6 +122,11 @@ impl ClusterClock {
         self.inner().offset.is_some()
     }
 
+    /// As [`Self::is_decided`], but false while the time is a guess that may lack the downtime.
+    pub fn is_confirmed(&self) -> bool {
+        self.inner().reference().is_some()
+    }
+
     /// Whether a majority agrees on the time just now, and nobody's clock is wrong.
     pub fn is_settled(&self) -> bool {
         let inner = self.inner();
@@ -137,7 +142,7 @@ impl ClusterClock {
     }
 
     /// Compare the clocks of these voters, and follow what a majority of them agrees on.
-    pub fn evaluate(&self, voters: &SortedSet<NodeId>) -> Vec<ClockChange> {
+    pub fn evaluate(&self, voters: &BTreeSet<NodeId>) -> Vec<ClockChange> {
         let now = self.clock.now();
         let mut inner = self.inner();
         inner.readings.insert(self.own_id, Reading::new(Clock::unix(), now, 0));
@@ -215,7 +220,7 @@ impl Inner {
         self.readings.iter().map(|(id, reading)| (*id, *reading)).filter(move |(_, r)| fresh(r))
     }
 
-    fn evaluate(&mut self, now: MonoMs, voters: &SortedSet<NodeId>) -> Vec<ClockChange> {
+    fn evaluate(&mut self, now: MonoMs, voters: &BTreeSet<NodeId>) -> Vec<ClockChange> {
         let mut changes = Vec::new();
         let mut offsets: Vec<i64> = self
             .fresh(now)
@@ -265,7 +270,7 @@ impl Inner {
 
     fn update_wrong_clocks(&mut self, now: MonoMs, changes: &mut Vec<ClockChange>) {
         let Some(offset) = self.reference() else { return };
-        let wrong: SortedMap<NodeId, i64> = self
+        let wrong: BTreeMap<NodeId, i64> = self
             .fresh(now)
             .map(|(id, reading)| (id, reading.offset - offset))
             .filter(|(_, skew)| skew.unsigned_abs() > TOLERANCE_MS)
@@ -295,7 +300,7 @@ mod tests {
     struct Servers {
         inner: Inner,
         now: u64,
-        wrong: SortedMap<NodeId, i64>,
+        wrong: BTreeMap<NodeId, i64>,
         count: u64,
         changes: Vec<ClockChange>,
     }
@@ -303,7 +308,7 @@ mod tests {
     impl Servers {
         fn new(count: u64, stamp: u64) -> Self {
             let inner = Inner { stamp: UnixMs(stamp), ..Inner::default() };
-            Self { inner, now: 0, wrong: SortedMap::new(), count, changes: Vec::new() }
+            Self { inner, now: 0, wrong: BTreeMap::new(), count, changes: Vec::new() }
         }
 
         fn run(&mut self, ms: u64, up: &[NodeId]) {

@@ -5,20 +5,24 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::reach::ServerReach;
+use zlayer_core::state::{State, ValueRead, ValueReading};
 use zlayer_net::clock::Clock;
 use zlayer_net::wake_fd::WakeFd;
-use zlayer_raft::{ControlLog, StateView};
+use zlayer_raft::{ControlLog, Leadership, StateView};
 use zlayer_requests::options::{ServerLimits, ServerOptions};
 
 use super::backup_reports::BackupReports;
 use super::check_clock::CheckClock;
 use super::disks::Disks;
+use super::migration::Migration;
 use super::software::SoftwareTable;
 use crate::cluster_clock::ClusterClock;
+use crate::expiry_clock::ExpiryClock;
 
 /// Constants and handles that all parts of a server share. Each part has its own clone, which saves
 /// heartbeats a pointer dereference.
@@ -32,6 +36,8 @@ pub struct Common {
     pub clock: Clock,
     /// The cluster's time, for stamps, tokens and certificates.
     pub cluster_clock: Arc<ClusterClock>,
+    /// The time by which keys expire.
+    pub expiry_clock: Arc<ExpiryClock>,
     /// The disk usage of this server and of the other servers.
     pub disks: Arc<Disks>,
     /// The latest backup report of each server.
@@ -44,6 +50,8 @@ pub struct Common {
     pub servers_software: Arc<SoftwareTable>,
     /// The log to which commands are proposed.
     pub log: Arc<dyn ControlLog>,
+    /// Whether the log is at a feature level that servers run.
+    pub migration: Arc<Migration>,
     /// The control state, as far as this server has applied the log.
     pub state: Arc<StateView>,
     /// Wakes the embedding event loop.
@@ -76,12 +84,16 @@ impl Common {
         servers_software.record(options.node_id, env!("CARGO_PKG_VERSION"), &options.commit);
         let incarnation = RandomState::new().hash_one(options.node_id);
         let reach = ServerReach::new(options.node_id, incarnation, cluster_clock.monotonic().now());
+        // The log of a single server is migrated before the server starts.
+        let is_migrated = options.raft.is_none() || !log.state().with_state(State::needs_migration);
         Self {
+            migration: Arc::new(Migration::new(Arc::clone(&log), is_migrated)),
             servers_software,
             reach: Arc::new(Mutex::new(reach)),
             cluster_id: options.cluster_id.clone(),
             node_id: options.node_id,
             clock: cluster_clock.monotonic(),
+            expiry_clock: Arc::new(ExpiryClock::new(Arc::clone(&cluster_clock))),
             cluster_clock,
             disks: Arc::new(Disks::new(options.node_id, options.control_dir.clone())),
             backups: Arc::default(),
@@ -93,6 +105,35 @@ impl Common {
             stopping: CancellationToken::new(),
             failure: Arc::default(),
         }
+    }
+
+    /// Return whether a read is linearizable without a barrier, as on the only voter.
+    pub fn is_always_current(&self) -> bool {
+        self.migration.is_done() && self.log.is_always_current()
+    }
+
+    /// Return whether `ExpireValues` must be committed before a read, which may find a due key.
+    pub fn must_expire_before(&self, read: &ValueRead) -> bool {
+        self.state.with_state(|state| state.must_expire_before(read, self.expiry_clock.now(state)))
+    }
+
+    /// Return whether any key may be due that the log has not expired yet.
+    pub fn has_due_values(&self) -> bool {
+        self.state.with_state(|state| {
+            let now_ms = || self.expiry_clock.now(state).unwrap_or(u64::MAX);
+            state.has_expiring_values()
+                && state.has_values_due_between(state.expiry_time().now_ms, now_ms())
+        })
+    }
+
+    /// Carry out a read on this server's state.
+    pub fn read_values(&self, read: &ValueRead) -> ValueReading {
+        self.state.with_state(|state| state.read_values(read, self.expiry_clock.now(state)))
+    }
+
+    /// Subscribe to changes of the log's leader. There is none until the log has been migrated.
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.migration.leadership()
     }
 
     /// Stop the server permanently. If this is called more than once, the first reason is retained.

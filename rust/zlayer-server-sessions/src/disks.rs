@@ -1,9 +1,9 @@
 //! Tracks the disk usage of each server's data folder.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_scheduler::verdict::Disk;
 
@@ -12,7 +12,7 @@ use zlayer_scheduler::verdict::Disk;
 pub struct Disks {
     own_id: NodeId,
     folder: PathBuf,
-    others: Mutex<SortedMap<NodeId, Disk>>,
+    others: Mutex<BTreeMap<NodeId, Disk>>,
 }
 
 impl Disks {
@@ -21,7 +21,7 @@ impl Disks {
         Self { own_id, folder, others: Mutex::default() }
     }
 
-    fn others(&self) -> MutexGuard<'_, SortedMap<NodeId, Disk>> {
+    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, Disk>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -1,9 +1,10 @@
 //! The trait that hides the difference between servers with a common log and nodes in mode
 //! `static`.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
-use zlayer_collections::SortedSet;
 use zlayer_core::command::Command;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
@@ -23,7 +24,7 @@ pub trait Mode: Send + Sync {
 
     /// Subscribe to changes of the leader, which decides what runs where.
     fn leadership(&self, common: &Common) -> watch::Receiver<Leadership> {
-        common.log.leadership()
+        common.leadership()
     }
 
     /// Whether this server may lead. False if another node leads, regardless of this server's own
@@ -38,16 +39,8 @@ pub trait Mode: Send + Sync {
         common.state.with_state(State::feature_level)
     }
 
-    /// Whether the leader is another server, and its release does not support this feature level.
-    fn is_leader_below(&self, common: &Common, level: FeatureLevel) -> bool {
-        let leader = common.log.leadership().borrow().leader.filter(|id| *id != common.node_id);
-        common.state.with_state(|state| {
-            leader.and_then(|id| state.server(id)).is_some_and(|server| server.levels.max < level)
-        })
-    }
-
     /// The servers whose wall clocks determine the cluster time.
-    fn clock_voters(&self, common: &Common) -> SortedSet<NodeId> {
+    fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
         let health = common.log.health();
         let others = health.peers.iter().filter(|peer| peer.is_voter).map(|peer| peer.id);
         others.chain((health.role != Role::Learner).then_some(common.node_id)).collect()

@@ -1,8 +1,8 @@
 //! Which version and commit of zlayer-native the servers and the workers run.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 
 /// Maximum length of a version and commit in a worker's hello, in bytes.
@@ -29,11 +29,11 @@ impl Software {
 
 /// The software that each node runs, by node id.
 #[derive(Debug, Default)]
-pub struct SoftwareTable(Mutex<SortedMap<NodeId, Software>>);
+pub struct SoftwareTable(Mutex<BTreeMap<NodeId, Software>>);
 
 impl SoftwareTable {
     /// Lock the table.
-    pub fn lock(&self) -> MutexGuard<'_, SortedMap<NodeId, Software>> {
+    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Software>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

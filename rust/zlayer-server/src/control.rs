@@ -18,6 +18,7 @@ use zlayer_server_sessions::session::service::control_plane;
 use super::coordination::service::coordination;
 use super::lead::ticker::Ticker;
 use super::port::connection_service::PortServices;
+use super::port::guests::GuestAcceptor;
 use super::port::serve::serve;
 use super::port::shards::Shards;
 use super::relay::forward::Forwarder;
@@ -40,6 +41,7 @@ pub(super) struct ControlThread {
     pub(super) ticker: Ticker,
     pub(super) shards: Shards,
     pub(super) listener: BoundListener,
+    pub(super) guests: GuestAcceptor,
     /// Connections to the other servers; `None` on a single server.
     pub(super) net: Option<Arc<PeerNet>>,
 }
@@ -47,12 +49,19 @@ pub(super) struct ControlThread {
 impl ControlThread {
     /// Run until the server stops, then shut down in order: port, proposals, sessions, log.
     pub(super) fn run(self, runtime: &Runtime) {
-        let Self { shared, forwarder, ticker, shards, listener, net } = self;
+        let Self { shared, forwarder, ticker, shards, listener, guests, net } = self;
         runtime.block_on(async {
             let mut ticker = tokio::spawn(boxed(ticker.run()));
-            let accepting = accept(&shared, &forwarder, &shards, listener);
+            let services = Arc::new(PortServices {
+                control_plane: control_plane(&shared.sessions),
+                coordination: coordination(&shared.services, &forwarder),
+            });
+            let accepting = accept(&shared, &services, &shards, listener);
             tokio::select! {
                 Err(error) = accepting => shared.common.fail(format!("the worker port: {error}")),
+                Err(error) = guests.run(&forwarder, &services, &shards, &shared.port) => {
+                    shared.common.fail(format!("the socket for guests: {error}"));
+                }
                 never = log_rejections(&shared) => match never {},
                 ticker_result = &mut ticker => fail_if_ticker_panicked(&shared, ticker_result),
                 () = shared.common.stopping.cancelled() => {}
@@ -70,6 +79,7 @@ impl ControlThread {
             }
         });
         drop(shards);
+        shared.port.direct_threads.stop();
         shared.common.log.shutdown();
         if let Some(net) = net {
             net.close();
@@ -105,21 +115,17 @@ async fn log_rejections(shared: &Shared) -> Infallible {
 /// Accept connections for ever. Fails only if the listener can't be registered with the runtime.
 async fn accept(
     shared: &Shared,
-    forwarder: &Arc<Forwarder>,
+    services: &Arc<PortServices>,
     shards: &Shards,
     listener: BoundListener,
 ) -> io::Result<()> {
-    let services = Arc::new(PortServices {
-        control_plane: control_plane(&shared.sessions),
-        coordination: coordination(&shared.services, forwarder),
-    });
     let mut listener = Listener::new(listener)?;
     loop {
         let (socket, address) = listener.accept(&shared.sessions.metrics.port).await;
         shared.sessions.metrics.accepted.add(1);
         let handshake = shared.port.admit(address.ip());
         let port = Arc::clone(&shared.port);
-        let services = Arc::clone(&services);
+        let services = Arc::clone(services);
         shards.spawn(|load| serve(port, services, socket, address, handshake, load));
     }
 }

@@ -34,18 +34,21 @@ mod tests;
 
 use std::net::SocketAddr;
 use std::os::fd::{OwnedFd, RawFd};
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use tokio::runtime::Handle;
 use zlayer_client::completions::{Completion, ResponseSlot};
 use zlayer_client::locks::{CLOSE_PATIENCE, HoldClock, LockRequest};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::EventsQuery;
-use zlayer_core::state::ValueListing;
+use zlayer_core::state::{ValueListing, ValueRead, ValueReading};
 use zlayer_net::client_verifier;
 use zlayer_net::clock::Clock;
 use zlayer_net::error::NodeError;
@@ -63,6 +66,7 @@ use zlayer_server_admin::admin::{
 use zlayer_server_admin::control_request::ControlRequest;
 
 use coordination::lock_calls;
+use relay::timeouts::submit_within;
 pub use scoped_server::ScopedServer;
 use shared::Shared;
 use start::{RunningControl, ServerParts, Started, start};
@@ -112,6 +116,14 @@ impl ServerNode {
         })
     }
 
+    /// Accept guests on a new Unix socket at `path`. Call this at most once.
+    ///
+    /// # Errors
+    /// The socket can't be bound.
+    pub fn admit_guests(&self, path: &Path) -> std::io::Result<()> {
+        self.parts.guests.listen(path)
+    }
+
     /// Address of the port for other servers; `None` on a single server.
     pub fn raft_addr(&self) -> Option<SocketAddr> {
         self.parts.net.as_ref().map(|net| net.local_addr())
@@ -150,11 +162,41 @@ impl ServerNode {
     /// returns the response under the same ticket, once the command is durable and applied, is
     /// refused, or has failed. Never blocks.
     pub fn submit(&self, ticket: u64, command: Command) {
+        self.submit_within(ticket, command, None);
+    }
+
+    /// As [`ServerNode::submit`]. A `timeout` replaces the default wait for a leader, and also
+    /// limits the wait for its response.
+    pub fn submit_within(&self, ticket: u64, command: Command, timeout: Option<Duration>) {
+        self.request(&self.parts.commands, ticket, ControlRequest::Command(command), timeout);
+    }
+
+    /// Wait until reads on this server see every write that was acknowledged before the call.
+    /// `ticket` and `timeout` are as for [`ServerNode::submit_within`].
+    pub fn read_barrier(&self, ticket: u64, timeout: Option<Duration>) {
+        let barrier = ControlRequest::Admin(AdminRequest::Barrier {});
+        self.request(&self.parts.control, ticket, barrier, timeout);
+    }
+
+    fn request(
+        &self,
+        runtime: &Handle,
+        ticket: u64,
+        request: ControlRequest,
+        timeout: Option<Duration>,
+    ) {
         if let Some(pending) = self.parts.completions.begin(ticket) {
             let forwarder = Arc::clone(&self.parts.forwarder);
-            self.parts.commands.spawn(boxed(async move {
-                pending.complete(forwarder.submit(ControlRequest::Command(command)).await);
-            }));
+            self.parts.completions.start(
+                Some(ticket),
+                runtime,
+                boxed(async move {
+                    pending.complete(match timeout {
+                        None => forwarder.submit(request).await,
+                        Some(timeout) => submit_within(&forwarder, request, timeout).await,
+                    });
+                }),
+            );
         }
     }
 
@@ -170,7 +212,7 @@ impl ServerNode {
     pub fn acquire_lock(&self, ticket: u64, ended: u64, request: LockRequest) {
         let ServerParts { lock_client, completions, control, .. } = &self.parts;
         if let Some(holding) = lock_client.hold(completions, ticket, ended, request) {
-            control.spawn(boxed(holding));
+            completions.start(Some(ticket), control, boxed(holding));
         }
     }
 
@@ -178,6 +220,11 @@ impl ServerNode {
     /// been granted. The response under `ended` comes once that is done.
     pub fn cancel_acquire(&self, ticket: u64) {
         self.parts.lock_client.cancel(ticket);
+    }
+
+    /// Stop renewing a lock that a write has released.
+    pub fn forget_lock(&self, lock: &HeldLock) {
+        self.parts.lock_client.forget(lock);
     }
 
     /// Whether a lock is still held, by the clock.
@@ -190,7 +237,8 @@ impl ServerNode {
         // Not counted: a refused release would leave the lock held, and renewed.
         let pending = self.parts.completions.begin_uncounted(ticket);
         let releasing = self.parts.lock_client.release(lock);
-        self.parts.control.spawn(boxed(async move { pending.complete(releasing.await) }));
+        let releasing = boxed(async move { pending.complete(releasing.await) });
+        self.parts.completions.start(Some(ticket), &self.parts.control, releasing);
     }
 
     /// Release every lock, leave every queue, and refuse further acquisitions. Blocks until the
@@ -215,29 +263,53 @@ impl ServerNode {
     }
 
     /// Submit independent writes, in as few log entries as possible. [`ServerNode::drain`] returns
-    /// the response to each write under its ticket.
-    pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
+    /// the response to each write under its ticket. `timeout` is as for
+    /// [`ServerNode::submit_within`].
+    pub fn write(&self, writes: Vec<(u64, ValueWrite)>, timeout: Option<Duration>) {
         let (pending, writes) = self.parts.completions.begin_all(writes);
         let forwarder = Arc::clone(&self.parts.forwarder);
-        self.parts.commands.spawn(boxed(async move {
-            let commands = writes.into_iter().map(Command::from).collect();
-            pending.complete(forwarder.submit_writes(commands).await);
-        }));
+        self.parts.completions.start(
+            pending.only_ticket(),
+            &self.parts.commands,
+            boxed(async move {
+                let commands = writes.into_iter().map(Command::from);
+                pending.complete(match timeout {
+                    None => forwarder.submit_writes(commands.collect()).await,
+                    Some(timeout) => {
+                        let submit = |write| {
+                            submit_within(&forwarder, ControlRequest::Command(write), timeout)
+                        };
+                        join_all(commands.map(submit)).await
+                    }
+                });
+            }),
+        );
     }
 
     /// Read the value of a key from this server's state.
     pub fn stored_value(&self, key: &str) -> Option<StoredValue> {
-        self.shared().common.state.with_state(|state| state.value(key).map(StoredValue::from))
+        let state = &self.shared().common.state;
+        state.with_state(|state| Some(StoredValue::new(state.value(key)?, state.expiry_time())))
     }
 
-    /// List the values whose keys begin with `prefix`, from this server's state.
-    pub fn value_listing(&self, prefix: &str) -> ValueListing {
-        self.shared().common.state.with_state(|state| ValueListing::new(state, prefix))
+    /// Carry out a read on this server's state.
+    pub fn read_values(&self, read: &ValueRead) -> ValueReading {
+        self.shared().common.read_values(read)
+    }
+
+    /// Whether any key may be due. This is a cheap test before [`Self::must_expire_before`].
+    pub fn has_due_values(&self) -> bool {
+        self.shared().common.has_due_values()
+    }
+
+    /// Whether [`Command::ExpireValues`] must be committed before a linearizable read.
+    pub fn must_expire_before(&self, read: &ValueRead) -> bool {
+        self.shared().common.must_expire_before(read)
     }
 
     /// Whether a read of this server's state is linearizable without a barrier.
     pub fn is_always_current(&self) -> bool {
-        self.shared().common.log.is_always_current()
+        self.shared().common.is_always_current()
     }
 
     /// Wait for the next changes of a watch on the keys that begin with `prefix`. A new watch
@@ -406,15 +478,6 @@ impl ServerNode {
         token_views::token_nodes(self.admin(), jti, after, limit)
     }
 
-    /// Return whether a token was created by the first release, and whether a CA rotation has ever
-    /// started.
-    pub fn token_origin(&self, jti: &str) -> (bool, bool) {
-        let state = &self.shared().common.state;
-        state.with_state(|state| {
-            (state.is_token_of_first_release(jti), state.has_begun_ca_rotation())
-        })
-    }
-
     /// The number of nodes in the control state.
     pub fn node_count(&self) -> usize {
         self.shared().common.state.with_state(zlayer_core::state::State::node_count)
@@ -441,9 +504,9 @@ impl ServerNode {
         views::values(self.admin(), prefix, after, limit)
     }
 
-    /// All keys that begin with `prefix`, at one revision, in the format of a page.
-    pub fn values_snapshot_json(&self, prefix: &str) -> Vec<u8> {
-        views::values_snapshot(self.admin(), prefix)
+    /// The values of a listing, in the format of a page.
+    pub fn listing_json(&self, listing: &ValueListing) -> Vec<u8> {
+        views::listed_values(self.admin(), listing, listing.remaining())
     }
 
     /// The locks that are held: `{"items": […], "revision": index of the last change}`.
@@ -541,6 +604,8 @@ impl ServerNode {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(running) = running else { return };
         tracing::info!("the server is stopping");
+        // The guests' writes in flight still need the log.
+        self.parts.guests.dismiss(timeout / 2);
         self.shared().common.stopping.cancel();
         running.join(timeout);
         tracing::info!("the server has stopped");

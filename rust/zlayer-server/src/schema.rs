@@ -66,6 +66,8 @@ impl Schemas {
             .takes::<zlayer_core::command::HeldLock>()
             .takes::<zlayer_core::command::Condition>()
             .takes::<zlayer_core::command::Write>()
+            .takes::<zlayer_core::command::ValueUpdate>()
+            .takes::<zlayer_core::state::ValueRead>()
             .gives::<coordination::ValuesPart<coordination::ValueDocument>>()
             .gives::<coordination::LockTurn>()
             .gives::<coordination::LockEnd>();

@@ -8,8 +8,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Handle};
-use zlayer_client::completions::Completions;
+use tokio::runtime::{Builder, Handle, Runtime};
+use zlayer_client::completions::{Completions, RuntimeLoan};
 use zlayer_client::locks::{HoldClock, LockClient};
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::state::State;
@@ -40,11 +40,15 @@ use zlayer_server_sessions::supervision::{self, panic_text};
 use super::control::ControlThread;
 use super::coordination::lock_calls::ServerLocks;
 use super::lead::clock_sync::ClockSync;
+use super::lead::lease_inheritance::LeaseInheritance;
 use super::lead::level_sync::LevelSync;
 use super::lead::membership_sync::MembershipSync;
+use super::lead::migration::migrate_alone;
 use super::lead::node_retention::NodeRetention;
 use super::lead::own_membership::OwnMembership;
 use super::lead::ticker::Ticker;
+use super::lead::value_expiry;
+use super::port::guests::Guests;
 use super::port::shards::Shards;
 use super::relay::address_watch::AddressWatch;
 use super::relay::claim_relay::ClaimRelay;
@@ -81,6 +85,7 @@ pub(super) struct ServerParts {
     pub(super) replicated: Option<Arc<Replicated>>,
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) lock_client: Arc<LockClient>,
+    pub(super) guests: Guests,
     /// Runtime of the control thread.
     pub(super) control: Handle,
     /// Runtime for commands and read barriers. It is the Raft thread's if there is one, because they
@@ -151,6 +156,9 @@ pub(super) fn start(
     let static_net = static_net.map(|others| PeerNet::start(&options, &others.listen));
     let static_net = static_net.transpose()?.map(Arc::new);
     cluster_clock.record_log_timestamp(log.state().with_state(State::stamp));
+    if others.is_none() {
+        migrate_alone(&*log, options.feature_level_max)?;
+    }
     let (engine, effects) = SharedLiveness::new(clock, options.ttl, liveness_limits(&options));
     let confirming = Arc::clone(&log);
     let engine = engine.confirmed_by(move || confirming.is_confirmed());
@@ -168,7 +176,6 @@ pub(super) fn start(
     let shards = Shards::start(options.limits.threads).map_err(thread_error)?;
     let runtime = Builder::new_current_thread().enable_all().build().map_err(thread_error)?;
     let control = runtime.handle().clone();
-    let (ending, ended) = channel();
     let forwarder = Arc::new(Forwarder {
         static_cluster: shared.static_cluster.clone(),
         admin: Arc::clone(&shared.admin),
@@ -176,26 +183,19 @@ pub(super) fn start(
             .as_ref()
             .map(|others| (Arc::clone(&others.replicated), others.net.transport())),
     });
+    let (guests, guest_acceptor) = Guests::new();
     let control_loop = ControlThread {
         forwarder: Arc::clone(&forwarder),
         ticker: Ticker::new(Arc::clone(&shared.port), effects),
         shared: Arc::clone(&shared),
         shards,
         listener,
+        guests: guest_acceptor,
         net: net.clone(),
     };
-    let thread = std::thread::Builder::new()
-        .name("zlayer-control".into())
-        .spawn(move || {
-            let _ending = ending;
-            let shared = Arc::clone(&control_loop.shared);
-            let _dns = dns.map(|port| port.start(&shared.services));
-            let running = AssertUnwindSafe(|| control_loop.run(&runtime));
-            if let Err(panic) = catch_unwind(running) {
-                shared.common.fail(format!("the control thread panicked: {}", panic_text(&*panic)));
-            }
-        })
-        .map_err(thread_error)?;
+    // With other servers, a request has to pass through the Raft thread anyway.
+    let loan = others.is_none().then(|| completions.lend_runtime());
+    let running = start_control_thread(control_loop, runtime, dns, loan).map_err(thread_error)?;
     if let (Some(others), Some(raft)) = (&others, &options.raft) {
         others.begin(&shared, &forwarder, raft, &options);
     }
@@ -206,6 +206,7 @@ pub(super) fn start(
     start_tasks(&shared, &forwarder, &control, &options);
     let commands = others.as_ref().map_or(&control, |others| &others.net.threads().raft).clone();
     start_read_barriers(&shared, &commands);
+    start_delayed_leadership(&shared.common, &commands);
     let (lock_client, renewal_task) =
         LockClient::new(Arc::new(ServerLocks::new(&forwarder)), hold_clock);
     supervision::supervise(&control, &shared.common, "the renewal of locks", renewal_task);
@@ -218,10 +219,31 @@ pub(super) fn start(
         replicated,
         forwarder,
         lock_client,
+        guests,
         control,
         commands,
     };
-    Ok(Started { parts, running: RunningControl { thread, ended } })
+    Ok(Started { parts, running })
+}
+
+fn start_control_thread(
+    control_loop: ControlThread,
+    runtime: Runtime,
+    dns: Option<DnsPort>,
+    loan: Option<RuntimeLoan>,
+) -> std::io::Result<RunningControl> {
+    let (ending, ended) = channel();
+    let thread = std::thread::Builder::new().name("zlayer-control".into()).spawn(move || {
+        let _ending = ending;
+        let _loan = loan;
+        let shared = Arc::clone(&control_loop.shared);
+        let _dns = dns.map(|port| port.start(&shared.services));
+        let running = AssertUnwindSafe(|| control_loop.run(&runtime));
+        if let Err(panic) = catch_unwind(running) {
+            shared.common.fail(format!("the control thread panicked: {}", panic_text(&*panic)));
+        }
+    })?;
+    Ok(RunningControl { thread, ended })
 }
 
 /// Start the tasks of a node in mode `static`.
@@ -258,7 +280,8 @@ fn start_read_barriers(shared: &Shared, runtime: &Handle) {
     let sessions = Arc::clone(&shared.sessions);
     let cluster = shared.static_cluster.clone();
     let confirm = async move {
-        let Common { clock, log, stopping, .. } = &sessions.common;
+        let Common { clock, log, migration, stopping, .. } = &sessions.common;
+        stopping.run_until_cancelled(migration.wait()).await;
         if let Some(cluster) = cluster
             && stopping.run_until_cancelled(cluster.caught_up(*clock)).await.is_none()
         {
@@ -272,6 +295,14 @@ fn start_read_barriers(shared: &Shared, runtime: &Handle) {
         "the confirmation of the control state",
         confirm,
     );
+}
+
+/// Start the task that announces the leader to the tasks that began during a migration.
+fn start_delayed_leadership(common: &Common, runtime: &Handle) {
+    let (migration, stopping) = (Arc::clone(&common.migration), common.stopping.clone());
+    supervision::supervise(runtime, common, "the announcement of the leader", async move {
+        stopping.run_until_cancelled(migration.publish_leadership()).await;
+    });
 }
 
 /// Start the tasks that every server has.
@@ -291,6 +322,10 @@ fn start_tasks(
         let sessions = Arc::clone(&shared.sessions);
         let retention = NodeRetention { sessions, keep_ms: options.node_retention_ms };
         supervision::supervise(control, &shared.common, "the retention of nodes", retention.run());
+    }
+    if shared.static_cluster.is_none() {
+        let expiry = value_expiry::start(shared.common.clone());
+        supervision::supervise(control, &shared.common, "the expiry of keys", expiry);
     }
     let claims = ClaimRelay { forwarder: Arc::clone(forwarder) };
     supervision::supervise(control, &shared.common, "the claims of machines", claims.run());
@@ -369,6 +404,11 @@ impl OtherServers {
             transport: self.net.transport(),
         };
         supervise("the comparison of the servers' clocks", Box::pin(clocks.run()));
+        let inheritance = LeaseInheritance {
+            forwarder: Arc::clone(forwarder),
+            replicated: Arc::clone(&self.replicated),
+        };
+        supervise("the inheritance of locks' leases", Box::pin(inheritance.run()));
         if raft.forms(node_id) {
             let form = members::form(Arc::clone(&self.replicated), raft.members.clone());
             supervise("the forming of the cluster", Box::pin(form));

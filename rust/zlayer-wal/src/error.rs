@@ -25,8 +25,8 @@ pub enum WalError {
     /// A write failed and was undone. Nothing was stored, and the log can still be used.
     #[error(transparent)]
     NotWritten(Box<WalError>),
-    /// The directory is already open, in this process or another. It stays locked after its log has failed, because
-    /// that process could read back cached data that is not on disk.
+    /// The directory is already open, in this process or another. It stays locked after its log has failed, except
+    /// on a full disk, because that process could read back cached data that is not on disk.
     #[error("{dir} is in use by {holder}")]
     Locked {
         /// The directory.
@@ -117,6 +117,13 @@ impl WalError {
     /// Returns whether this error stops an open log permanently.
     pub fn is_final(&self) -> bool {
         !matches!(self, Self::NotWritten(_))
+    }
+
+    /// Returns whether the disk, a quota or the limit on file sizes had no room.
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+        matches!(self, Self::Io { source, .. }
+            if matches!(source.kind(), StorageFull | QuotaExceeded | FileTooLarge))
     }
 
     pub(crate) fn not_written(self) -> Self {

@@ -1,7 +1,7 @@
 //! The log's thread: commits all queued records as one batch, and calls their callbacks in order.
 //!
 //! The thread never waits for more records. The next batch accumulates during a sync, so a slower disk gets larger
-//! batches.
+//! batches. While the log is idle, a thread that may block can commit its own record instead.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,19 +13,51 @@ use crate::writer::Writer;
 
 /// Runs until the queue is closed or an operation fails. After a failure the directory stays locked until the process
 /// exits, because the process could read back cached data that is not on disk.
-pub(crate) fn run(writer: Writer, queue: &Queue, lock: Box<dyn Lock>, batch_bytes_max: usize) {
-    let result = catch_unwind(AssertUnwindSafe(|| process_jobs(writer, queue, batch_bytes_max)));
+///
+/// A full disk is not such a failure. The lock is then returned, and is held until the log's owner stops the log.
+pub(crate) fn run(
+    queue: &Queue,
+    lock: Box<dyn Lock>,
+    batch_bytes_max: usize,
+) -> Option<Box<dyn Lock>> {
+    let result = catch_unwind(AssertUnwindSafe(|| process_jobs(queue, batch_bytes_max)));
     let error = match result {
-        Ok(Ok(())) => return queue.end(WalError::ShutDown),
+        Ok(Ok(())) => {
+            queue.end(WalError::ShutDown);
+            return None;
+        }
         Ok(Err(error)) => error,
         Err(panic) => WalError::panicked(panic.as_ref()),
     };
-    std::mem::forget(lock);
+    let lock = if error.is_out_of_space() {
+        Some(lock)
+    } else {
+        std::mem::forget(lock);
+        None
+    };
     queue.end(error);
+    lock
 }
 
-fn process_jobs(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Result<(), WalError> {
-    while let Some(mut jobs) = queue.take() {
+/// Commits one record in the calling thread, with the writer from [`Queue::borrow_writer`].
+pub(crate) fn commit_alone(
+    queue: &Queue,
+    mut writer: Box<Writer>,
+    record: &[u8],
+    done: Completion,
+) {
+    // The writer is given back only after the callback, so that callbacks stay in order.
+    let result = catch_unwind(AssertUnwindSafe(move || {
+        let index = writer.commit(std::iter::once(record));
+        done.finish(index.clone());
+        index.map(|_| writer)
+    }));
+    queue.give_back(result.unwrap_or_else(|panic| Err(WalError::panicked(panic.as_ref()))));
+}
+
+fn process_jobs(queue: &Queue, batch_bytes_max: usize) -> Result<(), WalError> {
+    let (mut writer, mut jobs) = queue.take(None)?;
+    while !jobs.is_empty() {
         while let Some(job) = jobs.pop_front() {
             let result = match job {
                 Job::Purge { upto } => writer.purge(upto),
@@ -44,6 +76,7 @@ fn process_jobs(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Re
                 return Err(error);
             }
         }
+        (writer, jobs) = queue.take(Some(writer))?;
     }
     writer.mark_end(Vec::new());
     Ok(())

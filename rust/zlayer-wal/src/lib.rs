@@ -7,6 +7,7 @@
 //!                 WAL-END                    how far the log reached when it was last closed, and parked records
 //!
 //! append ──> queue ──> writer thread: take all, one write, one fdatasync ──> callbacks, in order
+//! append_in_caller ──> the same, in the calling thread, if the log is idle; otherwise as append
 //! ```
 //!
 //! Tests check these guarantees with a fault at every operation of a simulated disk:

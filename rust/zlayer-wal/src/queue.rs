@@ -1,10 +1,11 @@
-//! The bounded queue between appending threads and the log's thread.
+//! The bounded queue between appending threads and the log's thread. It also keeps the writer while no thread uses it.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use crate::error::{AppendError, WalError};
+use crate::writer::Writer;
 
 type Callback = Box<dyn FnOnce(Result<u64, WalError>) + Send>;
 
@@ -46,11 +47,24 @@ pub(crate) enum Job {
 
 #[derive(Default)]
 struct QueueState {
+    /// `None` while a thread uses the writer. An error is that of a lone commit, for the log's thread to end with.
+    writer: Option<Result<Box<Writer>, WalError>>,
     jobs: VecDeque<Job>,
     records: usize,
     bytes: usize,
     is_closing: bool,
     failure: Option<WalError>,
+}
+
+impl QueueState {
+    /// Whether the log's thread can do something now.
+    fn has_work(&self) -> bool {
+        match self.writer {
+            None => false,
+            Some(Ok(_)) => self.is_closing || !self.jobs.is_empty(),
+            Some(Err(_)) => true,
+        }
+    }
 }
 
 /// The queue of the log's thread. Any thread may append to it.
@@ -62,8 +76,9 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    pub(crate) fn new(records_max: usize, bytes_max: usize) -> Self {
-        Self { waiting: Mutex::default(), arrived: Condvar::new(), records_max, bytes_max }
+    pub(crate) fn new(writer: Writer, records_max: usize, bytes_max: usize) -> Self {
+        let state = QueueState { writer: Some(Ok(Box::new(writer))), ..QueueState::default() };
+        Self { waiting: Mutex::new(state), arrived: Condvar::new(), records_max, bytes_max }
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {
@@ -85,10 +100,10 @@ impl Queue {
         waiting.records += 1;
         waiting.bytes += record.len();
         waiting.jobs.push_back(Job::Append { record, done });
-        let is_first = waiting.jobs.len() == 1;
+        let is_first_work = waiting.jobs.len() == 1 && waiting.has_work();
         // Unlock before notifying, or the log's thread would wake up only to block on the mutex.
         drop(waiting);
-        if is_first {
+        if is_first_work {
             self.arrived.notify_one();
         }
         Ok(())
@@ -113,19 +128,45 @@ impl Queue {
         }
     }
 
-    /// Waits for jobs and takes all of them. Returns `None` once the queue is closed and empty.
-    pub(crate) fn take(&self) -> Option<VecDeque<Job>> {
+    /// Waits for the writer and for jobs, and takes all of them. There are no jobs once the queue is closed and
+    /// empty. `used` is the writer from the previous call.
+    ///
+    /// # Errors
+    /// A lone commit has failed.
+    pub(crate) fn take(
+        &self,
+        used: Option<Box<Writer>>,
+    ) -> Result<(Box<Writer>, VecDeque<Job>), WalError> {
         let mut waiting = self.lock();
+        if let Some(writer) = used {
+            waiting.writer = Some(Ok(writer));
+        }
         loop {
-            if !waiting.jobs.is_empty() {
+            if waiting.has_work()
+                && let Some(writer) = waiting.writer.take()
+            {
                 waiting.records = 0;
                 waiting.bytes = 0;
-                return Some(std::mem::take(&mut waiting.jobs));
-            }
-            if waiting.is_closing {
-                return None;
+                return Ok((writer?, std::mem::take(&mut waiting.jobs)));
             }
             waiting = self.arrived.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Takes the writer for a lone commit, if the log is open and idle. [`Queue::give_back`] must follow.
+    pub(crate) fn borrow_writer(&self) -> Option<Box<Writer>> {
+        let mut waiting = self.lock();
+        if waiting.has_work() { None } else { waiting.writer.take()?.ok() }
+    }
+
+    /// Ends a lone commit with the writer, or with its error. The log's thread takes what was queued meanwhile.
+    pub(crate) fn give_back(&self, writer: Result<Box<Writer>, WalError>) {
+        let mut waiting = self.lock();
+        waiting.writer = Some(writer);
+        let has_work = waiting.has_work();
+        drop(waiting);
+        if has_work {
+            self.arrived.notify_one();
         }
     }
 

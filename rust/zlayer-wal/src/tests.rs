@@ -5,6 +5,7 @@ mod blocking;
 mod clean_close;
 mod damage;
 mod large_snapshots;
+mod lone_commits;
 mod matrix;
 mod workload;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::chain::Replay;
 use crate::error::{AppendError, WalError};
+use crate::fs::Lock;
 use crate::group_commit;
 use crate::limits::WalLimits;
 use crate::log_dir::LogDir;
@@ -14,13 +15,16 @@ use crate::queue::{Completion, Queue};
 use crate::recover::{ReplayFrom, recover};
 use crate::stats::{Meters, WalStats};
 
+/// The thread of a log. After a full disk, its result is the directory's lock.
+type LogThread = JoinHandle<Option<Box<dyn Lock>>>;
+
 /// An open log. Dropping it stops it.
 pub struct Wal {
     queue: Arc<Queue>,
     meters: Arc<Meters>,
     record_bytes_max: usize,
     first_index: u64,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    thread: Mutex<Option<LogThread>>,
     thread_id: ThreadId,
 }
 
@@ -63,12 +67,12 @@ impl LogDir {
         let meters = Arc::new(Meters::default());
         let writer = recover(files, limits, from, Arc::clone(&meters), replay)?;
         let first_index = writer.next_index();
-        let queue = Arc::new(Queue::new(limits.queue_records_max, limits.queue_bytes_max));
+        let queue = Arc::new(Queue::new(writer, limits.queue_records_max, limits.queue_bytes_max));
         let thread = {
             let queue = Arc::clone(&queue);
             Builder::new()
                 .name("zlayer-wal".into())
-                .spawn(move || group_commit::run(writer, &queue, lock, limits.batch_bytes_max))
+                .spawn(move || group_commit::run(&queue, lock, limits.batch_bytes_max))
                 .map_err(|error: io::Error| WalError::io("start a thread for", &dir, error))?
         };
         let record_bytes_max = limits.record_bytes_max.min(limits.queue_bytes_max);
@@ -90,12 +94,32 @@ impl Wal {
         record: Vec<u8>,
         done: impl FnOnce(Result<u64, WalError>) + Send + 'static,
     ) -> Result<(), AppendError> {
-        let bytes = record.len();
-        let max = self.record_bytes_max;
-        if bytes > max {
-            return Err(AppendError::TooLarge { bytes, max });
-        }
+        self.check_length(record.len())?;
         self.queue.append(record, Completion::new(done))
+    }
+
+    /// As [`Wal::append`], for a thread that may wait for the disk. If the log is idle, this thread writes and syncs
+    /// the record and calls `done`, which saves two thread switches. `done` must not stop the log.
+    ///
+    /// # Errors
+    /// As [`Wal::append`].
+    pub fn append_in_caller(
+        &self,
+        record: Vec<u8>,
+        done: impl FnOnce(Result<u64, WalError>) + Send + 'static,
+    ) -> Result<(), AppendError> {
+        self.check_length(record.len())?;
+        let done = Completion::new(done);
+        let Some(writer) = self.queue.borrow_writer() else {
+            return self.queue.append(record, done);
+        };
+        group_commit::commit_alone(&self.queue, writer, &record, done);
+        Ok(())
+    }
+
+    fn check_length(&self, bytes: usize) -> Result<(), AppendError> {
+        let max = self.record_bytes_max;
+        if bytes > max { Err(AppendError::TooLarge { bytes, max }) } else { Ok(()) }
     }
 
     /// Returns false if a record of this length would be rejected only because the queue is full, so that waiting can
@@ -141,7 +165,7 @@ impl Wal {
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(thread) = thread.take() {
             // The thread catches its panics and reports them to the callbacks.
-            let _ = thread.join();
+            drop(thread.join());
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Generated protobuf and gRPC code, and a codec for it.
 
+pub mod calls;
 pub mod codec;
 
 /// The trait that all messages implement, re-exported for encoding and size calculations.

@@ -60,18 +60,28 @@ pub(super) enum Repeat {
 pub(super) struct Calls {
     pub(super) channel: Channel,
     /// Groups of transactions that wait to be sent in one batch.
-    pub(super) transactions: Arc<Batcher<Vec<TransactRequest>, Vec<Option<Failed>>>>,
+    pub(super) transactions: Arc<Batcher<Queued, Vec<Option<Failed>>>>,
     is_hurried: Arc<AtomicBool>,
+    /// The caller's own deadline, in place of [`CALL_TIMEOUT`].
+    give_up: Option<Instant>,
 }
 
-/// Return the deadline of a call that starts now.
-pub(super) fn deadline() -> Instant {
-    Instant::now() + CALL_TIMEOUT
-}
+/// Transactions for a batch, and the time until which they may be sent.
+pub(super) type Queued = (Vec<TransactRequest>, Instant);
 
 impl Calls {
     pub(super) fn new(channel: Channel) -> Self {
-        Self { channel, transactions: Arc::default(), is_hurried: Arc::default() }
+        Self { channel, transactions: Arc::default(), is_hurried: Arc::default(), give_up: None }
+    }
+
+    /// Return the same calls, which begin no attempt after `give_up`.
+    pub(super) fn until(self, give_up: Instant) -> Self {
+        Self { give_up: Some(give_up), ..self }
+    }
+
+    /// Return the deadline of a call that starts now.
+    pub(super) fn deadline(&self) -> Instant {
+        self.give_up.unwrap_or_else(|| Instant::now() + CALL_TIMEOUT)
     }
 
     /// Make later calls leave a silent server sooner.
@@ -91,7 +101,7 @@ impl Calls {
     where
         F: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        self.call_until(deadline(), repeat, make).await
+        self.call_until(self.deadline(), repeat, make).await
     }
 
     /// As [`Calls::call`], for a call that began earlier.

@@ -3,13 +3,16 @@
 
 use std::os::fd::RawFd;
 use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use serde::Deserialize;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use zlayer_core::command::HeldLock;
 use zlayer_net::clock::Clock;
@@ -22,8 +25,8 @@ use super::calls::Calls;
 use super::connector::Connector;
 use super::remote_locks::RemoteLocks;
 use super::requests::ClientRequest;
-use super::transactions;
 use super::watches::{Watched, Watches};
+use super::{guest_connector, timeouts, transactions};
 use crate::completions::{Completion, Completions, ResponseSlot};
 use crate::locks::{CLOSE_PATIENCE, HoldClock, LockClient, LockRequest};
 use crate::session::channel::{Channel, channel_slot};
@@ -82,6 +85,8 @@ pub struct ClusterClient {
     /// Cancelled when the client is stopped.
     stopping: CancellationToken,
     standalone: Option<OwnConnection>,
+    /// Whether a guest has a connection; `None` for other clients.
+    is_connected: Option<watch::Receiver<bool>>,
 }
 
 impl ClusterClient {
@@ -113,12 +118,7 @@ impl ClusterClient {
         let (identity, identities) = watch::channel((trust, identity));
         let (errors, error) = watch::channel(String::new());
         let (slot, channel) = channel_slot();
-        let start = |error| NodeError::io("start the client's thread", error);
-        let runtime = Builder::new_current_thread()
-            .enable_all()
-            .thread_name("zlayer-lookup")
-            .build()
-            .map_err(start)?;
+        let runtime = new_runtime()?;
         let mut client = Self::over(channel, runtime.handle().clone(), clock)?;
         let mut jitter = Jitter::new(u64::from(std::process::id()) ^ *node_id);
         let (configured, reconfigured) = watch::channel(servers.clone());
@@ -138,14 +138,7 @@ impl ClusterClient {
             jitter,
             error: errors,
         };
-        let stopping = client.stopping.clone();
-        let thread = std::thread::Builder::new()
-            .name("zlayer-client".into())
-            .spawn(move || {
-                runtime.block_on(stopping.run_until_cancelled(connector.run()));
-                runtime.shutdown_background();
-            })
-            .map_err(start)?;
+        let thread = client.start_thread(runtime, connector.run())?;
         client.standalone = Some(OwnConnection {
             cluster_id: cluster_id.clone(),
             node_id: *node_id,
@@ -158,6 +151,37 @@ impl ClusterClient {
             process: std::process::id(),
         });
         Ok(client)
+    }
+
+    /// Start the client of a guest, which stays connected to whichever process listens on the Unix
+    /// socket at `path`.
+    ///
+    /// # Errors
+    /// [`NodeError::Io`] when the process has no descriptor or thread left.
+    pub fn start_guest(path: PathBuf) -> Result<Self, NodeError> {
+        let (slot, channel) = channel_slot();
+        let runtime = new_runtime()?;
+        let mut client = Self::over(channel, runtime.handle().clone(), HoldClock::new())?;
+        let (connected, is_connected) = watch::channel(false);
+        client.is_connected = Some(is_connected);
+        client.start_thread(runtime, guest_connector::keep_connected(path, slot, connected))?;
+        Ok(client)
+    }
+
+    /// Start the thread that runs `runtime` and `connecting`, until the client stops.
+    fn start_thread(
+        &self,
+        runtime: Runtime,
+        connecting: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<JoinHandle<()>, NodeError> {
+        let running = self.stopping.clone().run_until_cancelled_owned(boxed(connecting));
+        let loan = self.completions.lend_runtime();
+        let thread = std::thread::Builder::new().name("zlayer-client".into()).spawn(move || {
+            runtime.block_on(running);
+            drop(loan);
+            runtime.shutdown_background();
+        });
+        thread.map_err(thread_error)
     }
 
     /// Make a client that uses a worker's connection, and ends with its session. Its locks are
@@ -195,32 +219,55 @@ impl ClusterClient {
             wake,
             stopping,
             standalone: None,
+            is_connected: None,
         })
     }
 
     /// Spawn work whose result goes into the completions. The work is cancelled if the client stops
     /// first.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(self.stopping.clone().run_until_cancelled_owned(boxed(work)));
+        self.start_work(None, work);
+    }
+
+    /// As [`Self::spawn`], but a thread that expects the answer to `ticket` begins the work itself.
+    fn start_work(&self, ticket: Option<u64>, work: impl Future<Output = ()> + Send + 'static) {
+        let work = self.stopping.clone().run_until_cancelled_owned(boxed(work));
+        self.completions.start(ticket, &self.runtime, boxed(work.map(drop)));
     }
 
     /// Carry out a request. [`ClusterClient::drain`] returns its answer under the same ticket.
-    /// Never blocks.
-    pub fn request(&self, ticket: u64, request: ClientRequest) {
+    /// Never blocks. A `timeout` replaces the default time for which the request is retried.
+    pub fn request(&self, ticket: u64, request: ClientRequest, timeout: Option<Duration>) {
         if let Some(pending) = self.completions.begin(ticket) {
             let calls = self.calls.clone();
-            self.spawn(async move { pending.complete(calls.answer(request).await) });
+            match timeout.map(|timeout| Instant::now() + timeout) {
+                None => self.start_work(Some(ticket), async move {
+                    pending.complete(calls.answer(request).await);
+                }),
+                Some(give_up) => {
+                    self.start_work(Some(ticket), timeouts::read(calls, request, give_up, pending));
+                }
+            }
         }
     }
 
     /// Execute independent writes, each at most once, in as few calls as possible. Each write gets
-    /// a response under its own ticket.
-    pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
+    /// a response under its own ticket, at the latest after `timeout`.
+    pub fn write(&self, writes: Vec<(u64, ValueWrite)>, timeout: Option<Duration>) {
+        let give_up = timeout.map(|timeout| Instant::now() + timeout);
         let (mut pending, writes) = self.completions.begin_all(writes);
+        let ticket = pending.only_ticket();
         for call in transactions::write_calls(writes) {
             let calls = self.calls.clone();
             let call_pending = pending.take_first(call.write_count());
-            self.spawn(async move { call_pending.complete(call.send(&calls).await) });
+            match give_up {
+                None => self.start_work(ticket, async move {
+                    call_pending.complete(call.send(&calls).await);
+                }),
+                Some(give_up) => {
+                    self.start_work(ticket, timeouts::write(calls, call, give_up, call_pending));
+                }
+            }
         }
     }
 
@@ -273,6 +320,18 @@ impl ClusterClient {
         });
     }
 
+    /// Wait until a guest has a connection, or until it has none. Other clients never get a
+    /// response.
+    pub fn wait_connected(&self, ticket: u64, wanted: bool) {
+        let Some(mut is_connected) = self.is_connected.clone() else { return };
+        let pending = self.completions.begin_uncounted(ticket);
+        self.spawn(async move {
+            if is_connected.wait_for(|is_connected| *is_connected == wanted).await.is_ok() {
+                pending.complete(Ok(AdminResponse::document(&wanted)));
+            }
+        });
+    }
+
     /// End a watch.
     pub fn close_watch(&self, watch: u64) {
         self.watches.close(watch);
@@ -281,13 +340,18 @@ impl ClusterClient {
     /// Acquire a lock, and hold it, as `ServerNode::acquire_lock` does.
     pub fn acquire_lock(&self, ticket: u64, ended: u64, request: LockRequest) {
         if let Some(holding) = self.lock_client.hold(&self.completions, ticket, ended, request) {
-            self.spawn(holding);
+            self.start_work(Some(ticket), holding);
         }
     }
 
     /// Withdraw an acquisition, as `ServerNode::cancel_acquire` does.
     pub fn cancel_acquire(&self, ticket: u64) {
         self.lock_client.cancel(ticket);
+    }
+
+    /// Stop renewing a lock that a write has released.
+    pub fn forget_lock(&self, lock: &HeldLock) {
+        self.lock_client.forget(lock);
     }
 
     /// Whether a lock is still held, by the clock.
@@ -300,7 +364,7 @@ impl ClusterClient {
         // Not counted: a refused release would leave the lock held, and renewed.
         let pending = self.completions.begin_uncounted(ticket);
         let releasing = self.lock_client.release(lock);
-        self.spawn(async move { pending.complete(releasing.await) });
+        self.start_work(Some(ticket), async move { pending.complete(releasing.await) });
     }
 
     /// Release all locks, as `ServerNode::close_locks` does.
@@ -379,6 +443,18 @@ impl ClusterClient {
     pub fn stop(&self) {
         self.stopping.cancel();
     }
+}
+
+fn new_runtime() -> Result<Runtime, NodeError> {
+    Builder::new_current_thread()
+        .enable_all()
+        .thread_name("zlayer-lookup")
+        .build()
+        .map_err(thread_error)
+}
+
+fn thread_error(error: std::io::Error) -> NodeError {
+    NodeError::io("start the client's thread", error)
 }
 
 fn parse_servers(servers: &[String]) -> Result<Vec<String>, NodeError> {

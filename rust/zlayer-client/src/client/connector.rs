@@ -26,7 +26,7 @@ const BACKOFF_MS: u64 = 100;
 const BACKOFF_MAX_MS: u64 = 2_000;
 
 /// Time for the calls on a replaced connection to finish: as long as a commit may take.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(12);
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// `TCP_USER_TIMEOUT`: the time after which the kernel drops the connection to a silent server.
 const USER_TIMEOUT: Duration = Duration::from_secs(12);

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use zlayer_core::record::Value as Bytes;
+use zlayer_core::time::UnixMs;
 use zlayer_requests::answers::client::{EventDocument, EventsNews, NodeDocument};
 use zlayer_requests::answers::names::Qualified;
 use zlayer_requests::answers::service_watch::{
@@ -14,8 +15,9 @@ use zlayer_wire::v1::{self, service_item::Now};
 
 /// Convert a value.
 pub(super) fn stored_value(value: v1::Value) -> StoredValue {
-    let v1::Value { key, value, revision, created_revision, .. } = value;
-    StoredValue { key, value: Bytes(value), revision, created_revision }
+    let v1::Value { key, value, revision, created_revision, expires_ms, .. } = value;
+    let expires_ms = (expires_ms != 0).then_some(UnixMs(expires_ms));
+    StoredValue { key, value: Bytes(value), revision, created_revision, expires_ms }
 }
 
 /// Convert the values that a read has found.

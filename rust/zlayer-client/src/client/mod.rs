@@ -3,18 +3,21 @@
 //! ```text
 //!   ClusterClient ── LockClient ── RemoteLocks ─┐
 //!        │                                      ├── Calls ── Channel ──┬── a worker's session: its connection
-//!        └── requests, watches ─────────────────┘                     └── Connector: a client's own
+//!        └── requests, watches ─────────────────┘                     └── a client's own, or a guest's
 //! ```
 
 mod calls;
 mod cluster_client;
 mod connector;
 mod documents;
+mod guest_connector;
 mod remote_locks;
 mod requests;
 mod single_writes;
 mod snapshots;
+mod timeouts;
 mod transactions;
+mod updates;
 mod watches;
 
 pub use cluster_client::{ClientOptions, ClusterClient};

@@ -7,11 +7,14 @@ use std::time::Duration;
 use futures_util::future::{join_all, select_all};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
-use zlayer_core::command::{HeldLock, Outcome};
+use zlayer_core::command::{HeldLock, Outcome, Refusal};
+use zlayer_core::names::keys::STORE_LEVEL;
+use zlayer_core::record::LockMode;
 use zlayer_wire::v1;
 
-use super::calls::{Calls, Repeat};
+use super::calls::{Calls, Failed, Repeat, unless_unimplemented};
 use crate::locks::{Answer, LOCKS_PER_CALL, LockRequest, LockService};
+use crate::value_messages::mode_message;
 
 /// Maximum wait of one long poll for locks. It is well below the idle timeout of a connection.
 const AWAIT_MS: u64 = 30_000;
@@ -117,6 +120,39 @@ impl RemoteLocks {
         let task = Arc::clone(&waiters).run(calls.clone());
         (Self { calls, waiters }, task)
     }
+
+    async fn acquire_exclusive(
+        &self,
+        request: v1::AcquireLockRequest,
+    ) -> Result<v1::AcquireLockResponse, Failed> {
+        let acquired = self.calls.call(Repeat::Idempotent, |mut client| {
+            let request = request.clone();
+            async move { client.acquire_lock(request).await }
+        });
+        acquired.await
+    }
+
+    async fn acquire_in_mode(
+        &self,
+        lock: v1::AcquireLockRequest,
+        mode: LockMode,
+    ) -> Result<v1::AcquireLockResponse, Failed> {
+        let request = v1::AcquireInModeRequest { lock: Some(lock), mode: Some(mode_message(mode)) };
+        let acquired = self.calls.call(Repeat::Idempotent, |mut client| {
+            let request = request.clone();
+            async move { unless_unimplemented(client.acquire_in_mode(request).await) }
+        });
+        acquired.await?.and_then(|response| response.lock).ok_or_else(|| {
+            // A server without this call can't be in a cluster at that level.
+            let command = "acquire_in_mode".into();
+            let refusal = Refusal::FeatureLevelTooLow {
+                command,
+                needed: STORE_LEVEL,
+                level: STORE_LEVEL - 1,
+            };
+            Ok(Outcome::Refused { refusal }.into())
+        })
+    }
 }
 
 fn message(HeldLock { name, fence }: HeldLock) -> v1::HeldLock {
@@ -130,13 +166,13 @@ fn lock_from_wire(v1::HeldLock { name, fence }: v1::HeldLock) -> HeldLock {
 #[tonic::async_trait]
 impl LockService for RemoteLocks {
     async fn acquire(&self, request: &LockRequest, queue: bool) -> Answer {
-        let LockRequest { name, holder, owner, ttl_ms, .. } = request.clone();
+        let LockRequest { name, holder, owner, ttl_ms, mode, .. } = request.clone();
         let request = v1::AcquireLockRequest { name, holder, owner, ttl_ms, queue };
-        let acquired = self.calls.call(Repeat::Idempotent, |mut client| {
-            let request = request.clone();
-            async move { client.acquire_lock(request).await }
-        });
-        match acquired.await {
+        let acquired = match mode {
+            Some(mode) => self.acquire_in_mode(request, mode).await,
+            None => self.acquire_exclusive(request).await,
+        };
+        match acquired {
             Ok(v1::AcquireLockResponse { fence, queued: false, .. }) => {
                 Ok(Outcome::Locked { fence }.into())
             }

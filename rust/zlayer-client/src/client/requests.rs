@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use zlayer_core::record::Value;
+use zlayer_core::state::ValueRead;
 use zlayer_requests::answers::client::{
     LockHolderDocument, LockLookup, NodeDocuments, UnlistedLanes,
 };
@@ -39,6 +40,14 @@ pub enum ClientRequest {
     SnapshotValues {
         /// Only keys with this prefix.
         prefix: String,
+        /// As in `GetValue`.
+        #[serde(default)]
+        stale: bool,
+    },
+    /// Carry out any read of values. Answered as `SnapshotValues` is, or by a number.
+    ReadValues {
+        /// What to read.
+        read: ValueRead,
         /// As in `GetValue`.
         #[serde(default)]
         stale: bool,
@@ -108,8 +117,8 @@ impl Calls {
         let response = read.await?;
         let is_supported = response.is_some();
         let holder = response.and_then(|response| response.holder).map(|holder| {
-            let v1::LockHolder { owner, fence, since_ms, waiters } = holder;
-            LockHolderDocument { owner, fence, since_ms, waiters }
+            let v1::LockHolder { owner, fence, since_ms, waiters, other_holders } = holder;
+            LockHolderDocument { owner, fence, since_ms, waiters, holders: other_holders + 1 }
         });
         Ok(LockLookup { is_supported, holder })
     }
@@ -136,7 +145,10 @@ impl Calls {
                 documents::values(read.await?.values)
             }
             ClientRequest::SnapshotValues { prefix, stale } => {
-                snapshots::read(self, prefix, stale).await?.into()
+                snapshots::read_prefix(self, prefix, stale).await?.into()
+            }
+            ClientRequest::ReadValues { read, stale } => {
+                snapshots::read(self, read, stale).await?.into()
             }
             ClientRequest::GetLock { name } => AdminResponse::document(&self.get_lock(name).await?),
             ClientRequest::ReplicaMaterial { fence, wanted } => {

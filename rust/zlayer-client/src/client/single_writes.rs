@@ -3,7 +3,6 @@
 //! They are not fields of `Transact`, because an older server would ignore an unknown field, and
 //! write without the condition.
 
-use zlayer_core::command::HeldLock;
 use zlayer_requests::ValueAnswer;
 use zlayer_wire::v1;
 
@@ -15,11 +14,6 @@ pub(super) enum SingleWrite {
     TransactIfHeld(v1::TransactIfHeldRequest),
     /// The deletion of all keys with a prefix.
     DeletePrefix(v1::DeletePrefixRequest),
-}
-
-/// Convert a lock to its protobuf message.
-pub(super) fn lock_message(HeldLock { name, fence }: HeldLock) -> v1::HeldLock {
-    v1::HeldLock { name, fence }
 }
 
 impl SingleWrite {

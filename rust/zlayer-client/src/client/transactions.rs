@@ -2,18 +2,18 @@
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
-use tonic::{Code, Response};
 use zlayer_core::command::{Condition, Outcome, Write};
-use zlayer_core::record::Binding;
 use zlayer_net::batcher::{BYTES_MAX, Batched, ITEMS_MAX};
 use zlayer_raft::ProposeError;
 use zlayer_requests::{AdminError, AdminResponse, ValueWrite};
 use zlayer_wire::Message;
-use zlayer_wire::v1::{self, TransactBatchRequest, TransactRequest, binding::To};
+use zlayer_wire::v1::{self, TransactBatchRequest, TransactRequest};
 
-use super::calls::{Calls, RETRY_INTERVAL, Repeat, deadline};
-use super::single_writes::{SingleWrite, lock_message};
+use super::calls::{Calls, Queued, RETRY_INTERVAL, Repeat};
+use super::single_writes::SingleWrite;
+use super::updates::Updates;
 use crate::call_refusal;
+use crate::value_messages::{lock_message, transaction_message, update_message};
 
 /// The result of a transaction.
 type Answer = Result<AdminResponse, AdminError>;
@@ -28,6 +28,8 @@ pub(super) struct Group {
 pub(super) enum WriteCall {
     /// Plain transactions.
     Group(Group),
+    /// Writes that involve expiry or counters.
+    Updates(Updates),
     /// A write of another kind.
     Single(SingleWrite),
 }
@@ -37,6 +39,7 @@ impl WriteCall {
     pub(super) fn write_count(&self) -> usize {
         match self {
             Self::Group(group) => group.transactions.len(),
+            Self::Updates(updates) => updates.write_count(),
             Self::Single(_) => 1,
         }
     }
@@ -45,6 +48,7 @@ impl WriteCall {
     pub(super) async fn send(self, calls: &Calls) -> Vec<Answer> {
         match self {
             Self::Group(group) => transact(calls, group).await,
+            Self::Updates(updates) => Box::pin(updates.send(calls)).await,
             Self::Single(write) => {
                 let sent = Box::pin(write.send(calls)).await;
                 vec![sent.map_or_else(|failed| failed, |answer| Ok(answer.into()))]
@@ -62,20 +66,38 @@ pub(super) fn write_calls(writes: Vec<ValueWrite>) -> Vec<WriteCall> {
                 let condition =
                     if_revision.map(|revision| Condition { key: key.clone(), revision });
                 let write = Write { key, value: Some(value), binding: None };
-                add_to_group(&mut calls, message(condition.into_iter().collect(), vec![write]));
+                add_to_group(
+                    &mut calls,
+                    transaction_message(condition.into_iter().collect(), vec![write]),
+                );
             }
-            ValueWrite::Transact { conditions, writes } => {
-                add_to_group(&mut calls, message(conditions, writes));
+            ValueWrite::Transact { conditions, writes, locks } if locks.is_empty() => {
+                add_to_group(&mut calls, transaction_message(conditions, writes));
             }
-            ValueWrite::TransactIfHeld { conditions, writes, lock } => {
+            ValueWrite::Transact { conditions, writes, locks } => {
+                let mut locks = locks.into_iter().map(lock_message);
                 let request = v1::TransactIfHeldRequest {
-                    if_held: Some(lock_message(lock)),
-                    transaction: Some(message(conditions, writes)),
+                    if_held: locks.next(),
+                    also_held: locks.collect(),
+                    transaction: Some(transaction_message(conditions, writes)),
                 };
                 calls.push(WriteCall::Single(SingleWrite::TransactIfHeld(request)));
             }
-            ValueWrite::DeletePrefix { prefix, lock } => {
-                let request = v1::DeletePrefixRequest { prefix, if_held: lock.map(lock_message) };
+            ValueWrite::Update { update, locks } => {
+                let if_held = locks.into_iter().map(lock_message).collect();
+                let update = v1::ValueUpdate { if_held, kind: Some(update_message(update)) };
+                match calls.last_mut() {
+                    Some(WriteCall::Updates(last)) if last.has_room(&update) => last.push(update),
+                    _ => calls.push(WriteCall::Updates(Updates::new(update))),
+                }
+            }
+            ValueWrite::DeletePrefix { prefix, locks } => {
+                let mut locks = locks.into_iter().map(lock_message);
+                let request = v1::DeletePrefixRequest {
+                    prefix,
+                    if_held: locks.next(),
+                    also_held: locks.collect(),
+                };
                 calls.push(WriteCall::Single(SingleWrite::DeletePrefix(request)));
             }
         }
@@ -99,16 +121,17 @@ fn add_to_group(calls: &mut Vec<WriteCall>, transaction: TransactRequest) {
 
 /// Carry out each transaction of a group, at most once. Returns their answers in order.
 async fn transact(calls: &Calls, Group { transactions, bytes }: Group) -> Vec<Answer> {
-    let give_up = deadline();
+    let give_up = calls.deadline();
     let count = transactions.len();
-    let connection = calls.channel.number();
     let task_calls = calls.clone();
-    let send = move |groups| send_groups(task_calls, give_up, groups);
+    let send = move |groups| send_groups(task_calls, groups);
     let batcher = &calls.transactions;
-    let submitted = batcher.submit_group(&transactions, (count, bytes), connection, send).await;
+    let queued = (transactions, give_up);
+    let submitted = batcher.submit_group(&queued, (count, bytes), send).await;
+    let (transactions, _) = queued;
     let (answers, _permit) = match submitted {
         Batched::Answered(answers) => (answers, None),
-        Batched::Alone(permit) if count > 1 && batcher.is_supported(connection) => {
+        Batched::Alone(permit) if count > 1 => {
             (Box::pin(send_batch(calls, give_up, &transactions)).await, permit)
         }
         Batched::Alone(permit) => (vec![None; count], permit),
@@ -142,13 +165,11 @@ async fn send_alone(calls: &Calls, give_up: Instant, request: TransactRequest) -
 }
 
 /// Send groups in one call, and return the answers of each group.
-async fn send_groups(
-    calls: Calls,
-    give_up: Instant,
-    groups: Vec<Vec<TransactRequest>>,
-) -> Vec<Option<Vec<Option<Answer>>>> {
-    let counts: Vec<_> = groups.iter().map(Vec::len).collect();
-    let transactions: Vec<_> = groups.into_iter().flatten().collect();
+async fn send_groups(calls: Calls, groups: Vec<Queued>) -> Vec<Option<Vec<Option<Answer>>>> {
+    // One caller's short timeout must not fail the others.
+    let give_up = groups.iter().map(|(_, give_up)| *give_up).fold(Instant::now(), Instant::max);
+    let counts: Vec<_> = groups.iter().map(|(group, _)| group.len()).collect();
+    let transactions: Vec<_> = groups.into_iter().flat_map(|(group, _)| group).collect();
     let mut answers = send_batch(&calls, give_up, &transactions).await.into_iter();
     counts.into_iter().map(|count| Some(answers.by_ref().take(count).collect())).collect()
 }
@@ -163,21 +184,14 @@ async fn send_batch(
     let count = transactions.len();
     let sent = calls.call_until(give_up, Repeat::Never, |mut client| {
         let batch = TransactBatchRequest { transactions: transactions.to_vec() };
-        let batcher = &calls.transactions;
         let connection = calls.channel.number();
         async move {
-            match client.transact_batch(batch).await {
-                Ok(response) => Ok(response.map(|response| Some((connection, response.results)))),
-                Err(status) if status.code() == Code::Unimplemented => {
-                    batcher.mark_unsupported(connection);
-                    Ok(Response::new(None))
-                }
-                Err(status) => Err(status),
-            }
+            let response = client.transact_batch(batch).await?;
+            Ok(response.map(|response| (connection, response.results)))
         }
     });
     match sent.await {
-        Ok(Some((connection, results))) => {
+        Ok((connection, results)) => {
             let answers = results.into_iter().map(|result| call_refusal::read_result(result).ok());
             let mut answers: Vec<_> = answers.collect();
             // A transaction that the server left out of its response may have been executed.
@@ -190,27 +204,7 @@ async fn send_batch(
             answers
         }
         // A refusal of the whole batch says nothing about its transactions.
-        Ok(None) | Err(Ok(_)) => vec![None; count],
+        Err(Ok(_)) => vec![None; count],
         Err(failed) => vec![Some(failed); count],
     }
-}
-
-fn message(conditions: Vec<Condition>, writes: Vec<Write>) -> TransactRequest {
-    let conditions = conditions
-        .into_iter()
-        .map(|Condition { key, revision }| v1::Condition { key, revision })
-        .collect();
-    let binding = |binding| {
-        let to = match binding {
-            Binding::Node(id) => To::NodeId(id),
-            Binding::Lock { name, fence } => To::Lock(v1::HeldLock { name, fence }),
-        };
-        v1::Binding { to: Some(to) }
-    };
-    let writes = writes.into_iter().map(|write| v1::Write {
-        key: write.key,
-        value: write.value.map(|value| value.0),
-        binding: write.binding.map(binding),
-    });
-    TransactRequest { conditions, writes: writes.collect() }
 }

@@ -2,14 +2,17 @@
 //! program closes.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::{FutureExt, TryFutureExt};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use zlayer_core::command::{HeldLock, Outcome, Refusal};
+use zlayer_core::record::LockMode;
 use zlayer_raft::ProposeError;
 use zlayer_requests::AdminResponse;
 use zlayer_requests::answers::coordination::LockEnd;
@@ -22,6 +25,7 @@ use super::lock_request::LockRequest;
 use super::lock_service::{Answer, LockService};
 use super::lock_tasks::LockTasks;
 use super::request_gate::RequestGate;
+use super::request_timeout::RequestTimeout;
 use crate::completions::{Completions, PendingCompletion};
 
 /// Time without a response after which a closing program stops releasing its locks. It leaves time
@@ -65,8 +69,6 @@ pub struct LockClient {
 enum Acquisition {
     Granted(Lease),
     Queued(Lease),
-    /// The lock is held, and the cluster's feature level has no queues yet.
-    Busy,
 }
 
 fn report_end(ended: PendingCompletion, lost: Option<String>) {
@@ -135,18 +137,32 @@ impl LockClient {
         self.wanted().insert(ticket, cancelled.clone());
         let client = Arc::clone(self);
         Some(async move {
-            let granted = client.acquire(&request, &cancelled).await;
+            let timeout = RequestTimeout::new(request.timeout_ms);
+            let mut acquiring = pin!(client.acquire(&request, &cancelled, &timeout));
+            let granted = tokio::select! {
+                biased;
+                granted = &mut acquiring => Some(granted),
+                () = timeout.expired() => None,
+            };
             drop(place);
             match granted {
-                Ok(lease) if !cancelled.is_cancelled() => {
+                None => {
+                    cancelled.cancel();
+                    acquired.complete(Err(ProposeError::NoLeader.into()));
+                    if let Ok(lease) = acquiring.await {
+                        drop(client.send_release(lease.lock).await);
+                    }
+                    report_end(ended, None);
+                }
+                Some(Ok(lease)) if !cancelled.is_cancelled() => {
                     client.keep(lease, &cancelled, acquired, ended).await;
                 }
-                Ok(lease) => {
+                Some(Ok(lease)) => {
                     drop(client.send_release(lease.lock).await);
                     acquired.complete(client.answer_to_cancelled());
                     report_end(ended, None);
                 }
-                Err(answer) => {
+                Some(Err(answer)) => {
                     acquired.complete(answer);
                     report_end(ended, None);
                 }
@@ -216,6 +232,7 @@ impl LockClient {
         &self,
         request: &LockRequest,
         cancelled: &CancellationToken,
+        timeout: &RequestTimeout,
     ) -> Result<Lease, Answer> {
         let give_up = async {
             let waited = async {
@@ -232,7 +249,7 @@ impl LockClient {
         tokio::pin!(give_up);
         let mut queue = request.wait_ms != Some(0);
         loop {
-            match self.request_lock(request, queue, cancelled).await? {
+            match timeout.run(|| self.request_lock(request, queue, cancelled).boxed()).await? {
                 Acquisition::Granted(lease) => return Ok(lease),
                 Acquisition::Queued(mut lease) => {
                     let lock = lease.lock.clone();
@@ -245,26 +262,50 @@ impl LockClient {
                             Some(false)
                         }
                     };
+                    let leave_queue = || self.send_release(lock.clone()).map_err(Err).boxed();
                     match is_held {
-                        Some(true) if self.clock.now() < lease.ends => return Ok(lease),
+                        Some(true) if self.clock.now() < lease.ends => {
+                            if timeout.run(|| self.accept(request, &lock).boxed()).await? {
+                                return Ok(lease);
+                            }
+                        }
                         // Release first: the request may still have its place in the queue, and a
                         // new request would get the same place.
-                        Some(_) => drop(self.send_release(lock).await.map_err(Err)?),
+                        Some(_) => drop(timeout.run(leave_queue).await?),
                         None => {
-                            self.send_release(lock).await.map_err(Err)?;
+                            timeout.run(leave_queue).await?;
                             // Ask once more without queueing, so that the final response says who
                             // holds the lock.
                             queue = false;
                         }
                     }
                 }
-                Acquisition::Busy => {
-                    tokio::select! {
-                        biased;
-                        () = &mut give_up => queue = false,
-                        () = sleep(RETRY_INTERVAL) => {}
-                    }
-                }
+            }
+        }
+    }
+
+    /// Accept a lock that was granted after a wait; return false if it has ended meanwhile.
+    ///
+    /// Only a claim tells the servers, so that an offer to a dead waiter uses up none of the item's
+    /// attempts.
+    async fn accept(&self, request: &LockRequest, lock: &HeldLock) -> Result<bool, Answer> {
+        if !matches!(request.mode, Some(LockMode::Claim { .. })) {
+            return Ok(true);
+        }
+        match self.service.acquire(request, false).await {
+            Ok(AdminResponse::Outcome(Outcome::Locked { fence })) if fence == lock.fence => {
+                Ok(true)
+            }
+            Ok(AdminResponse::Outcome(Outcome::Locked { fence })) => {
+                self.send_release(HeldLock { fence, ..lock.clone() }).await.map_err(Err)?;
+                Ok(false)
+            }
+            Ok(AdminResponse::Outcome(Outcome::Refused { refusal: Refusal::LockHeld { .. } })) => {
+                Ok(false)
+            }
+            failed => {
+                self.held.abandon(lock.clone());
+                Err(failed)
             }
         }
     }
@@ -301,10 +342,6 @@ impl LockClient {
                 Ok(AdminResponse::Outcome(Outcome::Queued { fence, .. })) => {
                     (lease(fence), Acquisition::Queued)
                 }
-                // A server is too old for lock queues, so poll for the lock instead.
-                Ok(AdminResponse::Outcome(Outcome::Refused {
-                    refusal: Refusal::FeatureLevelTooLow { .. },
-                })) if queue => return self.request_without_queue(request, cancelled).await,
                 _ => return Err(answer),
             };
             if self.clock.now() < lease.ends {
@@ -315,19 +352,6 @@ impl LockClient {
             self.send_release(lease.lock).await.map_err(Err)?;
         }
         Err(Err(ProposeError::NoLeader.into()))
-    }
-
-    async fn request_without_queue(
-        &self,
-        request: &LockRequest,
-        cancelled: &CancellationToken,
-    ) -> Result<Acquisition, Answer> {
-        match Box::pin(self.request_lock(request, false, cancelled)).await {
-            Err(Ok(AdminResponse::Outcome(Outcome::Refused {
-                refusal: Refusal::LockHeld { .. },
-            }))) => Ok(Acquisition::Busy),
-            result => result,
-        }
     }
 
     /// Renew a lease until that is no longer possible; return the reason.
@@ -358,6 +382,11 @@ impl LockClient {
                 None => lease.next = lease.ends,
             }
         }
+    }
+
+    /// Stop renewing a lock that a write has released, as the completion of an item does.
+    pub fn forget(&self, lock: &HeldLock) {
+        self.held.remove(lock);
     }
 
     /// Stop renewing a lock, and return the task that releases it.

@@ -1,6 +1,7 @@
 //! The request for a lock, as a program makes it.
 
 use serde::Deserialize;
+use zlayer_core::record::LockMode;
 
 /// A lock to acquire. As JSON.
 #[derive(Debug, Clone, Deserialize)]
@@ -18,4 +19,10 @@ pub struct LockRequest {
     pub ttl_ms: u64,
     /// How long to wait while another holder has the lock, milliseconds; `None`: for ever.
     pub wait_ms: Option<u64>,
+    /// How long each request to the servers may take, milliseconds; `None`: the default.
+    #[serde(default)]
+    pub timeout_ms: Option<u64>,
+    /// How the holder shares the lock; `None`: not at all.
+    #[serde(default)]
+    pub mode: Option<LockMode>,
 }

@@ -10,6 +10,7 @@ mod lock_request;
 mod lock_service;
 mod lock_tasks;
 mod request_gate;
+mod request_timeout;
 
 pub use hold_clock::HoldClock;
 pub use lock_client::{CLOSE_PATIENCE, LockClient};

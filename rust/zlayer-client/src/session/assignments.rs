@@ -1,14 +1,14 @@
 //! What the cluster assigned to this worker, as the owner of the session reads it.
 
-use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::assignment::{Assignment, Desired, Update, UpdateError};
 use zlayer_core::job::Lane;
 use zlayer_core::resources::DeviceGrant;
 use zlayer_core::service::{Network, Spec, StopCause};
 use zlayer_net::wire_records::assignment_from_wire;
-use zlayer_serde::erased;
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{ServiceVersion, WatchAssignmentsResponse};
 
@@ -18,17 +18,17 @@ pub struct Assignments {
     /// `None` until the first assignments have arrived, so that no replica is stopped on a guess.
     desired: Option<Desired>,
     /// Declarations by service id and version.
-    versions: SortedMap<(u64, u64), ServiceVersion>,
+    versions: BTreeMap<(u64, u64), ServiceVersion>,
     /// Parts of a response that is not complete.
     partial: Option<Parts>,
     /// `stop.unready_first` of those versions that have it, milliseconds.
-    unready_first_ms: SortedMap<(u64, u64), u64>,
+    unready_first_ms: BTreeMap<(u64, u64), u64>,
     /// The versions that use private networks.
-    networked: SortedSet<(u64, u64)>,
+    networked: BTreeSet<(u64, u64)>,
     /// A replica in a private network may move to this node, once the node's tunnels are tested.
     is_destination: bool,
     /// Identities of the named volumes of those replicas that have any, by fence and name.
-    volumes: SortedMap<u64, SortedMap<String, AssignedVolume>>,
+    volumes: BTreeMap<u64, BTreeMap<String, AssignedVolume>>,
     /// IP address that this worker advertises; empty for none.
     advertised: String,
     /// The IP address that the server last chose for this worker; empty if the server is too old to
@@ -89,6 +89,16 @@ struct AssignedVolume {
     failed_moves: u32,
 }
 
+/// The account that the cluster has assigned to a replica's project.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct ProjectAccount {
+    /// The uid and gid of the replicas that have no `user`.
+    uid: u32,
+    /// Whether a worker that can't switch accounts may run the replica under its own.
+    trusted: bool,
+}
+
 /// The tasks of a job's replica.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -131,6 +141,9 @@ struct StartView<'a> {
     /// The declaration, as in docs/reference/services.md.
     #[cfg_attr(feature = "schema", schemars(with = "zlayer_core::service::Spec"))]
     spec: Value,
+    /// Absent below feature level 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    project_account: Option<ProjectAccount>,
     /// Present if the replica belongs to a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lane: Option<Lane>,
@@ -139,14 +152,14 @@ struct StartView<'a> {
     gang_devices: Vec<&'a DeviceGrant>,
     /// The identities of its named volumes, by name; absent while they have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    volumes: Option<&'a SortedMap<String, AssignedVolume>>,
+    volumes: Option<&'a BTreeMap<String, AssignedVolume>>,
 }
 
 /// Which replicas the owner of a session has.
 #[derive(Debug, Default)]
 pub struct Running {
     /// Fences of the replicas that exist on this worker.
-    pub fences: SortedSet<u64>,
+    pub fences: BTreeSet<u64>,
 }
 
 impl Assignments {
@@ -193,7 +206,7 @@ impl Assignments {
                 Some(delay_ms) => self.unready_first_ms.insert(key, delay_ms),
                 None => self.unready_first_ms.remove(&key),
             };
-            if erased(&spec).is_ok_and(|spec: Spec| spec.uses_networks()) {
+            if Spec::deserialize(&spec).is_ok_and(|spec| spec.uses_networks()) {
                 self.networked.insert(key);
             }
             self.versions.insert(key, version);
@@ -236,12 +249,12 @@ impl Assignments {
             [item.version, item.successor.unwrap_or(item.version)]
                 .map(|version| (item.service, version))
         };
-        let used: SortedSet<_> = desired.items().flat_map(named).collect();
+        let used: BTreeSet<_> = desired.items().flat_map(named).collect();
         self.versions.retain(|version, _| used.contains(version));
         self.unready_first_ms.retain(|version, _| used.contains(version));
         self.networked.retain(|version| used.contains(version));
         if !self.volumes.is_empty() {
-            let fences: SortedSet<u64> = desired.items().map(|item| item.fence).collect();
+            let fences: BTreeSet<u64> = desired.items().map(|item| item.fence).collect();
             self.volumes.retain(|fence, _| fences.contains(fence));
         }
         self.source_address = response.source_address;
@@ -276,7 +289,7 @@ impl Assignments {
         let view = |assignment: Assignment| {
             let version = self.versions.get(&(assignment.service, assignment.version))?;
             let spec: Value = serde_json::from_str(&version.spec).unwrap_or_default();
-            let network = spec.get("network").and_then(|block| erased::<Network, _>(block).ok());
+            let network = spec.get("network").and_then(|block| Network::deserialize(block).ok());
             let gang_devices = desired.gang_devices(&assignment);
             let Assignment { fence, version: number, slot, grant, lane, .. } = assignment;
             Some(StartView {
@@ -288,6 +301,10 @@ impl Assignments {
                 devices: grant.devices,
                 address,
                 spec,
+                project_account: (version.project_uid != 0).then_some(ProjectAccount {
+                    uid: version.project_uid,
+                    trusted: version.project_trusted,
+                }),
                 lane: lane.map(|lane| *lane),
                 gang_devices,
                 volumes: self.volumes.get(&fence),

@@ -4,15 +4,9 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use zlayer_net::frames::WATCHES_MAX;
-use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 
+pub(crate) use super::coordination_client::Client;
 use super::h2_client::H2Client;
-
-/// Largest message that is accepted from a server, in bytes.
-const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// Calls on one connection.
-pub(crate) type Client = CoordinationServiceClient<H2Client>;
 
 /// Number of a connection, counted from 1.
 pub(crate) type ConnectionNumber = u64;
@@ -55,10 +49,8 @@ impl ChannelSlot {
     /// Publish the connection that calls use from now on; `None` if there is none.
     pub(crate) fn put(&mut self, connection: Option<(H2Client, http::Uri)>) {
         self.number += u64::from(connection.is_some());
-        self.current.send_replace(connection.map(|(requests, origin)| {
-            let client = Client::with_origin(requests, origin);
-            (self.number, client.max_decoding_message_size(MESSAGE_BYTES_MAX))
-        }));
+        let client = connection.map(|(requests, origin)| Client::new(requests, origin));
+        self.current.send_replace(client.map(|client| (self.number, client)));
     }
 
     /// Wait until a call needs a connection.
@@ -71,6 +63,13 @@ impl ChannelSlot {
         let mut unusable = self.unusable.subscribe();
         // This can't fail: `self` holds the sender.
         let _ = unusable.wait_for(|unusable| *unusable == self.number).await;
+    }
+}
+
+impl Drop for ChannelSlot {
+    fn drop(&mut self) {
+        // The client owns the direct connections, which must not outlive the shared one.
+        self.put(None);
     }
 }
 

@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tonic::{Code, Status};
@@ -27,8 +27,8 @@ use super::link_event::{LinkEvent, MESSAGE_BYTES_MAX};
 const CHUNK_BYTES: usize = 8 * 1024;
 
 /// The worker's end of the compact transport.
-pub(super) struct CompactLink {
-    socket: ErrorCapturingIo<TlsStream<TcpStream>>,
+pub(super) struct CompactLink<S = TlsStream<TcpStream>> {
+    socket: ErrorCapturingIo<S>,
     socket_error: CapturedError,
     incoming: FrameReader,
     outgoing: FrameWriter,
@@ -87,10 +87,10 @@ fn end_of_stream(frame: &Frame<'_>) -> Result<Failure, Status> {
     })
 }
 
-impl CompactLink {
+impl<S: AsyncRead + AsyncWrite + AsRawFd + Unpin> CompactLink<S> {
     /// Start on a socket whose handshake has chosen this transport. Also returns the client for
     /// calls on it.
-    pub(super) fn start(socket: TlsStream<TcpStream>) -> (H2Client, Self) {
+    pub(super) fn start(socket: S) -> (H2Client, Self) {
         let socket_error = CapturedError::default();
         let fork_entry = ForkEntry::new(socket.as_raw_fd());
         let (caller, calls) = FramedCalls::new();
@@ -141,7 +141,13 @@ impl CompactLink {
     /// Drive a connection without a session, until it ends or nobody can call on it any more.
     pub(super) fn poll_calls(&mut self, cx: &mut Context<'_>) -> Poll<Failure> {
         match self.poll_event(cx) {
-            Poll::Ready(LinkEvent::Ended(failure)) => Poll::Ready(failure),
+            Poll::Ready(LinkEvent::Ended(failure)) => {
+                // The end is the server's last frame, and not a broken connection.
+                if self.ended.is_none() {
+                    self.calls.refuse_open();
+                }
+                Poll::Ready(failure)
+            }
             Poll::Pending if !self.calls.is_abandoned() => Poll::Pending,
             _ => Poll::Ready(Failure::lost("the connection is of no more use")),
         }
@@ -188,12 +194,11 @@ impl CompactLink {
                 | FrameKind::ResponseEnd
                 | FrameKind::CallLimit
                 | FrameKind::WatchLimit => self.calls.receive(&frame)?,
-                FrameKind::Calls
-                | FrameKind::CallsEnd
-                | FrameKind::RequestPart
+                FrameKind::RequestPart
                 | FrameKind::Request
                 | FrameKind::ResponseCredit
                 | FrameKind::Cancel
+                | FrameKind::Direct
                 | FrameKind::Report
                 | FrameKind::Credit => {
                     return Err(Status::internal("the server sent a frame that it may not send"));

@@ -1,16 +1,24 @@
 //! Dials a server: TCP, then TLS, which chooses the transport. Nothing is sent before the server's
 //! certificate is verified.
 
+use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use zlayer_net::caller_socket::CallerSocket;
 use zlayer_net::dial::dial_any;
+use zlayer_net::inherited::ForkEntry;
+use zlayer_net::task::boxed;
 use zlayer_net::{accept, tls};
 
 use super::compact_link::CompactLink;
+use super::direct_connection::DirectConnection;
+use super::direct_pool::DialDirect;
 use super::failure::{Failure, describe};
 use super::h2_client::H2Client;
 use super::h2_connection::{self, H2Connection, H2ConnectionTask};
@@ -20,8 +28,7 @@ use super::identity::{Identity, Trust};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Transport {
-    /// Protobuf messages in frames, directly over TLS. A server of an earlier release chooses gRPC
-    /// instead.
+    /// Protobuf messages in frames, directly over TLS.
     #[default]
     Compact,
     /// gRPC over HTTP/2.
@@ -66,12 +73,49 @@ pub async fn dial_for_calls(
     let socket =
         dial_tls(address, trust, identity, user_timeout, &[tls::CALLS_ALPN, b"h2"]).await?;
     if socket.get_ref().1.alpn_protocol() == Some(tls::CALLS_ALPN) {
+        let dial_direct = direct_dialler(&socket, trust, identity, user_timeout)
+            .map_err(|error| Failure::lost(describe(&error)))?;
         let (requests, mut link) = CompactLink::start(socket);
+        let requests = requests.with_direct_connections(dial_direct);
         let driving = std::future::poll_fn(move |cx| link.poll_calls(cx));
         return Ok((requests, H2ConnectionTask(tokio::spawn(driving))));
     }
     let (requests, connection) = Box::pin(h2_connection::start(socket)).await?;
     Ok((requests, connection.spawn()))
+}
+
+/// Return the function that opens direct connections to the server at the other end of `shared`.
+fn direct_dialler(
+    shared: &TlsStream<TcpStream>,
+    trust: &Trust,
+    identity: &Identity,
+    user_timeout: Duration,
+) -> io::Result<DialDirect> {
+    let address = shared.get_ref().0.peer_addr()?;
+    let certificates = shared.get_ref().1.peer_certificates().map(<[_]>::to_vec);
+    let connector = TlsConnector::from(identity.0.clone());
+    let name = trust.name.clone();
+    Ok(Box::new(move || {
+        let (certificates, connector, name) =
+            (certificates.clone(), connector.clone(), name.clone());
+        boxed(async move {
+            let socket = TcpStream::connect(address).await?.into_std()?;
+            accept::set_up(&socket, user_timeout)?;
+            let socket = Arc::new(OwnedFd::from(socket));
+            let fork_entry = ForkEntry::new(socket.as_raw_fd());
+            // A server of 0.6.0 would report a handshake in which it knows no offered name.
+            let offered = [tls::DIRECT_ALPN, tls::CALLS_ALPN].map(Vec::from).into();
+            let stream = CallerSocket::new(Arc::clone(&socket));
+            let stream = connector.with_alpn(offered).connect(name, stream).await?;
+            let session = stream.get_ref().1;
+            // Only the shared connection notices a silent server, so both must lead to the same one.
+            if session.peer_certificates() != certificates.as_deref() {
+                return Err(io::Error::other("a balancer has chosen another server"));
+            }
+            let is_direct = session.alpn_protocol() == Some(tls::DIRECT_ALPN);
+            Ok(is_direct.then(|| DirectConnection::new(fork_entry, socket, Box::new(stream))))
+        })
+    }))
 }
 
 /// As [`dial`], up to the end of the TLS handshake.
@@ -114,7 +158,7 @@ async fn connect(
     }
 }
 
-fn set_up(socket: TcpStream, user_timeout: Duration) -> std::io::Result<TcpStream> {
+fn set_up(socket: TcpStream, user_timeout: Duration) -> io::Result<TcpStream> {
     let socket = socket.into_std()?;
     accept::set_up(&socket, user_timeout)?;
     TcpStream::from_std(socket)

@@ -4,7 +4,6 @@ use std::error::Error;
 
 use rustls::{AlertDescription, CertificateError};
 use tonic::{Code, Status};
-use zlayer_net::compat;
 use zlayer_net::refusal::SessionRefusal;
 
 /// How the protocol reacts to a failure.
@@ -73,7 +72,6 @@ impl Failure {
         };
         let why = match status.source() {
             Some(source) => describe(source),
-            None if compat::is_from_old_server(status) => compat::OLD_SERVER.to_owned(),
             None if status.message().is_empty() => format!("the server said {:?}", status.code()),
             None => status.message().to_owned(),
         };
@@ -187,13 +185,6 @@ mod tests {
             Failure { kind: FailureKind::Refused, why: "no".into(), by_server: true }
         );
         assert_eq!(Failure::from_status(&Status::unavailable("x")).kind, FailureKind::Lost);
-    }
-
-    #[test]
-    fn a_server_of_the_first_release_is_named_and_tried_again() {
-        let failure = Failure::from_status(&Status::unimplemented(""));
-        assert_eq!(failure.kind, FailureKind::Lost);
-        assert!(failure.why.contains("release 2d6d296"), "{failure}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The client side of calls over the compact transport. It lets locks, values, secrets and logs
 //! share a session's socket, server and certificate.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,16 +10,17 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
+use tokio::sync::mpsc::error::SendError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::StdError;
-use zlayer_collections::SortedMap;
 use zlayer_core::command::Refusal;
 use zlayer_net::frames::{
     CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WINDOW_BYTES, decode_trailers,
     encode_trailers,
 };
+use zlayer_net::refusal::SessionRefusal;
 
 use crate::call_refusal;
 
@@ -43,9 +44,21 @@ enum Order {
     Cancel(u32),
 }
 
-/// A message from the owner of the socket to a call.
-enum Received {
+/// How a call is queued.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CallKind {
+    Ordinary,
+    /// One of [`URGENT_METHODS`].
+    Urgent,
+    /// A [`LongWatch`].
+    Watch,
+}
+
+/// What a call receives.
+pub(super) enum Received {
+    /// A piece of the response's body.
     Part(Bytes),
+    /// The trailers.
     End(Bytes),
 }
 
@@ -56,6 +69,13 @@ struct Unsent {
     is_watch: bool,
     is_urgent: bool,
     responses: UnboundedSender<Received>,
+}
+
+/// End a call that the server has certainly not executed, so that the caller makes it again on the
+/// next connection.
+fn refuse_unexecuted(responses: &UnboundedSender<Received>) {
+    let response = SessionRefusal::Stopping.status().into_http::<()>();
+    drop(responses.send(Received::End(encode_trailers(response.headers()).into())));
 }
 
 /// Makes calls on one connection.
@@ -78,20 +98,32 @@ impl FramedCaller {
         let (head, body) = request.into_parts();
         let message = body.collect().await?.to_bytes();
         let request = [head.uri.path().as_bytes(), &[0], &message].concat().into();
-        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        let (responses, received) = unbounded_channel();
-        let is_watch = head.extensions.get::<LongWatch>().is_some();
-        let is_urgent = URGENT_METHODS.iter().any(|method| head.uri.path().ends_with(method));
-        let call = Unsent { number, request, is_watch, is_urgent, responses };
-        // A connection that has ended drops the call, and with it `responses`.
-        drop(self.orders.send(Order::Begin(Box::new(call))));
-        let mut body =
-            FramedBody { number, orders: self.orders, received, uncredited: 0, has_ended: false };
+        let kind = if head.extensions.get::<LongWatch>().is_some() {
+            CallKind::Watch
+        } else if URGENT_METHODS.iter().any(|method| head.uri.path().ends_with(method)) {
+            CallKind::Urgent
+        } else {
+            CallKind::Ordinary
+        };
+        let mut body = self.begin(request, kind);
         let first = std::future::poll_fn(|cx| body.poll_frame(cx)).await.transpose()?;
         let mut response = Response::new(body);
         *response.headers_mut() =
             first.and_then(|frame| frame.into_trailers().ok()).unwrap_or_default();
         Ok(response)
+    }
+
+    /// Queue a request: a method's path, a zero byte, and gRPC's body.
+    pub(super) fn begin(&self, request: Bytes, kind: CallKind) -> FramedBody {
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let (responses, received) = unbounded_channel();
+        let (is_watch, is_urgent) = (kind == CallKind::Watch, kind == CallKind::Urgent);
+        let call = Unsent { number, request, is_watch, is_urgent, responses };
+        if let Err(SendError(Order::Begin(call))) = self.orders.send(Order::Begin(Box::new(call))) {
+            refuse_unexecuted(&call.responses);
+        }
+        let orders = self.orders.clone();
+        FramedBody { number, orders, received, uncredited: 0, has_ended: false }
     }
 }
 
@@ -113,21 +145,30 @@ impl FramedBody {
         if self.has_ended {
             return Poll::Ready(None);
         }
-        Poll::Ready(Some(match ready!(self.received.poll_recv(cx)) {
-            Some(Received::Part(part)) => {
-                self.uncredited += part.len();
-                while self.uncredited >= CREDIT_BYTES {
-                    self.uncredited -= CREDIT_BYTES;
-                    drop(self.orders.send(Order::Credit(self.number)));
-                }
-                Ok(BodyFrame::data(part))
-            }
-            Some(Received::End(trailers)) => {
-                self.has_ended = true;
-                Ok(BodyFrame::trailers(decode_trailers(&trailers)))
-            }
+        Poll::Ready(Some(match ready!(self.poll_receive(cx)) {
+            Some(Received::Part(part)) => Ok(BodyFrame::data(part)),
+            Some(Received::End(trailers)) => Ok(BodyFrame::trailers(decode_trailers(&trailers))),
             None => Err(io::Error::new(io::ErrorKind::BrokenPipe, "connection closed")),
         }))
+    }
+
+    /// Wait for the next part of the response, or for its end; `None` if the connection has ended.
+    pub(super) async fn receive(&mut self) -> Option<Received> {
+        std::future::poll_fn(|cx| self.poll_receive(cx)).await
+    }
+
+    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Option<Received>> {
+        let received = ready!(self.received.poll_recv(cx));
+        match &received {
+            Some(Received::Part(part)) => self.uncredited += part.len(),
+            Some(Received::End(_)) => self.has_ended = true,
+            None => {}
+        }
+        while self.uncredited >= CREDIT_BYTES {
+            self.uncredited -= CREDIT_BYTES;
+            drop(self.orders.send(Order::Credit(self.number)));
+        }
+        Poll::Ready(received)
     }
 }
 
@@ -146,7 +187,7 @@ pub(super) struct FramedCalls {
     /// The unsent parts of started requests. They are sent round-robin, so that a large request
     /// does not delay a renewal.
     sending: VecDeque<(u32, Bytes)>,
-    open: SortedMap<u32, UnboundedSender<Received>>,
+    open: BTreeMap<u32, UnboundedSender<Received>>,
     /// Those of the open calls that are watches.
     watches: HashSet<u32>,
     /// The server's limit of calls; `None` until it has answered the first one.
@@ -155,6 +196,20 @@ pub(super) struct FramedCalls {
     watches_max: Option<usize>,
     /// Bytes of requests that the server has not confirmed.
     unconfirmed: usize,
+}
+
+impl Drop for FramedCalls {
+    fn drop(&mut self) {
+        self.orders.close();
+        while let Ok(order) = self.orders.try_recv() {
+            if let Order::Begin(call) = order {
+                self.unsent.push_back(*call);
+            }
+        }
+        for call in &self.unsent {
+            refuse_unexecuted(&call.responses);
+        }
+    }
 }
 
 impl FramedCalls {
@@ -172,6 +227,11 @@ impl FramedCalls {
             unconfirmed: 0,
         };
         (FramedCaller { orders: sender, next_number: Arc::default() }, calls)
+    }
+
+    /// End the open calls, after the server has said that it has executed none of them.
+    pub(super) fn refuse_open(&self) {
+        self.open.values().for_each(refuse_unexecuted);
     }
 
     /// Whether a call is unfinished.

@@ -11,11 +11,13 @@ use hyper::client::conn::http2::SendRequest;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError};
 
+use super::direct_pool::{DialDirect, DirectPool};
 use super::framed_calls::{FramedBody, FramedCaller};
+use super::framed_client::FramedClient;
 
 /// Sends requests on one connection. Cheap to clone.
 #[derive(Clone)]
-pub struct H2Client(Over<SendRequest<Body>, FramedCaller>);
+pub struct H2Client(Over<SendRequest<Body>, FramedClient>);
 
 /// The body of a response.
 pub struct ResponseBody(Over<Incoming, FramedBody>);
@@ -33,14 +35,30 @@ impl H2Client {
     }
 
     pub(super) fn framed(caller: FramedCaller) -> Self {
-        Self(Over::Frames(caller))
+        Self(Over::Frames(FramedClient { shared: caller, direct: None }))
+    }
+
+    /// Let the blocking callers of a client in frames use the direct connections that `dial` opens.
+    pub(super) fn with_direct_connections(mut self, dial: DialDirect) -> Self {
+        if let Over::Frames(client) = &mut self.0 {
+            client.direct = Some(DirectPool::new(dial));
+        }
+        self
+    }
+
+    /// Return the client for calls in frames; `None` over HTTP/2.
+    pub(super) fn framed_client(&self) -> Option<&FramedClient> {
+        match &self.0 {
+            Over::Http(_) => None,
+            Over::Frames(client) => Some(client),
+        }
     }
 
     /// Whether the connection has ended.
     pub fn is_closed(&self) -> bool {
         match &self.0 {
             Over::Http(requests) => requests.is_closed(),
-            Over::Frames(caller) => caller.is_closed(),
+            Over::Frames(client) => client.shared.is_closed(),
         }
     }
 }
@@ -63,8 +81,8 @@ impl Service<Request<Body>> for H2Client {
                 let response = requests.send_request(request).err_into();
                 Box::pin(response.map_ok(|response| response.map(Over::Http).map(ResponseBody)))
             }
-            Over::Frames(caller) => {
-                let response = caller.clone().call(request);
+            Over::Frames(client) => {
+                let response = client.shared.clone().call(request);
                 Box::pin(response.map_ok(|response| response.map(Over::Frames).map(ResponseBody)))
             }
         }

@@ -183,33 +183,33 @@ mod tests {
 
     use bytes::Bytes;
     use http_body_util::Full;
+    use tokio::io::{DuplexStream, ReadBuf};
 
     use super::*;
-    use zlayer_net::frames::{FrameWriter, Pipe};
 
     /// Poll a connection until it writes; return what that poll wrote.
-    async fn next_write(connection: &mut H2Connection, pipe: &Pipe) -> Vec<u8> {
+    async fn next_write(connection: &mut H2Connection, server: &mut DuplexStream) -> Vec<u8> {
         poll_fn(|cx| {
             assert!(Pin::new(&mut *connection).poll(cx).is_pending());
-            let mut frames = FrameWriter::default();
-            pipe.forward(cx, &mut frames);
-            let bytes = frames.into_bytes();
-            if bytes.is_empty() { Poll::Pending } else { Poll::Ready(bytes) }
+            let mut buffer = [0; 4096];
+            let mut written = ReadBuf::new(&mut buffer);
+            let read = Pin::new(&mut *server).poll_read(cx, &mut written);
+            read.map(Result::unwrap).map(|()| written.filled().to_vec())
         })
         .await
     }
 
     #[tokio::test]
     async fn a_request_is_written_at_once_with_its_body_or_without_one() {
-        let pipe = Pipe::default();
+        let (socket, mut server) = tokio::io::duplex(4096);
         let (mut requests, mut connection) =
-            start_on(pipe.clone(), CapturedError::default()).await.unwrap();
-        next_write(&mut connection, &pipe).await;
+            start_on(socket, CapturedError::default()).await.unwrap();
+        next_write(&mut connection, &mut server).await;
         let request = |body| http::Request::post("https://a/b").body(body).unwrap();
         let body = Body::new(Full::new(Bytes::from_static(b"the body")));
         let _first = requests.send_request(request(body));
-        assert!(next_write(&mut connection, &pipe).await.ends_with(b"the body"));
+        assert!(next_write(&mut connection, &mut server).await.ends_with(b"the body"));
         let _second = requests.send_request(request(Body::empty()));
-        next_write(&mut connection, &pipe).await;
+        next_write(&mut connection, &mut server).await;
     }
 }

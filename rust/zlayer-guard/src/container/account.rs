@@ -23,7 +23,7 @@ pub(super) fn confined_user(config: &Value, is_rootless: bool) -> io::Result<Opt
         return Ok(None);
     }
     let ids = json!({"uid": user["uid"], "gid": user["gid"], "groups": user["additionalGids"]});
-    Ok(Some(zlayer_serde::erased(ids)?))
+    Ok(Some(serde_json::from_value(ids)?))
 }
 
 /// Check the working directory into which crun has put a process.

@@ -101,7 +101,7 @@ fn log_failure(folder: &Path, deletion: Result<(), NotDeleted>) {
 
 fn read(descriptor: &str) -> io::Result<Launch> {
     let file = crate::sys::fds::inherit(descriptor.parse().map_err(io::Error::other)?)?;
-    Ok(zlayer_serde::from_json(io::read_to_string(fs::File::from(file))?.as_bytes())?)
+    Ok(serde_json::from_slice(io::read_to_string(fs::File::from(file))?.as_bytes())?)
 }
 
 /// Run the program until it exits. The reporter is closed as soon as the program has started.

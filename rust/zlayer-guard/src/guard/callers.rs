@@ -1,12 +1,12 @@
 //! Commands that callers run inside replicas, and interactive tasks that callers attach to. Both
 //! stop when their caller disconnects.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::num::NonZeroUsize;
 use std::os::fd::OwnedFd;
 
 use serde::Serialize;
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::Guard;
 use super::abandoned::{AbandonedStart, StartKind};
@@ -51,7 +51,7 @@ impl Guard {
         caller: (Token, u64),
         (name, fence): (&str, u64),
         argv: &[String],
-        env: SortedMap<String, String>,
+        env: BTreeMap<String, String>,
         user: Option<User>,
     ) -> Result<(), Refusal> {
         let stdio = self.take_stdio(caller.0)?;
@@ -95,7 +95,7 @@ impl Guard {
             report,
             start_deadline: Some(spec.start_deadline(now.boot)),
             signal,
-            signalled: SortedSet::new(),
+            signalled: BTreeSet::new(),
             status: None,
             ending: None,
         };
@@ -108,7 +108,7 @@ impl Guard {
         &mut self,
         caller: (Token, u64),
         (name, fence): (&str, u64),
-        env: SortedMap<String, String>,
+        env: BTreeMap<String, String>,
     ) -> Result<(), Refusal> {
         let stdio = Some(self.take_stdio(caller.0)?);
         let entry = self.find(name, fence)?;

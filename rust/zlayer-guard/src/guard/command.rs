@@ -1,6 +1,6 @@
 //! A command that a caller runs in a replica.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use crate::policy::exit::WaitStatus;
 use crate::sys::poller::Token;
@@ -20,7 +20,7 @@ pub(super) struct Command {
     /// The command's stop signal.
     pub(super) signal: i32,
     /// Processes that got the signal, each with the time of its start.
-    pub(super) signalled: SortedSet<(i32, u64)>,
+    pub(super) signalled: BTreeSet<(i32, u64)>,
     /// How its main process has ended.
     pub(super) status: Option<WaitStatus>,
     /// Set while the command is stopping: when all its processes are killed, and when it is polled

@@ -1,5 +1,6 @@
 //! One daemon's connection.
 
+use std::collections::BTreeSet;
 use std::io::{self, IoSliceMut, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
@@ -7,7 +8,6 @@ use std::os::unix::net::UnixStream;
 
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use serde::Serialize;
-use zlayer_collections::SortedSet;
 
 use crate::wire::frame;
 use crate::wire::message::{Answer, LogRequest, Refusal, Refused};
@@ -39,7 +39,7 @@ pub(crate) struct Connection {
     pub(super) descriptors: Vec<OwnedFd>,
     /// Replicas with an unsent change. Changes are coalesced: each replica is sent once, in its
     /// state at that time.
-    pub(super) changed: SortedSet<String>,
+    pub(super) changed: BTreeSet<String>,
     pub(super) follows: Vec<Follow>,
     /// Requests are paused until the output buffer has space for their responses.
     pub(super) stalled: bool,
@@ -56,7 +56,7 @@ impl Connection {
             input: Vec::new(),
             output: Vec::new(),
             descriptors: Vec::new(),
-            changed: SortedSet::new(),
+            changed: BTreeSet::new(),
             follows: Vec::new(),
             stalled: false,
             wants_writable: false,

@@ -31,7 +31,7 @@ impl Entry {
         };
         let text = fs::read(container.failure_file()).unwrap_or_default();
         let detail = "its container could not be made: see its log, and the disk".into();
-        let reason = zlayer_serde::from_json(&text).unwrap_or(Reason::Machine { detail });
+        let reason = serde_json::from_slice(&text).unwrap_or(Reason::Machine { detail });
         self.replica.cause.get_or_insert(reason);
     }
 

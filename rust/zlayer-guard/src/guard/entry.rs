@@ -1,9 +1,8 @@
 //! A replica together with its kernel resources: pipes, processes and log files.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::journal::Journal;
 use super::spare_folder::SpareFolder;
@@ -60,7 +59,7 @@ pub(super) struct Entry {
     pub(super) probed_at: Option<IpAddr>,
     /// Processes that outlived the main one and got the stop signal, each with the time of its
     /// start.
-    pub(super) signalled: SortedSet<(i32, u64)>,
+    pub(super) signalled: BTreeSet<(i32, u64)>,
     /// Limits that could not be set on the replica's cgroup.
     pub(super) limits_missing: Vec<String>,
     /// The replica's current entry in the guard's set of deadlines.
@@ -83,7 +82,7 @@ pub(super) struct Attached {
     pub(super) caller: (Token, u64),
     /// Until the task starts: its standard input, output and error.
     pub(super) stdio: Option<[OwnedFd; 3]>,
-    pub(super) env: SortedMap<String, String>,
+    pub(super) env: BTreeMap<String, String>,
 }
 
 impl Entry {
@@ -110,7 +109,7 @@ impl Entry {
             tree_token: None,
             probe: None,
             probed_at: None,
-            signalled: SortedSet::new(),
+            signalled: BTreeSet::new(),
             limits_missing: Vec::new(),
             due: None,
         }
@@ -146,6 +145,7 @@ impl Entry {
             cause: replica.cause.clone(),
             exit: replica.exit.clone(),
             fence_after_ms: replica.spec.fence_after_ms,
+            uid: replica.spec.user.as_ref().map(|user| user.uid),
             limits_missing: match self.tree {
                 Some(Tree::Session(_)) => replica.spec.limits.names(),
                 _ => self.limits_missing.clone(),
@@ -154,6 +154,7 @@ impl Entry {
             outlived: self.signalled.len(),
             log_run: self.log_run,
             log_end: self.log.end(),
+            folder: replica.lane.as_deref().and_then(|lane| lane.folder.clone()),
             outcomes: replica.lane.as_deref().map(Lane::outcomes),
         }
     }

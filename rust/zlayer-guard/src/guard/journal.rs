@@ -43,7 +43,7 @@ impl Journal {
     pub(super) fn read(&self) -> Vec<Outcome> {
         let bytes = fs::read(&self.path).unwrap_or_default();
         let lines = bytes.split(|byte| *byte == b'\n');
-        lines.filter_map(|line| zlayer_serde::from_json(line).ok()).collect()
+        lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
     }
 
     /// Save the outcome of the task that has just ended in `lane`, a job's replica that runs tasks

@@ -1,25 +1,24 @@
 //! The guard's handling of lanes. A short task costs a process, three pipes, a folder and two lines
 //! of the journal, and nothing else.
 
+use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, lchown};
 use std::path::Path;
-
-use zlayer_collections::SortedMap;
 
 use super::Guard;
 use super::entry::Entry;
 use super::spare_folder::SpareFolder;
 use crate::policy::Now;
 use crate::policy::exit::Reason;
-use crate::policy::lane::Handed;
+use crate::policy::lane::{Folder, Handed};
 use crate::policy::phase::Phase;
 use crate::policy::task::{Outcome, TaskEnd};
 use crate::sys::process::{OpenFiles, SELF, Start, reap_one};
 use crate::sys::start_report::NotStarted;
 use crate::sys::tree::Tree;
-use crate::wire::message::Refusal;
+use crate::wire::message::{CleanFolders, Refusal};
 
 /// Time for which the changes of busy lanes are batched, in milliseconds. Each event wakes the
 /// daemon's Python.
@@ -42,6 +41,37 @@ impl Guard {
         Ok(())
     }
 
+    /// Watch subfolders of the folder in which a lane's tasks start.
+    pub(super) fn watch_folders(&mut self, request: CleanFolders) -> Result<(), Refusal> {
+        let CleanFolders { replica: name, fence, root, subfolders, reset, resume } = request;
+        let replica = &mut self.find(&name, fence)?.replica;
+        if replica.is_ended() {
+            return Ok(());
+        }
+        let Some(lane) = &mut replica.lane else {
+            return Err(Refusal::new("bad_request", format!("{name}: its spec has no tasks")));
+        };
+        if resume {
+            lane.folder = Some(Folder::Clean);
+        }
+        if reset {
+            self.folder_watches.reset(fence);
+        }
+        self.folder_watches.add(fence, &root, subfolders);
+        self.refresh(&name);
+        self.changed(&name);
+        Ok(())
+    }
+
+    /// Pause a lane if the task that has just ended has changed the lane's watched folder.
+    pub(super) fn check_folder(&mut self, name: &str) {
+        if let Some(Entry { replica, .. }) = self.replicas.get_mut(name).map(Box::as_mut)
+            && let Some(lane) = replica.lane.as_deref_mut().filter(|lane| lane.folder.is_some())
+        {
+            lane.note_changes(self.folder_watches.changed(replica.spec.fence));
+        }
+    }
+
     /// Reap a task that has already exited, before a stop could mark it as interrupted.
     pub(super) fn reap_exited_task(&mut self, now: Now, name: &str) {
         if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
@@ -53,14 +83,14 @@ impl Guard {
         }
     }
 
-    /// Record a change of a lane. Watchers are notified immediately if the lane has no work left,
-    /// and otherwise with the next batch.
+    /// Record a change of a lane. Watchers are notified immediately if the lane can't continue
+    /// without them, and otherwise with the next batch.
     pub(super) fn lane_changed(&mut self, now: Now, name: &str) {
         let Some(Entry { replica, spare_tmp, .. }) = self.replicas.get_mut(name).map(Box::as_mut)
         else {
             return;
         };
-        if replica.is_ended() || (replica.phase == Phase::Idle && !replica.has_waiting()) {
+        if replica.is_ended() || (replica.phase == Phase::Idle && !replica.can_begin_task()) {
             *spare_tmp = None;
             self.lane_changes.names.remove(name);
             return self.changed(name);
@@ -85,7 +115,7 @@ impl Entry {
     /// caller, if it is interactive.
     pub(super) fn prepare_task(
         &mut self,
-        env: &mut SortedMap<String, String>,
+        env: &mut BTreeMap<String, String>,
     ) -> Result<Option<[OwnedFd; 3]>, NotStarted> {
         let spec = &self.replica.spec;
         if let Some(path) = self.tmp.take() {

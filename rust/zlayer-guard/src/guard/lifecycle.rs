@@ -282,6 +282,7 @@ impl Guard {
     fn finish_run(&mut self, now: Now, name: &str) {
         self.cancel_probe(name);
         self.drain_output(now, name);
+        self.check_folder(name);
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let can_keep_cgroup = entry.can_keep_cgroup();
         entry.remove_tmp(&self.settings.dir, self.files);
@@ -326,6 +327,7 @@ impl Guard {
     fn retire(&mut self, now: Now, name: &str) {
         self.release_tree(name);
         let Some(entry) = self.replicas.get_mut(name) else { return };
+        self.folder_watches.remove(entry.replica.spec.fence);
         entry.log.keep(entry.replica.spec.logs.keep_stopped_ms, Some(now.unix));
         self.kept.add(now, name, entry.replica.spec.fence, entry.log.label());
         self.schedule_log_size_check(now, true);

@@ -9,6 +9,7 @@ pub(crate) mod connection;
 mod containers;
 pub(crate) mod directory;
 mod entry;
+mod folder_watches;
 mod inputs;
 mod journal;
 mod lane_changes;
@@ -25,19 +26,20 @@ mod stopping;
 mod survivors;
 pub(crate) mod upgrade;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
 use rustix::process::{Pid, WaitOptions, waitpid};
 use serde::{Deserialize, Serialize};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use self::abandoned::Abandoned;
 use self::check::Check;
 use self::command::Command;
 use self::connection::Connection;
 use self::entry::Entry;
+use self::folder_watches::FolderWatches;
 use self::lane_changes::LaneChanges;
 pub(crate) use self::own_log::log_line;
 use crate::logs::kept::RetainedLogs;
@@ -120,20 +122,21 @@ pub(crate) struct Guard {
     watcher: OwnedFd,
     listeners: Listeners,
     poller: Poller,
-    sources: SortedMap<Token, Source>,
-    connections: SortedMap<Token, Connection>,
+    sources: BTreeMap<Token, Source>,
+    connections: BTreeMap<Token, Connection>,
     /// Boxed: the nodes of the map are about half empty, and an entry is large.
-    replicas: SortedMap<String, Box<Entry>>,
-    children: SortedMap<i32, Child>,
+    replicas: BTreeMap<String, Box<Entry>>,
+    children: BTreeMap<i32, Child>,
     /// The commands of callers, by the pid of their main process.
-    commands: SortedMap<i32, Command>,
+    commands: BTreeMap<i32, Command>,
     /// Lanes whose output is not read, because their tasks wait for a reader.
-    held: SortedSet<String>,
+    held: BTreeSet<String>,
     /// The next deadline of each replica, in order of time.
-    due: SortedSet<(u64, String)>,
+    due: BTreeSet<(u64, String)>,
     abandoned: Abandoned,
     kept: RetainedLogs,
     lane_changes: LaneChanges,
+    folder_watches: FolderWatches,
     /// When the total size of the logs is checked next.
     cap_due: Option<u64>,
     lease: Lease,
@@ -165,7 +168,7 @@ impl Guard {
     pub(crate) fn new(parts: Parts) -> std::io::Result<Self> {
         let timer = Timer::new()?;
         let mut poller = Poller::new()?;
-        let mut sources = SortedMap::new();
+        let mut sources = BTreeMap::new();
         sources.insert(poller.add(&parts.listener, READ)?, Source::Listener);
         sources.insert(poller.add(&parts.signals, READ)?, Source::Signals);
         sources.insert(poller.add(&timer, READ)?, Source::Timer);
@@ -186,15 +189,16 @@ impl Guard {
             listeners: Listeners::default(),
             poller,
             sources,
-            connections: SortedMap::new(),
-            replicas: SortedMap::new(),
-            children: SortedMap::new(),
-            commands: SortedMap::new(),
-            held: SortedSet::new(),
-            due: SortedSet::new(),
+            connections: BTreeMap::new(),
+            replicas: BTreeMap::new(),
+            children: BTreeMap::new(),
+            commands: BTreeMap::new(),
+            held: BTreeSet::new(),
+            due: BTreeSet::new(),
             abandoned: Abandoned::default(),
             kept,
             lane_changes: LaneChanges::default(),
+            folder_watches: FolderWatches::default(),
             cap_due: Some(now.boot),
             lease: Lease::default(),
             chance: Chance::new(now.unix ^ u64::from(std::process::id()) << 32),

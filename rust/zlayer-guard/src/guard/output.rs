@@ -1,7 +1,8 @@
 //! Copies output from the replicas' pipes into their logs.
 
+use std::collections::BTreeSet;
+
 use rustix::event::epoll::EventFlags;
-use zlayer_collections::SortedSet;
 
 use super::Guard;
 use super::entry::{Entry, HOLD_MS};
@@ -42,7 +43,7 @@ impl Guard {
     pub(super) fn release_output(&mut self, now: Now) {
         let is_held =
             |name: &String| self.replicas.get(name).is_some_and(|entry| entry.is_held(now));
-        let (held, released): (_, SortedSet<_>) =
+        let (held, released): (_, BTreeSet<_>) =
             std::mem::take(&mut self.held).into_iter().partition(is_held);
         self.held = held;
         for entry in released.iter().filter_map(|name| self.replicas.get(name)) {

@@ -1,5 +1,6 @@
 //! Non-blocking health probes: TCP, HTTP, HTTPS, or running a program.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -7,7 +8,6 @@ use std::path::Path;
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
-use zlayer_collections::SortedMap;
 
 use super::abandoned::{AbandonedStart, StartKind};
 use super::entry::ProbeRun;
@@ -276,7 +276,7 @@ fn with_descendants(pid: i32) -> Vec<Process> {
     pids.filter_map(|pid| table.get(&pid).copied()).collect()
 }
 
-fn request(target: SocketAddr, path: &str, headers: &SortedMap<String, String>) -> String {
+fn request(target: SocketAddr, path: &str, headers: &BTreeMap<String, String>) -> String {
     let host = if target.ip().is_loopback() { "localhost".to_owned() } else { target.to_string() };
     let is_unset =
         |(name, _): &(&str, &str)| !headers.keys().any(|key| key.eq_ignore_ascii_case(name));

@@ -142,6 +142,10 @@ impl Guard {
                 self.assign_tasks((&replica, fence), &handed)?;
                 self.answer(token, id, ());
             }
+            Request::Clean(request) => {
+                self.watch_folders(request)?;
+                self.answer(token, id, ());
+            }
             Request::Forget { replica, fence } => {
                 self.forget(&replica, fence)?;
                 self.answer(token, id, ());

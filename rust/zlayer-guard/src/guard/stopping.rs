@@ -1,7 +1,7 @@
 //! Sends the signals that stop a replica: the stop signal to the main process, then to the
 //! processes that outlive it, and finally SIGKILL to all.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
 
 use super::Guard;
 use super::abandoned::{AbandonedStart, StartKind};
@@ -59,7 +59,7 @@ impl Guard {
         if rest.is_empty() {
             return entry.event_if_empty();
         }
-        let pids: SortedSet<i32> = rest.iter().map(|process| process.pid).collect();
+        let pids: BTreeSet<i32> = rest.iter().map(|process| process.pid).collect();
         for orphan in rest.into_iter().filter(|process| !pids.contains(&process.parent)) {
             entry.signal_once(orphan);
         }

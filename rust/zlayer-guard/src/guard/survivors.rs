@@ -5,13 +5,13 @@
 //! ports, devices and files meanwhile. Its replica is listed as `killing` for that long, so that it
 //! does not run twice while other replicas can start.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use zlayer_collections::SortedMap;
 
 use super::Guard;
 use super::entry::Entry;
@@ -33,7 +33,7 @@ const SWEEP_MS: u64 = 3_000;
 const FILE: &str = "earlier.json";
 
 /// The processes that are left, by the name and the fence of their replica.
-pub(super) type Survivors = SortedMap<(String, u64), Tree>;
+pub(super) type Survivors = BTreeMap<(String, u64), Tree>;
 
 /// A guard that previously owned the directory.
 #[derive(Serialize, Deserialize)]
@@ -64,7 +64,7 @@ impl EarlierGuard {
     }
 
     fn survivors(&self) -> Survivors {
-        let mut by_replica: SortedMap<_, Vec<Process>> = SortedMap::new();
+        let mut by_replica: BTreeMap<_, Vec<Process>> = BTreeMap::new();
         for process in self.marked() {
             if let Some(replica) = replica_of_process(process) {
                 by_replica.entry(replica).or_default().push(process);
@@ -110,7 +110,7 @@ fn replica_of_group(path: &Path) -> Option<(String, u64)> {
 pub(super) fn sweep(dir: &Path, last: EarlierGuard) -> Survivors {
     let file = dir.join(FILE);
     let mut guards: Vec<EarlierGuard> =
-        zlayer_serde::from_json(&fs::read(&file).unwrap_or_default()).unwrap_or_default();
+        serde_json::from_slice(&fs::read(&file).unwrap_or_default()).unwrap_or_default();
     if !last.instance.is_empty() && guards.iter().all(|guard| guard.instance != last.instance) {
         guards.push(last);
     }
@@ -141,7 +141,7 @@ impl Guard {
             // executable.
             let spec =
                 json!({"replica": name, "fence": fence, "argv": [], "logs": logs}).to_string();
-            let replica = Replica::survivor(now(), zlayer_serde::from_json(spec.as_bytes())?);
+            let replica = Replica::survivor(now(), serde_json::from_slice(spec.as_bytes())?);
             self.replicas.insert(name.clone(), Box::new(Entry::new(replica, log, None)));
             self.watch_tree(&name, tree);
             self.refresh(&name);

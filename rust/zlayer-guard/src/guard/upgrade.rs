@@ -1,6 +1,7 @@
 //! Upgrading the guard by re-executing it: the pid, the children and all open descriptors are
 //! preserved.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Seek, Write};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -9,7 +10,6 @@ use std::path::PathBuf;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedSet;
 
 use super::check::Check;
 use super::connection::Connection;
@@ -64,7 +64,7 @@ struct State {
 impl State {
     /// Reads a state of any version.
     fn read(text: &[u8]) -> serde_json::Result<Self> {
-        let mut state: serde_json::Value = zlayer_serde::from_json(text)?;
+        let mut state: serde_json::Value = serde_json::from_slice(text)?;
         // Fields of version 1 that no daemon ever set.
         let unused = [
             ("/replica/spec", "traceparent"),
@@ -80,7 +80,7 @@ impl State {
                 }
             }
         }
-        zlayer_serde::erased(state)
+        serde_json::from_value(state)
     }
 }
 
@@ -97,7 +97,7 @@ struct ReplicaState {
     limits_missing: Vec<String>,
     probed_at: Option<IpAddr>,
     #[serde(default)]
-    signalled: SortedSet<(i32, u64)>,
+    signalled: BTreeSet<(i32, u64)>,
 }
 
 #[derive(Serialize, Deserialize)]

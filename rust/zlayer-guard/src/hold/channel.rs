@@ -73,7 +73,7 @@ impl Channel {
                 Err(Errno::AGAIN | Errno::INTR) => return (requests, true),
                 Ok((0, _)) | Err(_) => return (requests, false),
                 Ok((length, _)) => {
-                    requests.extend(zlayer_serde::from_json::<Request>(&packet[..length]).ok());
+                    requests.extend(serde_json::from_slice::<Request>(&packet[..length]).ok());
                 }
             }
         }

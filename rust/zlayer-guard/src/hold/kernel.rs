@@ -3,6 +3,7 @@
 // `fork`, `signalfd` and the signal mask have no safe wrapper.
 #![allow(unsafe_code)]
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd, FromRawFd, OwnedFd};
@@ -10,7 +11,6 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use zlayer_collections::SortedMap;
 
 use super::channel::Channel;
 use crate::sys::clock;
@@ -25,7 +25,7 @@ pub(super) struct Signals {
     /// The caller's mask, and its action for SIGCHLD: the command gets both.
     inherited: (libc::sigset_t, libc::sighandler_t),
     /// When each signal last arrived.
-    arrived: SortedMap<i32, u64>,
+    arrived: BTreeMap<i32, u64>,
 }
 
 impl Signals {
@@ -46,7 +46,7 @@ impl Signals {
         }
         // SAFETY: the kernel has just given this descriptor to us alone.
         let fd = unsafe { OwnedFd::from_raw_fd(fd) };
-        Ok(Self { fd, inherited, arrived: SortedMap::new() })
+        Ok(Self { fd, inherited, arrived: BTreeMap::new() })
     }
 
     /// Waits for a signal or a message, `ms` milliseconds at most.

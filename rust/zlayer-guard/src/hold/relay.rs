@@ -5,9 +5,8 @@
 //! signal was sent to the whole group, as by Ctrl-C or `kill %1`. The command has then received it
 //! already, and must not get it twice.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
-
-use zlayer_collections::SortedSet;
 
 use super::channel::{Channel, Report, Request};
 use super::kernel::{self, Signals};
@@ -31,7 +30,7 @@ pub(super) fn run(
 ) {
     let mut supervisor_channel = Some(supervisor_channel);
     // Signals that were forwarded before the holder reported them.
-    let mut forwarded_early = SortedSet::new();
+    let mut forwarded_early = BTreeSet::new();
     let code = loop {
         signals.wait(
             &[supervisor_channel.as_ref().map(|_| holder), supervisor_channel.as_ref()],

@@ -1,9 +1,8 @@
 //! The supervisor: the command's parent. It delivers signals, watches the lease, and waits until
 //! the tree is empty.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-
-use zlayer_collections::SortedSet;
 
 use super::channel::{Channel, Report, Request};
 use super::kernel::{self, Signals};
@@ -26,7 +25,7 @@ struct Supervisor<'a> {
     /// The exit code of the main process, once it has ended.
     code: Option<i32>,
     /// The processes that outlived the main one and got the stop signal, by pid and start time.
-    stop_requested: SortedSet<(i32, u64)>,
+    stop_requested: BTreeSet<(i32, u64)>,
     /// The main process has just ended, perhaps of a signal to the group that the relay has not
     /// reported yet.
     awaits_flush: bool,
@@ -60,7 +59,7 @@ pub(super) fn run(
         group,
         main,
         code: None,
-        stop_requested: SortedSet::new(),
+        stop_requested: BTreeSet::new(),
         awaits_flush: false,
         is_lost: false,
         is_killing: false,

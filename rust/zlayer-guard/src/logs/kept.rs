@@ -2,11 +2,10 @@
 //!
 //! The disk is scanned once, when the guard starts. No later operation scans all retained logs.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::label::{Label, Loss};
 use super::writer::LogWriter;
@@ -42,25 +41,25 @@ struct EndedLog {
 /// The ended logs of one project.
 #[derive(Default)]
 struct ProjectLogs {
-    by_end: SortedSet<(Option<u64>, Key)>,
+    by_end: BTreeSet<(Option<u64>, Key)>,
     bytes: u64,
 }
 
 /// The logs of ended replicas.
 pub(crate) struct RetainedLogs {
     dir: PathBuf,
-    logs: SortedMap<Key, EndedLog>,
-    by_deadline: SortedSet<(u64, Key)>,
-    projects: SortedMap<String, ProjectLogs>,
+    logs: BTreeMap<Key, EndedLog>,
+    by_deadline: BTreeSet<(u64, Key)>,
+    projects: BTreeMap<String, ProjectLogs>,
     bytes: u64,
 }
 
 impl RetainedLogs {
     /// Scan the folder of logs. A replica without a recorded end time counts as having ended now.
     pub(crate) fn scan(dir: PathBuf, now: Now) -> Self {
-        let by_deadline = SortedSet::new();
-        let projects = SortedMap::new();
-        let mut kept = Self { dir, logs: SortedMap::new(), by_deadline, projects, bytes: 0 };
+        let by_deadline = BTreeSet::new();
+        let projects = BTreeMap::new();
+        let mut kept = Self { dir, logs: BTreeMap::new(), by_deadline, projects, bytes: 0 };
         for replica in names(&kept.dir) {
             for fence in fences(&kept.dir, &replica) {
                 let mut log = LogWriter::open(directory(&kept.dir, &replica, fence));
@@ -163,7 +162,7 @@ impl RetainedLogs {
     /// write.
     fn reserve_per_project(&self, cap: u64, live: &[PathBuf]) -> u64 {
         let replicas = live.iter().filter_map(|dir| dir.parent()?.file_name()?.to_str());
-        let projects: SortedSet<&str> =
+        let projects: BTreeSet<&str> =
             replicas.map(project_name).chain(self.projects.keys().map(String::as_str)).collect();
         if projects.len() > 1 { cap / RESERVE_SHARE / projects.len() as u64 } else { 0 }
     }

@@ -1,10 +1,10 @@
 //! The container of a replica, and what its launcher is asked to do.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use zlayer_collections::SortedMap;
 
 /// A container, which is made anew for each run and each task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub(crate) struct Container {
     /// IP addresses by name. If not empty, the bundle gets a `hosts` file with these entries and
     /// the machine's.
     #[serde(default)]
-    pub(crate) hosts: SortedMap<String, String>,
+    pub(crate) hosts: BTreeMap<String, String>,
     /// The path of its network namespace; none for the machine's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) network: Option<PathBuf>,
@@ -113,7 +113,7 @@ pub(crate) struct Launch {
     pub(crate) container: Container,
     pub(crate) role: Role,
     pub(crate) argv: Vec<String>,
-    pub(crate) env: SortedMap<String, String>,
+    pub(crate) env: BTreeMap<String, String>,
     /// The name to show for the program in errors, if not its real name.
     #[serde(default)]
     pub(crate) written: Option<String>,

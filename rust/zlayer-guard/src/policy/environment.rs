@@ -1,12 +1,13 @@
 //! The environment of a replica, packed: it is kept for as long as the replica, and read only when
 //! a process starts.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 /// Variables in the order of their names. A map of strings takes several times the memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "SortedMap<String, String>", into = "SortedMap<String, String>")]
+#[serde(from = "BTreeMap<String, String>", into = "BTreeMap<String, String>")]
 pub(crate) struct Environment {
     /// Each name, followed by its value.
     text: Box<str>,
@@ -25,20 +26,20 @@ impl Environment {
     }
 
     /// Return the variables as a map.
-    pub(crate) fn to_map(&self) -> SortedMap<String, String> {
+    pub(crate) fn to_map(&self) -> BTreeMap<String, String> {
         self.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 }
 
-impl From<SortedMap<String, String>> for Environment {
-    fn from(map: SortedMap<String, String>) -> Self {
+impl From<BTreeMap<String, String>> for Environment {
+    fn from(map: BTreeMap<String, String>) -> Self {
         let parts: Vec<&str> = map.iter().flat_map(|(name, value)| [&**name, &**value]).collect();
         let lengths = map.iter().map(|(name, value)| (name.len(), value.len())).collect();
         Self { text: parts.concat().into(), lengths }
     }
 }
 
-impl From<Environment> for SortedMap<String, String> {
+impl From<Environment> for BTreeMap<String, String> {
     fn from(environment: Environment) -> Self {
         environment.to_map()
     }

@@ -1,9 +1,9 @@
 //! The verdict of a replica's health probe.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 /// The kind and target of a probe. Without an `address`, a port is probed at the addresses that it
 /// listens on.
@@ -41,8 +41,8 @@ pub(crate) struct HealthSpec {
     #[serde(default = "default_failures")]
     pub(crate) failures: u32,
     /// Headers of an HTTP request; they replace the default ones of the same name.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub(crate) headers: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) headers: BTreeMap<String, String>,
     /// A status of 400 to 499 is healthy too. The `client` of an HTTPS probe decides that itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) allow_4xx: bool,

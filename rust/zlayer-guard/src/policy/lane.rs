@@ -1,10 +1,9 @@
 //! The tasks of a lane: those that wait, the one that runs, and the outcomes that the cluster has
 //! not recorded yet.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::task::{Outcome, Task, TaskEnd, TaskRange, Usage};
 
@@ -43,6 +42,17 @@ impl Handed {
     }
 }
 
+/// The state of the folder in which a lane's tasks start.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub(crate) enum Folder {
+    /// No finished task has changed the folder.
+    Clean,
+    /// The task `index`, at the position `seq`, may have changed these subfolders, or any if they
+    /// are null. No task starts until the daemon has cleaned the folder.
+    Changed { seq: u64, index: u32, subfolders: Option<Vec<String>> },
+}
+
 /// A lane's task queue. Runs each position at most once, in order.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Lane {
@@ -51,7 +61,10 @@ pub(crate) struct Lane {
     /// No task below this position is started.
     cursor: u64,
     /// One outcome per task, by position.
-    outcomes: SortedMap<u64, Outcome>,
+    outcomes: BTreeMap<u64, Outcome>,
+    /// Set once the daemon has asked the guard to watch the folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) folder: Option<Folder>,
     /// The outcome that the journal does not have yet.
     #[serde(skip)]
     unsaved: Option<Outcome>,
@@ -73,7 +86,7 @@ impl Lane {
     /// loses no outcome.
     pub(crate) fn assign(&mut self, handed: &Handed) {
         let tasks = handed.ranges.iter().flat_map(|range| range.tasks());
-        let listed: SortedMap<u64, Task> = tasks.map(|task| (task.seq, task)).collect();
+        let listed: BTreeMap<u64, Task> = tasks.map(|task| (task.seq, task)).collect();
         self.outcomes.retain(|seq, outcome| match listed.get(seq) {
             Some(task) => task.index == outcome.first,
             None => *seq >= handed.next_seq,
@@ -96,6 +109,11 @@ impl Lane {
         !self.waiting.is_empty()
     }
 
+    /// Whether a task waits, and the folder is ready for it.
+    pub(crate) fn can_begin(&self) -> bool {
+        self.has_waiting() && !matches!(self.folder, Some(Folder::Changed { .. }))
+    }
+
     /// The task that runs, or whose start is tried again.
     pub(crate) const fn running(&self) -> Option<Task> {
         self.running
@@ -103,7 +121,7 @@ impl Lane {
 
     /// Make the next task the running one; return whether there is one.
     pub(crate) fn begin(&mut self) -> bool {
-        self.running = self.waiting.pop_front();
+        self.running = if self.can_begin() { self.waiting.pop_front() } else { None };
         if let Some(task) = self.running {
             self.cursor = task.seq.saturating_add(1);
         }
@@ -127,6 +145,15 @@ impl Lane {
             let outcome = Outcome { usage, ..Outcome::single(task, end, busy_ms) };
             self.unsaved = Some(outcome.clone());
             self.outcomes.insert(task.seq, outcome);
+        }
+    }
+
+    /// Record which subfolders the task that has just ended may have changed; `None` means any.
+    pub(crate) fn note_changes(&mut self, subfolders: Option<Vec<String>>) {
+        if let Some(Outcome { seq, first, .. }) = self.unsaved
+            && subfolders.as_ref().is_none_or(|names| !names.is_empty())
+        {
+            self.folder = Some(Folder::Changed { seq, index: first, subfolders });
         }
     }
 

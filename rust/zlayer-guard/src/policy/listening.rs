@@ -1,7 +1,8 @@
 //! Whether other machines can reach the ports of a replica.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 /// Shortest and longest time between two checks, in milliseconds.
 const CHECK_MS: (u64, u64) = (200, 60_000);
@@ -27,7 +28,7 @@ pub(crate) enum Scope {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Listening {
     /// The ports that listen only on loopback addresses, by name.
-    pub(crate) on_loopback: SortedMap<String, u16>,
+    pub(crate) on_loopback: BTreeMap<String, u16>,
     /// When the ports are next checked; `None` once all are reachable from the network.
     pub(crate) check_at: Option<u64>,
 }
@@ -35,7 +36,7 @@ pub(crate) struct Listening {
 impl Listening {
     /// Return the initial state of a run that starts now.
     pub(crate) fn begin(now: u64) -> Self {
-        Self { on_loopback: SortedMap::new(), check_at: Some(now + CHECK_MS.0) }
+        Self { on_loopback: BTreeMap::new(), check_at: Some(now + CHECK_MS.0) }
     }
 
     /// Build the state from a check's result. The longer the run has lasted, the later the next
@@ -43,8 +44,8 @@ impl Listening {
     pub(crate) fn from_scopes(
         now: u64,
         started: u64,
-        ports: &SortedMap<String, u16>,
-        scopes: &SortedMap<u16, Scope>,
+        ports: &BTreeMap<String, u16>,
+        scopes: &BTreeMap<u16, Scope>,
     ) -> Self {
         let mut on_loopback = ports.clone();
         on_loopback.retain(|_, port| scopes.get(port) == Some(&Scope::Loopback));

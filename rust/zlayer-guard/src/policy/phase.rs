@@ -1,7 +1,8 @@
 //! The phases of a replica, the events that move it on, and the actions that follow.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::exit::{OutOfMemory, Reason, WaitStatus};
 use super::listening::Scope;
@@ -55,7 +56,7 @@ pub(crate) enum ReplicaEvent {
     /// A probe could not be started, for this reason.
     NotProbed(String),
     /// Where each of the replica's ports listens.
-    Listening(SortedMap<u16, Scope>),
+    Listening(BTreeMap<u16, Scope>),
     /// Time went by.
     Tick,
 }

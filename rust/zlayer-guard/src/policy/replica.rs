@@ -134,7 +134,7 @@ impl Replica {
             }
             // Due immediately, but through the event loop, so that tasks that fail to start can't
             // starve other work.
-            Phase::Idle => self.has_waiting().then_some(0),
+            Phase::Idle => self.can_begin_task().then_some(0),
             Phase::Stopping { kill_at, .. } => Some(kill_at),
             Phase::Finishing { kill_at, again_at, .. } => Some(kill_at.min(again_at)),
             Phase::Killing { again_at, .. } => Some(again_at),
@@ -173,6 +173,11 @@ impl Replica {
     /// Whether it is a lane with tasks that have not started.
     pub(crate) fn has_waiting(&self) -> bool {
         self.lane.as_deref().is_some_and(Lane::has_waiting)
+    }
+
+    /// Whether it is a lane whose next task needs nothing from the daemon.
+    pub(crate) fn can_begin_task(&self) -> bool {
+        self.lane.as_deref().is_some_and(Lane::can_begin)
     }
 
     /// When the waiting tasks are given back, unless the lease is renewed.

@@ -1,7 +1,8 @@
 //! The spec of a replica: its program, its user and its policies.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use super::address::NodeAddress;
 use super::backoff::RestartPolicy;
@@ -76,8 +77,8 @@ pub(crate) struct Spec {
     pub(crate) argv: Vec<String>,
     /// Names to show in errors for the program of `argv` or of the probe, whose real name may
     /// contain a secret.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub(crate) written: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) written: BTreeMap<String, String>,
     /// The whole environment; only a `PATH` is added where there is none.
     #[serde(default)]
     pub(crate) env: Environment,
@@ -90,17 +91,20 @@ pub(crate) struct Spec {
     pub(crate) address: Option<Box<NodeAddress>>,
     /// Ports by name: each is checked to be free before the start and handed in as `PORT_<NAME>`.
     #[serde(default)]
-    pub(crate) ports: SortedMap<String, u16>,
+    pub(crate) ports: BTreeMap<String, u16>,
     #[serde(default)]
     pub(crate) workdir: Option<String>,
     /// For each path that a project has named, the ancestor folder below which it is opened with
     /// only the user's permissions.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    pub(crate) anchors: SortedMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) anchors: BTreeMap<String, String>,
     #[serde(default)]
     pub(crate) umask: Option<u32>,
     #[serde(default)]
     pub(crate) user: Option<User>,
+    /// Whether `user` may bind ports below 1024. A container has its own capabilities instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) binds_low_ports: bool,
     #[serde(default)]
     pub(crate) limits: Limits,
     /// Milliseconds after which a process that has not started its program is killed; null for the
@@ -139,8 +143,9 @@ pub(crate) struct Spec {
 /// probes, and HTTPS probes; 3 brought `container`, and `wait_for_reader`, `interactive` and
 /// `tmp_prefix` of `tasks`; 4 brought `listening`, and `init` and `hosts` of `container`; 5 brought
 /// `address`, `anchors`, `env_bytes`, `start_timeout_ms`, `pids` of `limits`, and `network` of
-/// `container`; 6 brought `allow_4xx` of `health`.
-pub(crate) const SPEC_VERSION: u32 = 6;
+/// `container`; 6 brought `allow_4xx` of `health`; 7 brought `binds_low_ports`, and the request
+/// `clean`.
+pub(crate) const SPEC_VERSION: u32 = 7;
 
 const MAX_NAME: usize = 128;
 const MAX_STRINGS: usize = 65_536;
@@ -209,7 +214,7 @@ impl Spec {
     pub(crate) fn at_address(&self, ip: &str) -> Option<Self> {
         let mut json = serde_json::to_value(self).ok()?;
         self.address.as_ref()?.replace(&mut json, ip)?;
-        zlayer_serde::erased::<Self, _>(json).ok().filter(|moved| moved.check().is_ok())
+        serde_json::from_value::<Self>(json).ok().filter(|moved| moved.check().is_ok())
     }
 
     /// Give its processes another user, as for a caller's command.

@@ -8,13 +8,13 @@
 #![allow(unsafe_code)]
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Write};
 use std::os::fd::AsRawFd;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use zlayer_collections::Entry;
-use zlayer_collections::SortedMap;
 
 use super::process_table::{self, Process};
 use super::{fds, fork};
@@ -31,7 +31,7 @@ const PRUNE_EVERY: usize = 64;
 
 thread_local! {
     /// The readings, by the pid and start time of their process.
-    static READINGS: RefCell<SortedMap<(i32, u64), Reading>> = const { RefCell::new(SortedMap::new()) };
+    static READINGS: RefCell<BTreeMap<(i32, u64), Reading>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Whether a process was started with all of these marks.

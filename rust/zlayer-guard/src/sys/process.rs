@@ -6,6 +6,7 @@
 // What happens between fork and exec has no safe wrapper.
 #![allow(unsafe_code)]
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, IsTerminal};
@@ -17,7 +18,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use zlayer_collections::SortedMap;
 
 use crate::policy::container::{Container, Launch, Role};
 use crate::policy::exit::WaitStatus;
@@ -35,7 +35,7 @@ pub(crate) struct Start<'a> {
     pub(crate) argv: &'a [String],
     /// The name to show for the program in errors, if not its real name.
     pub(crate) written: Option<&'a str>,
-    pub(crate) env: SortedMap<String, String>,
+    pub(crate) env: BTreeMap<String, String>,
     /// Variables that are not UTF-8, unless `env` has them.
     env_bytes: &'a [(String, Vec<u8>)],
     /// The child is a helper of the guard, and inherits the guard's environment and OOM score.
@@ -45,6 +45,8 @@ pub(crate) struct Start<'a> {
     pub(crate) anchor: Option<&'a str>,
     pub(crate) umask: Option<u32>,
     pub(crate) user: Option<&'a User>,
+    /// Whether `user` keeps the capability to bind ports below 1024.
+    binds_low_ports: bool,
     pub(crate) container: Option<&'a Container>,
     /// The child's role in that container.
     pub(crate) role: Role,
@@ -90,6 +92,7 @@ impl<'a> Start<'a> {
             anchor: spec.workdir.as_ref().and_then(|dir| spec.anchors.get(dir)).map(String::as_str),
             umask: spec.umask,
             user: spec.user.as_ref(),
+            binds_low_ports: spec.binds_low_ports,
             container: spec.container.as_deref(),
             role: Role::Beside,
             cgroup: None,
@@ -105,13 +108,14 @@ impl<'a> Start<'a> {
         Self {
             argv,
             written: None,
-            env: SortedMap::new(),
+            env: BTreeMap::new(),
             env_bytes: &[],
             is_helper: true,
             workdir: None,
             anchor: None,
             umask: None,
             user: None,
+            binds_low_ports: false,
             container: None,
             role: Role::Beside,
             cgroup: None,
@@ -238,7 +242,8 @@ impl<'a> Start<'a> {
         let mut path =
             self.workdir.and_then(|dir| Anchored::new(dir, self.anchor.unwrap_or(dir)).ok());
         let has_entered = path.take_if(|_| self.anchor.is_none()).is_some_and(enter);
-        self.user.map_or(Ok(()), become_user).map_err(|error| NotStarted::from_io(name, &error))?;
+        let switch = if self.binds_low_ports { become_user_with_low_ports } else { become_user };
+        self.user.map_or(Ok(()), switch).map_err(|error| NotStarted::from_io(name, &error))?;
         let Some(workdir) = self.workdir else { return Ok(()) };
         if !has_entered && !path.is_some_and(enter) {
             std::env::set_current_dir(workdir).map_err(|error| unusable(workdir, &error))?;
@@ -306,6 +311,30 @@ fn become_user(user: &User) -> io::Result<()> {
                 && libc::setuid(user.uid) == 0)
     };
     if succeeded { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Change the user, and keep only `CAP_NET_BIND_SERVICE`, as an ambient capability that survives
+/// `exec`.
+fn become_user_with_low_ports(user: &User) -> io::Result<()> {
+    const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
+    const NET_BIND_SERVICE: libc::c_ulong = 10;
+    const MASK: u32 = 1 << NET_BIND_SERVICE;
+    const ON: libc::c_ulong = 1;
+    const RAISE: libc::c_ulong = libc::PR_CAP_AMBIENT_RAISE as libc::c_ulong;
+    const UNUSED: libc::c_ulong = 0;
+    let check = |succeeded: bool| if succeeded { Ok(()) } else { Err(io::Error::last_os_error()) };
+    // SAFETY: a plain system call.
+    check(unsafe { libc::prctl(libc::PR_SET_KEEPCAPS, ON, UNUSED, UNUSED, UNUSED) } == 0)?;
+    become_user(user)?;
+    // The version and the pid; then the effective, permitted and inheritable sets, in two halves.
+    let mut header = [CAPABILITY_VERSION_3, 0];
+    let sets = [MASK, MASK, MASK, 0, 0, 0];
+    // SAFETY: both arrays have the layout of `capset`'s structures, and live until it is done.
+    check(unsafe { libc::syscall(libc::SYS_capset, header.as_mut_ptr(), sets.as_ptr()) } == 0)?;
+    // SAFETY: a plain system call.
+    check(
+        unsafe { libc::prctl(libc::PR_CAP_AMBIENT, RAISE, NET_BIND_SERVICE, UNUSED, UNUSED) } == 0,
+    )
 }
 
 /// A limit of open files.

@@ -1,9 +1,9 @@
 //! All processes of the machine, from `/proc`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
-use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::policy::container::{INIT_NAME, LAUNCHER_NAME};
 
@@ -42,8 +42,8 @@ fn parse(pid: i32, stat: &str) -> Option<Process> {
 }
 
 /// Reads all processes, by pid.
-pub(crate) fn all() -> SortedMap<i32, Process> {
-    let Ok(entries) = fs::read_dir("/proc") else { return SortedMap::new() };
+pub(crate) fn all() -> BTreeMap<i32, Process> {
+    let Ok(entries) = fs::read_dir("/proc") else { return BTreeMap::new() };
     entries
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<i32>().ok())
         .filter_map(|pid| read(pid).map(|process| (pid, process)))
@@ -65,12 +65,12 @@ pub(crate) fn forks() -> Option<u64> {
 }
 
 /// All processes below `root`, without it.
-pub(crate) fn descendants(table: &SortedMap<i32, Process>, root: i32) -> SortedSet<i32> {
-    let mut children: SortedMap<i32, Vec<i32>> = SortedMap::new();
+pub(crate) fn descendants(table: &BTreeMap<i32, Process>, root: i32) -> BTreeSet<i32> {
+    let mut children: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     for process in table.values() {
         children.entry(process.parent).or_default().push(process.pid);
     }
-    let mut descendants = SortedSet::new();
+    let mut descendants = BTreeSet::new();
     let mut pending = vec![root];
     while let Some(parent) = pending.pop() {
         for &child in children.get(&parent).into_iter().flatten() {

@@ -1,8 +1,7 @@
 //! All processes of one run of a replica.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-use zlayer_collections::{SortedMap, SortedSet};
 
 use super::cgroup::Cgroup;
 use super::marks;
@@ -117,10 +116,10 @@ pub(crate) struct Session {
     /// The leader's start time: no older process is a member.
     since: u64,
     /// The known members, each with its start time.
-    seen: SortedMap<i32, u64>,
+    seen: BTreeMap<i32, u64>,
     /// Killed processes, each with its start time. They can't fork any more, however long they take
     /// to exit.
-    killed: SortedSet<(i32, u64)>,
+    killed: BTreeSet<(i32, u64)>,
 }
 
 impl Session {
@@ -132,7 +131,7 @@ impl Session {
             marks,
             since: started.unwrap_or(0),
             seen: started.map(|started| (leader, started)).into_iter().collect(),
-            killed: SortedSet::new(),
+            killed: BTreeSet::new(),
         }
     }
 

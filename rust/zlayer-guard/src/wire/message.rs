@@ -1,12 +1,14 @@
 //! Requests, responses and events.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 
 use crate::logs::Stream;
 use crate::policy::exit::{Exit, Reason};
 use crate::policy::health::Verdict;
-use crate::policy::lane::Handed;
+use crate::policy::lane::{Folder, Handed};
 use crate::policy::phase::Phase;
 use crate::policy::spec::{Spec, User};
 use crate::policy::task::Outcome;
@@ -21,14 +23,13 @@ pub(crate) enum Request {
     /// The first request: the versions that the daemon supports.
     Hello { min_version: u32, max_version: u32 },
     /// Start a replica. Repeating the request changes nothing.
-    Start {
-        #[serde(deserialize_with = "zlayer_serde::erased")]
-        spec: Box<Spec>,
-    },
+    Start { spec: Box<Spec> },
     /// Stop a replica, within `timeout_ms` or else its policy's timeout.
     Stop { replica: String, fence: u64, timeout_ms: Option<u64> },
     /// Replace the tasks of a lane.
     Tasks { replica: String, fence: u64, handed: Handed },
+    /// Watch the folder in which a lane's tasks start.
+    Clean(CleanFolders),
     /// Drop an ended replica; its logs stay for as long as its policy says.
     Forget { replica: String, fence: u64 },
     /// List all replicas.
@@ -52,17 +53,33 @@ pub(crate) enum Request {
         replica: String,
         fence: u64,
         argv: Vec<String>,
-        env: SortedMap<String, String>,
+        env: BTreeMap<String, String>,
         user: Option<User>,
     },
     /// Give the three descriptors that come with the request to a lane's next task. Responds
     /// immediately, and again when the task has ended; the lane is stopped if the connection ends
     /// first.
-    Attach { replica: String, fence: u64, env: SortedMap<String, String> },
+    Attach { replica: String, fence: u64, env: BTreeMap<String, String> },
     /// Re-execute as the executable at `path`, keeping all replicas.
     Upgrade { path: String },
     /// Stop all replicas, within `timeout_ms` or else each policy's timeout, and exit.
     Shutdown { timeout_ms: Option<u64> },
+}
+
+/// Folders of a lane that are clean, and are to be watched for changes.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CleanFolders {
+    pub(crate) replica: String,
+    pub(crate) fence: u64,
+    /// The folder in which the tasks start.
+    pub(crate) root: PathBuf,
+    /// Paths relative to `root`; the empty one is `root` itself.
+    pub(crate) subfolders: Vec<String>,
+    /// Drop the lane's earlier watches first.
+    pub(crate) reset: bool,
+    /// No further subfolders follow, so the next task may start.
+    pub(crate) resume: bool,
 }
 
 /// Which part of a log is asked for.
@@ -184,8 +201,8 @@ pub(crate) struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) start_fault: Option<String>,
     /// Ports of the current run that listen only on loopback addresses, by name.
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub(crate) on_loopback: SortedMap<String, u16>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) on_loopback: BTreeMap<String, u16>,
     pub(crate) restarts: u64,
     pub(crate) started_unix_ms: u64,
     /// Why the guard is ending the present run.
@@ -195,6 +212,8 @@ pub(crate) struct Status {
     /// Copied from the spec. It tells a daemon that adopts the replica that the lease must be
     /// renewed.
     pub(crate) fence_after_ms: Option<u64>,
+    /// The uid in the spec; null for the guard's own.
+    pub(crate) uid: Option<u32>,
     /// Limits that were asked for and are not in force.
     pub(crate) limits_missing: Vec<String>,
     /// Processes that outlive the main process or survive SIGKILL, each with its state letter.
@@ -206,6 +225,9 @@ pub(crate) struct Status {
     pub(crate) log_run: u64,
     /// Where the log ends.
     pub(crate) log_end: u64,
+    /// For a lane whose folder is watched: the state of that folder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) folder: Option<Folder>,
     /// For a lane: the task outcomes that the cluster has not recorded yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcomes: Option<Vec<Outcome>>,

@@ -231,7 +231,7 @@ impl Link {
         self.read_exact(&mut length)?;
         let mut json = vec![0; u16::from_be_bytes(length).into()];
         self.read_exact(&mut json)?;
-        zlayer_serde::from_json(&json).map_err(|error| ArtifactError::network(&error.into()))
+        serde_json::from_slice(&json).map_err(|error| ArtifactError::network(&error.into()))
     }
 
     /// Fill `buffer` with the next bytes.

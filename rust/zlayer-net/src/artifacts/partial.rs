@@ -1,6 +1,7 @@
 //! A file that is being received: `PATH.part`, which becomes `PATH` once it is complete, verified
 //! and on disk.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
@@ -11,7 +12,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use ring::digest::{Context, SHA256};
 use rustix::fs::{FallocateFlags, fallocate};
 use tokio_util::sync::CancellationToken;
-use zlayer_collections::SortedSet;
 
 use super::error::{ArtifactError, Reason};
 use super::link::CHUNK_BYTES;
@@ -21,9 +21,9 @@ use super::link::CHUNK_BYTES;
 const SYNC_BYTES: u64 = 32 << 20;
 
 /// The files that this process is receiving. Each has one writer.
-static RECEIVING: Mutex<SortedSet<PathBuf>> = Mutex::new(SortedSet::new());
+static RECEIVING: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-fn receiving() -> MutexGuard<'static, SortedSet<PathBuf>> {
+fn receiving() -> MutexGuard<'static, BTreeSet<PathBuf>> {
     RECEIVING.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

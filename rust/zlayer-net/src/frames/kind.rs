@@ -26,7 +26,8 @@ pub enum FrameKind {
     Report = 1,
     /// From the server: a `ReportStatusResponse`.
     Ack = 2,
-    /// From the server: the status that ends the session.
+    /// From the server: the status that ends the session. For a guest it ends the connection, and
+    /// says that no unanswered call was executed.
     SessionEnd = 3,
     /// From the worker: a `WatchAssignmentsRequest`, which replaces an open watch. From the server:
     /// empty; what follows belongs to the new watch.
@@ -39,12 +40,7 @@ pub enum FrameKind {
     Credit = 7,
     /// From the server: the status that ends the watch.
     WatchEnd = 8,
-    /// From either end: bytes of the HTTP/2 connection that carries the calls of a worker of
-    /// release a44bb0f0. The first such frame opens the connection.
-    Calls = 9,
-    /// Empty. From the worker: it has dropped that HTTP/2 connection. From the server: the server
-    /// has dropped it too.
-    CallsEnd = 10,
+    // 9 and 10 are reserved.
     /// From the caller: a piece of a request, but not its last one.
     RequestPart = 11,
     /// From the caller: a request, or its last piece.
@@ -63,10 +59,13 @@ pub enum FrameKind {
     CallLimit = 18,
     /// From the server: how many watches may be open in addition to those calls.
     WatchLimit = 19,
+    /// From a guest, as its first frame: empty; this is a direct connection. The server greets the
+    /// guest again once the connection has its own thread.
+    Direct = 20,
 }
 
 impl FrameKind {
-    /// Return the kind with this number; `None` for one of a later release.
+    /// Return the kind with this number; `None` for an unknown one.
     pub(super) fn numbered(number: u8) -> Option<Self> {
         Some(match number {
             1 => Self::Report,
@@ -77,8 +76,6 @@ impl FrameKind {
             6 => Self::Assignments,
             7 => Self::Credit,
             8 => Self::WatchEnd,
-            9 => Self::Calls,
-            10 => Self::CallsEnd,
             11 => Self::RequestPart,
             12 => Self::Request,
             13 => Self::RequestCredit,
@@ -88,6 +85,7 @@ impl FrameKind {
             17 => Self::Cancel,
             18 => Self::CallLimit,
             19 => Self::WatchLimit,
+            20 => Self::Direct,
             _ => return None,
         })
     }

@@ -6,14 +6,12 @@
 
 mod call;
 mod kind;
-mod pipe;
 mod reader;
 mod status;
 mod writer;
 
 pub use call::{decode_trailers, encode_trailers};
 pub use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WATCHES_MAX, WINDOW_BYTES};
-pub use pipe::Pipe;
 pub use reader::{Frame, FrameReader};
 pub use status::{decode_status, encode_status};
 pub use writer::FrameWriter;

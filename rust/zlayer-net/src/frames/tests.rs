@@ -56,7 +56,7 @@ fn expected(mut bytes: &[u8]) -> Parsed {
         let kind = bytes[0];
         let rest = &bytes[HEADER_BYTES..];
         let length = u32::from_be_bytes(bytes[1..HEADER_BYTES].try_into().unwrap()) as usize;
-        if (1..=19).contains(&kind) {
+        if matches!(kind, 1..=8 | 11..=20) {
             if length > LIMIT {
                 frames.push((kind, Err(length)));
             } else if let Some(payload) = rest.get(..length) {

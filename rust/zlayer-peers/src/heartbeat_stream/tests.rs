@@ -66,7 +66,7 @@ impl Leader {
         let (near, far) = tokio::io::duplex(1 << 16);
         let follower: Arc<dyn RequestHandler> = Arc::new(Follower::default());
         let handler = Arc::new(OnceLock::from(follower));
-        let service = HyperService::new(1, &handler, Handle::current(), Arc::default());
+        let service = HyperService::new(1, &handler, Handle::current());
         let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         tokio::spawn(server.serve_connection(TokioIo::new(far), service));
         let opened =

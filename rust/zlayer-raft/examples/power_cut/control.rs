@@ -67,8 +67,11 @@ pub(crate) async fn run(settings: &Settings, open: fn(&Settings) -> Opened) -> i
     log.state().with_state(|state| {
         state.check_invariants();
         for record in state.values("", "") {
-            let (number, life) = parse_and_verify(&record.key, &record.value);
-            assert_eq!(record.key, key(number), "it is under another key");
+            let (number, life) = parse_and_verify(
+                record.key(),
+                &zlayer_core::record::Value(record.value().to_vec()),
+            );
+            assert_eq!(record.key(), key(number), "it is under another key");
             print_line(&format!("found {number} {life}"));
         }
     });

@@ -61,6 +61,8 @@ pub(crate) struct Engine {
     pub(crate) held: HeldEntries<Proposed>,
     pub(crate) confirmations: SharedRounds,
     pub(crate) barriers: SharedRounds,
+    /// [`LogStore::membership_changes`] when this server last found that it leads as the only voter.
+    pub(crate) alone_at: Mutex<Option<u64>>,
     pub(crate) elections: AtomicU64,
     /// Locked during a membership change: one at a time.
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,

@@ -135,6 +135,7 @@ impl Replicated {
             held: HeldEntries::default(),
             confirmations: SharedRounds::default(),
             barriers: SharedRounds::default(),
+            alone_at: Mutex::default(),
             elections: AtomicU64::default(),
             changing: Arc::default(),
             is_closing: AtomicBool::default(),

@@ -95,7 +95,7 @@ impl Default for ReplicatedLimits {
             entry_bytes_max: (1 << 20) - (64 << 10),
             message_bytes: 1 << 20,
             piece_bytes: 512 << 10,
-            snapshot_bytes_max: 1 << 30,
+            snapshot_bytes_max: 2 << 30,
             log_bytes_max: 256 << 20,
             threads: 2,
         }

@@ -11,9 +11,8 @@ use futures_util::FutureExt;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::task::unconstrained;
-use zlayer_core::command::batch::{BATCH_LEVEL, batches};
+use zlayer_core::command::batch::batches;
 use zlayer_core::command::{Command, Entry, Outcome, Refusal};
-use zlayer_core::state::State;
 
 use crate::control_log::ProposeFuture;
 use crate::error::ProposeError;
@@ -66,20 +65,25 @@ impl Engine {
             }
         };
         let trace = Arc::clone(self.store.trace());
+        let engine = Arc::downgrade(self);
         Box::pin(async move {
             let Ok((answer, answered_at)) = admitted?.await else {
                 return Err(ProposeError::stopped(&"nobody answered"));
             };
             trace.record_hand_over(answered_at.elapsed());
+            // openraft does not say why it has ended.
+            if matches!(answer, Err(ProposeError::Stopped { .. }))
+                && let Some(cause) = engine.upgrade().and_then(|engine| engine.failure())
+            {
+                return Err(ProposeError::stopped(&cause));
+            }
             answer
         })
     }
 
     /// Whether a write of this size may share an entry. With no other proposal pending, it goes straight to openraft.
     fn may_gather(&self, bytes: usize) -> bool {
-        bytes <= GATHERED_BYTES_MAX
-            && self.pending.waiting() > 0
-            && self.state_machine.view.with_state(State::feature_level) >= BATCH_LEVEL
+        bytes <= GATHERED_BYTES_MAX && self.pending.waiting() > 0
     }
 
     /// Queues a write until the engine's thread runs next. This adds no delay: openraft's queue waits for that thread

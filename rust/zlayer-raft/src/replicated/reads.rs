@@ -1,5 +1,8 @@
 //! Linearizable reads, on the leader and on any other server.
 
+use std::sync::atomic::Ordering;
+use std::sync::{MutexGuard, PoisonError};
+
 use openraft::ReadPolicy;
 use openraft::errors::RaftError;
 
@@ -25,10 +28,41 @@ impl Engine {
         }
     }
 
+    /// Whether this server leads as the only voter, so that a read needs no barrier. It applies each write before it
+    /// acknowledges it, and no other server can lead until this one has appended another membership.
+    pub(crate) fn leads_alone(&self) -> bool {
+        *self.alone_at() == Some(self.store.membership_changes())
+            && !self.is_closing.load(Ordering::Acquire)
+            && self.failure().is_none()
+    }
+
+    fn alone_at(&self) -> MutexGuard<'_, Option<u64>> {
+        self.alone_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// As [`Engine::confirm`], and finds out whether [`Engine::leads_alone`] holds from now on.
+    async fn confirm_and_check_alone(&self) -> Result<(), ProposeError> {
+        let id = self.peer_client.id;
+        let changes = self.store.membership_changes();
+        self.confirm().await?;
+        // The view of the members may lag, so only openraft's state can decide.
+        if self.peer_client.membership.is_sole_voter(id) && !self.leads_alone() {
+            let is_alone = self.raft.with_raft_state(move |state| {
+                let newest = state.membership_state.effective();
+                let is_committed = newest.log_id() == state.membership_state.committed().log_id();
+                is_committed && newest.voter_ids().eq([id])
+            });
+            if matches!(is_alone.await, Ok(true)) {
+                *self.alone_at() = Some(changes);
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until this server has applied every write that was acknowledged before the call,
     /// whichever server leads.
     pub(crate) async fn read_barrier(&self) -> Result<(), ProposeError> {
-        let leader = match self.confirm().await {
+        let leader = match self.confirm_and_check_alone().await {
             Err(ProposeError::NotLeader { leader }) => leader,
             confirmed => return confirmed,
         };

@@ -220,6 +220,10 @@ impl ControlLog for Replicated {
         })
     }
 
+    fn is_always_current(&self) -> bool {
+        self.engine.leads_alone()
+    }
+
     fn health(&self) -> LogHealth {
         self.engine.health()
     }

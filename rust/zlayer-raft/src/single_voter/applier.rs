@@ -1,6 +1,6 @@
 //! Applies durable entries: updates the state, responds to the proposers, and starts snapshots.
 //!
-//! Runs on the log's thread, entry after entry. A panic here ends the log with an error that names it.
+//! Runs on the thread that has synced the entry, one entry after another. A panic here ends the log with an error that names it.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -20,6 +20,10 @@ use crate::state_view::StateView;
 /// Overhead of an entry in the log, in bytes: its length field, and a share of its batch's header.
 const ENTRY_OVERHEAD: u64 = 32;
 
+/// For each this many bytes of the last snapshot, the log may grow by its threshold again before
+/// the next. Otherwise the time to fill a large store would grow with the square of its size.
+const THRESHOLD_STEP_BYTES: u64 = 32 << 20;
+
 /// The applied state of a log, with the bookkeeping for snapshots.
 pub(crate) struct Applier {
     pub(crate) state: Arc<StateView>,
@@ -28,6 +32,8 @@ pub(crate) struct Applier {
     /// Why applying failed; set when it panicked, since the state can't be trusted then.
     pub(crate) failed: OnceLock<String>,
     snapshot_bytes: u64,
+    /// Size of the last snapshot that this process has saved.
+    pub(crate) saved_bytes: AtomicU64,
     /// Bytes applied since the last snapshot was begun.
     unsaved_bytes: AtomicU64,
     /// Whether a snapshot is being saved. Cleared by the snapshot thread.
@@ -53,6 +59,7 @@ impl Applier {
             last_index: AtomicU64::new(last_index),
             failed: OnceLock::new(),
             snapshot_bytes,
+            saved_bytes: AtomicU64::new(0),
             unsaved_bytes: AtomicU64::new(unsaved_bytes),
             is_saving: AtomicBool::new(false),
             copies: Mutex::new(Some(copies)),
@@ -82,6 +89,7 @@ impl Applier {
     }
 
     fn apply(&self, index: u64, entry: &Entry, bytes: u64) -> Outcome {
+        let migrates = self.state.is_migrated_by(&entry.command);
         let (outcome, revision) = self.state.apply(index, entry);
         self.last_index.store(index, Ordering::Release);
         self.revision.send_if_modified(|newest| {
@@ -90,10 +98,16 @@ impl Applier {
             is_newer
         });
         let unsaved = self.unsaved_bytes.fetch_add(bytes + ENTRY_OVERHEAD, Ordering::Relaxed);
-        if unsaved + bytes >= self.snapshot_bytes {
+        if migrates || unsaved + bytes >= self.threshold() {
             self.begin_snapshot();
         }
         outcome
+    }
+
+    /// Returns the bytes of log after which the next snapshot is due.
+    fn threshold(&self) -> u64 {
+        let steps = self.saved_bytes.load(Ordering::Relaxed) / THRESHOLD_STEP_BYTES;
+        self.snapshot_bytes.saturating_mul(steps.max(1))
     }
 
     /// Passes a copy of the state to the snapshot thread, unless the previous copy is still being
@@ -125,7 +139,7 @@ impl Applier {
             return Err(io::Error::other("the log is being closed"));
         }
         let unsaved = self.unsaved_bytes.load(Ordering::Relaxed);
-        std::thread::sleep(pause(took, unsaved, self.snapshot_bytes));
+        std::thread::sleep(pause(took, unsaved, self.threshold()));
         Ok(())
     }
 

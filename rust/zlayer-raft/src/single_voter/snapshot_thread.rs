@@ -50,6 +50,7 @@ impl SnapshotThread {
         match saved {
             Ok(saved) => {
                 self.counts.saved.fetch_add(1, Ordering::Relaxed);
+                self.applier.saved_bytes.store(saved.bytes, Ordering::Relaxed);
                 for complaint in &saved.warnings {
                     tracing::warn!(
                         complaint,

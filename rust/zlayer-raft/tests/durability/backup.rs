@@ -53,7 +53,7 @@ async fn a_backup_restores_into_a_new_working_cluster() {
         let log = open(&new, "zl-new");
         log.state().with_state(|restored| {
             assert_eq!(restored.cluster_id(), "zl-new");
-            assert_eq!(restored.value("b").unwrap().value, state.value("b").unwrap().value);
+            assert_eq!(restored.value("b").unwrap().value(), state.value("b").unwrap().value());
             restored.check_invariants();
         });
         let revision = put(&log, "d").await;
@@ -75,9 +75,6 @@ async fn a_backup_restores_into_a_new_working_cluster() {
 async fn after_a_batch_a_restored_or_resumed_cluster_goes_on_above_its_revisions() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(&dir.path().join("old"), "zl-old");
-    log.propose(Command::RaiseFeatureLevel { to: zlayer_core::command::batch::BATCH_LEVEL })
-        .await
-        .unwrap();
     let write = Command::Put { key: "a".into(), value: Value::default(), if_revision: None };
     log.propose(Command::Batch { writes: vec![write; 100] }).await.unwrap();
     let last = put(&log, "b").await;

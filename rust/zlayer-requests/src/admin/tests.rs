@@ -35,8 +35,8 @@ fn a_project_cannot_ask_for_the_lists_of_others() {
         let (sent, _) = in_red(json!({kind: {"after": "", "project": "*", "limit": 0}}), json!({}));
         assert_eq!(sent, json!({kind: {"after": "red..", "project": "red", "limit": 0}}));
     }
-    let mut news = AdminRequest::ServiceNews(TablePosition::default());
-    assert!(news.in_project().apply("red").is_err());
+    let mut load = AdminRequest::ClusterLoad {};
+    assert!(load.in_project().apply("red").is_err());
 }
 
 #[test]
@@ -72,9 +72,9 @@ fn an_older_leader_is_refused_with_the_level_that_the_request_needs() {
     let needed = |request: AdminRequest, level| {
         serde_json::to_value(request.too_new_for(level)).unwrap()["needed"].clone()
     };
-    assert_eq!(needed(AdminRequest::Volumes(VolumesQuery::default()), 3), 6);
+    assert_eq!(needed(AdminRequest::CheckDrain { node_id: 1 }, 9), 10);
     // This leader knows the request, so one of its fields must be new.
-    assert_eq!(needed(AdminRequest::Jobs(JobsQuery::default()), 6), 7);
+    assert_eq!(needed(AdminRequest::Jobs(JobsQuery::default()), 9), 10);
 }
 
 /// Return one minimal document for each `Qualified` field that a schema has, with `name` in that

@@ -1,7 +1,8 @@
 //! What an operator needs to know about a backup, before and after restoring it.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::service::calendar::missed_firing_until;
 use zlayer_core::service::volume_name;
 use zlayer_core::state::State;
@@ -13,11 +14,11 @@ use zlayer_net::clock::Clock;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BackupWork {
     /// Names of the services and jobs that use each stored artifact, by its SHA-256.
-    artifacts: SortedMap<String, Vec<String>>,
+    artifacts: BTreeMap<String, Vec<String>>,
     /// Jobs with a run that had not ended.
     unfinished: Vec<String>,
     /// Jobs whose schedule has come due since the backup, each with the first missed time.
-    due: SortedMap<String, UnixMs>,
+    due: BTreeMap<String, UnixMs>,
     /// Named volumes of all projects, by qualified name. The backup has their records, and none of
     /// their data.
     volumes: Vec<String>,

@@ -40,6 +40,7 @@ pub struct LockHolderDocument {
     pub fence: u64,
     pub since_ms: u64,
     pub waiters: u64,
+    pub holders: u64,
 }
 
 /// A page of nodes, sorted by id.

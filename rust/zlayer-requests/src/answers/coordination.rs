@@ -3,18 +3,18 @@
 use serde::Serialize;
 use zlayer_core::command::HeldLock;
 use zlayer_core::record::{LockRecord, ValueRecord};
+use zlayer_core::state::ExpiryTime;
 
 use super::page::Page;
 
 /// Values by key.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct ValuesPage(pub Page<ValueRecord>);
+pub struct ValuesPage(pub Page<ValueDocument>);
 
-// A `ValueRecord`, as the HTTP API documents it.
 /// A key and its value.
-#[cfg(feature = "schema")]
-#[derive(Serialize, schemars::JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ValueDocument {
     pub key: String,
     /// The value in Base64.
@@ -26,6 +26,24 @@ pub struct ValueDocument {
     /// The lock or node whose end deletes the value. Absent for a value that is not bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<zlayer_core::record::Binding>,
+    /// When the key expires, in Unix milliseconds. Absent for a key without a TTL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
+}
+
+impl ValueDocument {
+    /// Convert a record of a state with this expiry time.
+    pub fn new(record: &ValueRecord, time: ExpiryTime) -> Self {
+        Self {
+            key: record.key().to_owned(),
+            value: zlayer_core::record::Value(record.value().to_vec()),
+            revision: record.revision(),
+            created_revision: record.created_revision(),
+            changed_ms: record.changed_ms().0,
+            binding: record.binding(),
+            expires_ms: time.expires_ms(record).map(|at| at.0),
+        }
+    }
 }
 
 /// A change of a key.
@@ -64,6 +82,18 @@ pub struct LocksPage(pub Page<LockRecord>);
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LocksRenewed {
     pub gone: Vec<HeldLock>,
+}
+
+/// When the leases of locks were last renewed during one leadership.
+#[derive(Debug, Clone, Serialize, serde::Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct LastRenewals {
+    /// Term of the leadership.
+    pub term: u64,
+    /// Id of the leader.
+    pub node: u64,
+    /// Fences, each with the milliseconds since one of its renewals.
+    pub ages_ms: Vec<(u64, u64)>,
 }
 
 /// The state of a request for a lock, as one server knows it.

@@ -1,7 +1,8 @@
 //! The fields that a listing of jobs has with `tasks`.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::job::TaskEnd;
 use zlayer_core::time::UnixMs;
 
@@ -17,7 +18,7 @@ pub struct DeclaredKeys {
     pub user: Option<String>,
     pub select: String,
     /// The variables whose names begin with `env_prefix`; none without that.
-    pub env: SortedMap<String, String>,
+    pub env: BTreeMap<String, String>,
 }
 
 /// The state of the tasks in a row. Tasks that a run will never start are `cancelled`.

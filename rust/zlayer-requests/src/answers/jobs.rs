@@ -1,9 +1,9 @@
 //! Jobs, their runs and tasks, as users see them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::job::{Output, RunState, RunTotals, TaskEnd, Usage};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Amounts;
@@ -21,7 +21,7 @@ use super::services::{NodeReason, ReasonCount, ShownState};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct JobSummary {
     pub name: Qualified,
-    /// The Slurm name of a batch script, or else the first 80 characters of the command. Absent while the leader runs a release before 0.5.0.
+    /// The Slurm name of a batch script, or else the first 80 characters of the command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
     /// Increases with each change to the job, its runs or its tasks.
@@ -46,6 +46,9 @@ pub struct JobSummary {
     /// Runs that have not ended.
     pub active_runs: usize,
     pub totals: RunTotals,
+    /// Number of the failed and cancelled runs in `totals` that were retried; absent if none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reopened: Option<u64>,
     /// When a scheduled run was last missed or skipped.
     pub last_missed_ms: Option<UnixMs>,
     pub last_success_ms: Option<UnixMs>,
@@ -53,7 +56,7 @@ pub struct JobSummary {
     pub last_result: Option<RunState>,
     /// The requested run, or else the newest; null before the first run.
     pub run: Option<RunSummary>,
-    /// Health of the job. Absent while the leader runs a release before 0.2.0.
+    /// Health of the job.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub verdict: Verdict,
     /// Some keys of its declaration; only in a listing with `tasks`.
@@ -84,6 +87,12 @@ pub struct RunSummary {
     /// The time for which the run was scheduled.
     pub scheduled_ms: Option<UnixMs>,
     pub created_ms: UnixMs,
+    /// When a retried run was created; `created_ms` and `started_ms` are those of the retry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_created_ms: Option<UnixMs>,
+    /// Milliseconds for which a retried run ran before its last retry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_ms: Option<u64>,
     /// When its next task is expected to start, from the time limits of the running tasks. Absent
     /// unless capacity is reserved for it and those limits are known.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,14 +108,14 @@ pub struct RunSummary {
     pub pending: u32,
     /// Failed attempts that were retried.
     pub retried: u64,
-    /// How often tasks were interrupted or requeued; absent if never, and below feature level 7.
+    /// How often tasks were interrupted or requeued; absent if never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<u64>,
     /// Estimated time until the run ends.
     pub left_ms: Option<u64>,
     /// What the run is waiting for, or why it ended early.
     pub message: Option<String>,
-    /// Health of the run. Absent while the leader runs a release before 0.2.0.
+    /// Health of the run.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub verdict: Verdict,
     /// How its tasks deviate from the declaration, such as a limit that is not enforced.
@@ -123,8 +132,8 @@ pub struct RunSummary {
     pub outputs: usize,
     /// While it waits for its needs, or after one has failed: by name, the run of each needed job
     /// that has not ended as needed, and the version of each needed service (0 for any).
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub awaited: SortedMap<String, u64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub awaited: BTreeMap<String, u64>,
     /// Number of tasks that have a stored checkpoint; absent if none has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoints: Option<usize>,
@@ -280,13 +289,13 @@ pub struct JobDetails {
     /// The reason for each node; empty unless requested with `why`.
     pub nodes: Vec<NodeReason>,
     /// The stored outputs of the run, by the index of their task; only if they were asked for.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, Output>"))]
-    pub stored: SortedMap<u32, Arc<Output>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Output>"))]
+    pub stored: BTreeMap<u32, Arc<Output>>,
     /// Its stored checkpoints, in the same form; only if the outputs were asked for.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, Output>"))]
-    pub stored_checkpoints: SortedMap<u32, Arc<Output>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Output>"))]
+    pub stored_checkpoints: BTreeMap<u32, Arc<Output>>,
 }
 
 localize_fields!(JobDetails { ..summary });

@@ -1,6 +1,6 @@
 //! The load of the cluster and of its nodes.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use zlayer_core::record::NodeId;
@@ -35,7 +35,7 @@ pub struct TaskCounts {
 pub struct ClusterLoad {
     pub resources: ResourceLoad,
     /// By project; a project without an unfinished run is omitted.
-    pub tasks: SortedMap<String, TaskCounts>,
+    pub tasks: BTreeMap<String, TaskCounts>,
 }
 
 /// The replicas of a service, or the tasks of a job, on one node.

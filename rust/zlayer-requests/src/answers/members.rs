@@ -1,7 +1,8 @@
 //! Responses about the servers of a cluster.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::reach::ReachReport;
 use zlayer_core::time::UnixMs;
@@ -56,7 +57,7 @@ pub struct Member {
     /// version is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub view: Option<MemberSight>,
-    /// Health of the server. Absent while the leader runs a release before 0.2.0.
+    /// Health of the server.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub verdict: Verdict,
     /// Whether the leadership can be transferred to it.
@@ -148,7 +149,7 @@ pub struct WallClock {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BackupTrust {
     /// By server id in decimal, the server's `host:port` for other servers and for workers.
-    pub servers: SortedMap<String, Vec<String>>,
+    pub servers: BTreeMap<String, Vec<String>>,
     /// Certificates of its CAs, PEM: two during a rotation; an empty text before the first one.
     pub cas: Vec<String>,
 }

@@ -58,7 +58,7 @@ pub struct ObservedView {
     pub last_beat_ago_ms: Option<u64>,
     /// Measured use of the whole machine; null before the first report, and while the node is `Unreachable` or `Left`.
     pub resources: Option<ResourcesView>,
-    /// The node's health. Absent in releases before 0.2.0.
+    /// The node's health.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub verdict: Verdict,
 }

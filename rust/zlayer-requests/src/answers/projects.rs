@@ -9,6 +9,10 @@ use zlayer_core::time::UnixMs;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ProjectView<'a> {
     pub settings: &'a ProjectRecord,
+    /// The uid that its programs run as, unless it has a `user`.
+    pub uid: u32,
+    /// False below feature level 10, where `uid` is the one that the project will get.
+    pub is_uid_in_use: bool,
     /// Changes whenever the settings change.
     pub revision: u64,
     pub services: usize,

@@ -1,7 +1,8 @@
 //! The queue, and what projects and owners have used.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::resources::Amounts;
 use zlayer_core::time::UnixMs;
 use zlayer_scheduler::scheduling::ProjectTotals;
@@ -20,7 +21,7 @@ pub struct QueueEntry {
     pub owner: String,
     /// Name of the job or service in its project.
     pub name: String,
-    /// For a job, its Slurm name or the beginning of its command. Absent while the leader runs a release before 0.5.0.
+    /// For a job, its Slurm name or the beginning of its command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
     /// Null for a service.
@@ -40,8 +41,7 @@ pub struct QueueEntry {
     /// unless capacity is reserved for it and those limits are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_start_ms: Option<UnixMs>,
-    /// Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out,
-    /// and so does an attached service.
+    /// Its program and arguments, cut after 200 characters; absent for an attached service.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub command: String,
@@ -86,7 +86,7 @@ pub struct OwnerUsage {
     pub cpu_seconds: f64,
     pub memory_gib_seconds: f64,
     /// By kind of device, such as `gpu`.
-    pub device_seconds: SortedMap<String, f64>,
+    pub device_seconds: BTreeMap<String, f64>,
 }
 
 /// Usage by project and owner.

@@ -1,7 +1,6 @@
 //! Bootstrap tokens, API tokens and the CA. No response contains an unencrypted secret.
 
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::access::api_token::ApiScope;
 use zlayer_core::access::grant::Grant;
 use zlayer_core::record::TokenRecord;
@@ -28,10 +27,6 @@ pub struct TokenView {
     pub labels_allowed: Vec<String>,
     pub grants: Vec<Grant>,
     pub revoked: bool,
-    /// Deprecated: use `use_count`, or list the token's nodes. Maps the key hash of each enrolled
-    /// machine to its id; omitted if a page would have more than 150,000 entries.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub uses: Option<SortedMap<String, NodeId>>,
 }
 
 /// A page of bootstrap tokens, sorted by id.
@@ -114,7 +109,6 @@ impl From<&TokenRecord> for TokenView {
             labels_allowed: record.labels_allowed.clone(),
             grants: record.grants.clone(),
             revoked: record.revoked,
-            uses: None,
         }
     }
 }

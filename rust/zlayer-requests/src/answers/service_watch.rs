@@ -1,9 +1,9 @@
 //! Parts of a watch of services. Servers send them to each other, too.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::StopCause;
 
@@ -54,7 +54,7 @@ pub struct ReplicaSummary {
     /// Human-readable detail from its worker.
     pub detail: String,
     /// Number of each port, by name.
-    pub ports: SortedMap<String, u16>,
+    pub ports: BTreeMap<String, u16>,
     /// IP address of its node, or its own in a private network; empty if it is not known.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
@@ -63,7 +63,7 @@ pub struct ReplicaSummary {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub is_endpoint: bool,
-    /// Why the cluster is stopping it; absent if it is not, and below feature level 7.
+    /// Why the cluster is stopping it; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }

@@ -1,12 +1,14 @@
 //! Services and their replicas, as users see them.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
-use zlayer_collections::SortedMap;
 use zlayer_core::desired::Superseded;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{Intent, Kind, Spec, StopCause, VersionNote};
 use zlayer_core::time::UnixMs;
 use zlayer_scheduler::placement::ReasonKind;
+use zlayer_scheduler::scheduling::Trial;
 use zlayer_scheduler::verdict::Verdict;
 
 use super::names::{Qualified, localize_fields};
@@ -154,6 +156,13 @@ pub struct ServiceOverview {
     /// Replicas that a rebalance has yet to replace.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub moving: usize,
+    /// Slots that have yet to be proven with a new address or secret. Absent below feature level
+    /// 10, where those are rolled out as a version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repairing: Option<usize>,
+    /// Why a replica does not start with a new address or secret. The cluster keeps trying.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repair_failure: Option<String>,
     pub version: u64,
     pub phase: ShownPhase,
     pub paused: bool,
@@ -164,7 +173,7 @@ pub struct ServiceOverview {
     /// The first thing that the service is waiting for, with its deadline, and the latest error of
     /// a failed update.
     pub message: Option<String>,
-    /// Health of the service. Absent while the leader runs a release before 0.2.0.
+    /// Health of the service.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub verdict: Verdict,
     /// The version that waits for its needs, if one does.
@@ -193,8 +202,8 @@ pub struct WaitingView {
     pub text: String,
     /// By name, the run of each needed job that has not succeeded, and the version of each needed
     /// service (0 for any).
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    pub awaited: SortedMap<String, u64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub awaited: BTreeMap<String, u64>,
 }
 
 /// A page of services, sorted by name.
@@ -216,8 +225,7 @@ pub struct VersionView {
     pub by: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
-    /// Whether it is known to have been rolled out in full, and has not been undone. Absent while
-    /// the leader runs a release before 0.3.0.
+    /// Whether it is known to have been rolled out in full.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub proven: bool,
 }
@@ -232,6 +240,9 @@ pub struct ReplicaDetails {
     #[serde(flatten)]
     pub summary: ReplicaSummary,
     pub since_ms_ago: Option<u64>,
+    /// Whether the replica has shown that it works on its node.
+    #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
+    pub trial: Trial,
 }
 
 localize_fields!(ReplicaDetails { name });
@@ -255,6 +266,24 @@ pub struct FormerView {
 
 localize_fields!(FormerView { name });
 
+/// The files that a replica has created or changed in its own folder, which no volume has.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct WrittenView {
+    pub slot: u32,
+    pub fence: u64,
+    pub node_id: NodeId,
+    pub node_name: String,
+    /// Number of files.
+    pub files: u32,
+    /// Paths of the largest files.
+    pub names: Vec<String>,
+    /// Paths of the SQLite databases.
+    pub databases: Vec<String>,
+    /// The folder on the node in which the files are set aside; empty while the replica has them.
+    pub folder: String,
+}
+
 /// Why a replica is not placed on a node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -276,8 +305,14 @@ pub struct ServiceDetails {
     pub replicas: Vec<ReplicaDetails>,
     /// The most recently ended replica of each slot, newest last.
     pub former: Vec<FormerView>,
+    /// The files that replicas have written outside volumes, for up to 100 replicas.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub written: Vec<WrittenView>,
     /// Everything that the service is waiting for, with deadlines.
     pub waits: Vec<String>,
+    /// The moves of a rebalance that have ended on their old nodes, until the next change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebalance_failure: Option<String>,
     /// Number of changes queued behind another change.
     pub changes_waiting: usize,
     pub reasons: Vec<ReasonCount>,

@@ -192,5 +192,5 @@ pub struct GpuCounts {
     /// Number of GPUs.
     pub total: usize,
     /// Thousandths of a GPU that each service or job holds, by its name.
-    pub held: zlayer_collections::SortedMap<String, u64>,
+    pub held: std::collections::BTreeMap<String, u64>,
 }

@@ -1,11 +1,11 @@
 //! The handlers of admin requests. `relay::forward` brings each request to the server that its
 //! route names.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use zlayer_collections::SortedMap;
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::{NodeId, ServerRecord};
@@ -17,7 +17,7 @@ use zlayer_requests::answers::applications::{
     ApplicationChanged, ApplicationView, ApplicationsPage, SourcesPage,
 };
 use zlayer_requests::answers::artifacts::{ArtifactFile, ArtifactsInUse};
-use zlayer_requests::answers::coordination::LocksRenewed;
+use zlayer_requests::answers::coordination::{LastRenewals, LocksRenewed};
 use zlayer_requests::answers::disks::DisksView;
 use zlayer_requests::answers::jobs::{JobView, JobsPage};
 use zlayer_requests::answers::load::{ClusterLoad, NodeLoads};
@@ -25,9 +25,7 @@ use zlayer_requests::answers::logs::LogsPart;
 use zlayer_requests::answers::members::{MembersView, Transferred, WallClock};
 use zlayer_requests::answers::nodes::ObservedView;
 use zlayer_requests::answers::queue::{QueueView, UsageReport};
-use zlayer_requests::answers::service_watch::{
-    ReplicasOnNode, SelectedNews, TablePage, TablePosition,
-};
+use zlayer_requests::answers::service_watch::{ReplicasOnNode, SelectedNews, TablePage};
 use zlayer_requests::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use zlayer_requests::artifacts::ArtifactRequest;
 use zlayer_requests::options::MemberOptions;
@@ -196,7 +194,7 @@ impl Handlers for Handler {
         health::compute(&self.admin, self.replicated.as_deref(), project).await
     }
 
-    async fn observed(&self, ids: Vec<u64>) -> Handled<SortedMap<String, ObservedView>> {
+    async fn observed(&self, ids: Vec<u64>) -> Handled<BTreeMap<String, ObservedView>> {
         Ok(Reply::new(&views::observed(&self.admin, &ids)))
     }
 
@@ -206,6 +204,14 @@ impl Handlers for Handler {
         read_planner(&self.admin.services, None, move |planner, state, now| {
             let preview = planner.preview_drain(&state.with_state(State::clone), &query, now);
             Some(preview.map_or_else(Reply::refused, |preview| Reply::new(&preview)))
+        })
+        .await
+    }
+
+    async fn check_drain(&self, node_id: u64) -> Handled<Done> {
+        read_planner(&self.admin.services, None, move |planner, state, _| {
+            let checked = state.with_state(|state| planner.fleet().check_drain(state, node_id));
+            Some(checked.map_or_else(Reply::refused, |()| Reply::DONE))
         })
         .await
     }
@@ -284,10 +290,6 @@ impl Handlers for Handler {
         feed_polls::selected_news(&self.admin.services, query).await
     }
 
-    async fn service_news(&self, after: TablePosition) -> Handled<TablePage> {
-        feed_polls::service_news(&self.admin.services, after).await
-    }
-
     async fn change_application(&self, request: ApplicationRequest) -> Handled<ApplicationChanged> {
         applications::change(&self.admin.services, request).await
     }
@@ -319,6 +321,10 @@ impl Handlers for Handler {
         let gone = common.state.with_state(renew).ok_or(ProposeError::NoLeader)?;
         common.log.confirm_leader().await?;
         Ok(Reply::new(&LocksRenewed { gone }))
+    }
+
+    async fn last_renewals(&self, _server: u64) -> Handled<Option<LastRenewals>> {
+        Ok(Reply::new(&self.admin.sessions.leases.locks.last_renewals()))
     }
 
     async fn keep_code(&self, code: SignInCode) -> Handled<Done> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use zlayer_core::access::scope::Scope;
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_raft::{ProposeError, Replicated};
 use zlayer_requests::{AdminError, AdminResponse, Handled, Reply};
@@ -17,9 +16,6 @@ use super::members::{document, joining, local_document, local_facts, member_fact
 use super::state::Admin;
 use super::views::observe;
 use crate::services::scheduler::{leader_or_error, plan};
-
-/// Feature level from which a leader gives verdicts.
-const VERDICTS_FROM: FeatureLevel = 5;
 
 /// Time limit for the leader's verdict: longer than an election, and well within a Prometheus
 /// scrape.
@@ -44,19 +40,15 @@ pub async fn fetch_or_assess(
     admin: &Admin,
     request: impl Future<Output = Result<AdminResponse, AdminError>>,
 ) -> Result<AdminResponse, AdminError> {
-    let health = if admin.sessions.mode.is_leader_below(&admin.common, VERDICTS_FROM) {
-        cluster_facts(admin, None).under_older_leader()
-    } else {
-        match timeout(RESPONSE_LIMIT, request).await {
-            Ok(
-                response @ (Ok(AdminResponse::Document(_))
-                | Err(AdminError::Log(ProposeError::Stopped { .. }))),
-            ) => {
-                return response;
-            }
-            _ if has_leader(admin) => cluster_facts(admin, None).without_answer(),
-            _ => cluster_facts(admin, None).without_leader(),
+    let health = match timeout(RESPONSE_LIMIT, request).await {
+        Ok(
+            response @ (Ok(AdminResponse::Document(_))
+            | Err(AdminError::Log(ProposeError::Stopped { .. }))),
+        ) => {
+            return response;
         }
+        _ if has_leader(admin) => cluster_facts(admin, None).without_answer(),
+        _ => cluster_facts(admin, None).without_leader(),
     };
     Ok(AdminResponse::document(&health))
 }

@@ -1,7 +1,7 @@
 //! Sums up the capacity, reservations and measured use of the cluster and of nodes, on the leader.
 
 use std::cmp::Reverse;
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use zlayer_core::access::scope::Scope;
 use zlayer_core::names::qualified::project_of;
@@ -76,12 +76,12 @@ fn measured_use(admin: &Admin, id: NodeId) -> Option<Amounts> {
     admin.sessions.registry.observed(id).resources.map(|reported| Amounts {
         cpu_millicores: reported.cpu_millicores.into(),
         memory_bytes: reported.memory_bytes,
-        devices: SortedMap::new(),
+        devices: BTreeMap::new(),
     })
 }
 
-fn task_counts(state: &State) -> SortedMap<String, TaskCounts> {
-    let mut by_project: SortedMap<String, TaskCounts> = SortedMap::new();
+fn task_counts(state: &State) -> BTreeMap<String, TaskCounts> {
+    let mut by_project: BTreeMap<String, TaskCounts> = BTreeMap::new();
     for service in state.services_after("") {
         let Some(job) = &service.job else { continue };
         for (number, run) in job.unfinished() {
@@ -96,11 +96,11 @@ fn task_counts(state: &State) -> SortedMap<String, TaskCounts> {
 
 /// Return what is assigned to a node, by name.
 fn work_on(state: &State, scope: &Scope, node: NodeId) -> Vec<WorkOnNode> {
-    let mut grants: SortedMap<(ServiceId, u64), (&Allocation, u32)> = SortedMap::new();
+    let mut grants: BTreeMap<(ServiceId, u64), (&Allocation, u32)> = BTreeMap::new();
     for item in state.assignments(node).into_iter().flat_map(|assigned| assigned.items()) {
         grants.entry((item.service, item.version)).or_insert((&item.grant, 0)).1 += 1;
     }
-    let mut by_name: SortedMap<String, WorkOnNode> = SortedMap::new();
+    let mut by_name: BTreeMap<String, WorkOnNode> = BTreeMap::new();
     for ((id, version), (grant, count)) in grants {
         let Some(service) = state.service_by_id(id) else { continue };
         let work = by_name.entry(scope.holder(&service.name)).or_default();

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use zlayer_collections::SortedMap;
 use zlayer_raft::{ControlLog, LogHealth, MembershipError, PeerHealth, Replicated, Role};
 use zlayer_requests::answers::members::{JoiningServer, Member, MemberRole, MembersView};
 use zlayer_requests::options::MemberOptions;
@@ -224,7 +223,7 @@ fn role(votes: bool, leads: bool) -> MemberRole {
 pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
     let members = replicated.members();
     let health = replicated.health();
-    let recorded: SortedMap<u64, (String, String)> = admin.common.state.with_state(|state| {
+    let recorded: BTreeMap<u64, (String, String)> = admin.common.state.with_state(|state| {
         let servers = state.servers();
         servers
             .map(|server| (server.id, (server.name.clone(), server.worker_addr.clone())))

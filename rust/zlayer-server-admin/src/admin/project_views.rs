@@ -35,6 +35,8 @@ fn view<'a>(state: &'a State, settings: &'a ProjectRecord) -> ProjectView<'a> {
     let tokens = state.api_tokens().filter(|token| token.project.as_deref() == Some(name));
     ProjectView {
         settings,
+        uid: state.project_uid(name),
+        is_uid_in_use: state.has_project_uids(),
         revision: state.project_revision(name),
         services: work().filter(|service| service.job.is_none()).count(),
         jobs: work().filter(|service| service.job.is_some()).count(),

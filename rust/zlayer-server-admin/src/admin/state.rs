@@ -1,9 +1,9 @@
 //! The server state that admin requests and views use.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::Mutex;
-use zlayer_collections::SortedMap;
 use zlayer_core::time::MonoMs;
 use zlayer_raft::LeaderId;
 use zlayer_requests::AdminResponse;
@@ -30,7 +30,7 @@ pub struct Admin {
     pub artifacts: Arc<Artifacts>,
     pub(super) sign_in_codes: Arc<SignInCodes>,
     /// Cached health responses, by project.
-    pub(crate) last_health: Arc<Mutex<SortedMap<Option<String>, LastHealth>>>,
+    pub(crate) last_health: Arc<Mutex<BTreeMap<Option<String>, LastHealth>>>,
 }
 
 impl Admin {

@@ -4,10 +4,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Mutex as AsyncMutex;
+use tokio::sync::watch::Receiver;
 use tokio_util::sync::CancellationToken;
+use zlayer_core::record::Value;
 use zlayer_core::state::{ValueCursor, ValueUpdates};
-use zlayer_requests::answers::coordination::{KeyChange, ValuesPart};
+use zlayer_requests::answers::coordination::{KeyChange, ValueDocument, ValuesPart};
 use zlayer_requests::{AdminResponse, ChangedValue, ValueAnswer};
+use zlayer_server_sessions::prefix_watch::PrefixWatch;
 
 use super::state::Admin;
 
@@ -15,8 +18,15 @@ use super::state::Admin;
 #[derive(Default)]
 pub struct Watch {
     /// `None` until the first part has been returned.
-    cursor: AsyncMutex<Option<ValueCursor>>,
+    position: AsyncMutex<Option<Position>>,
     closed: CancellationToken,
+}
+
+/// How far a watch has read, and what wakes it.
+struct Position {
+    cursor: ValueCursor,
+    subscription: PrefixWatch,
+    changes: Receiver<u64>,
 }
 
 /// The open watches, by the number that the program gave them.
@@ -55,17 +65,17 @@ impl Watch {
     }
 
     async fn next_part(&self, admin: &Admin, prefix: String, seen: u64, mark: u64) -> ValueUpdates {
-        let mut slot = self.cursor.lock().await;
-        let Some(cursor) = slot.as_mut() else {
-            let new =
-                admin.common.state.with_state(|state| ValueCursor::new(state, prefix, seen, mark));
-            return slot.insert(new).take_part();
+        let mut position = self.position.lock().await;
+        let Some(Position { cursor, subscription, changes }) = position.as_mut() else {
+            let state = &admin.common.state;
+            let (subscription, changes) = PrefixWatch::new(state, &prefix);
+            let cursor = state.with_state(|state| ValueCursor::new(state, prefix, seen, mark));
+            return position.insert(Position { cursor, subscription, changes }).cursor.take_part();
         };
-        let mut changes = admin.common.state.watch_values();
         loop {
             changes.borrow_and_update();
-            admin.common.state.with_state(|state| cursor.follow(state));
-            // The sender lives as long as the state.
+            subscription.follow(cursor);
+            // The sender lives as long as the subscription.
             if cursor.has_news() || changes.changed().await.is_err() {
                 return cursor.take_part();
             }
@@ -77,7 +87,7 @@ impl Watch {
 pub fn changes(part: &ValueUpdates) -> AdminResponse {
     let changes = part.changes.iter().map(|change| ChangedValue {
         key: change.key.to_string(),
-        value: change.record.as_ref().map(|record| record.value.clone()),
+        value: change.record.as_ref().map(|record| Value(record.value().to_vec())),
         revision: change.revision,
     });
     let ValueUpdates { revision, reset, more, .. } = *part;
@@ -90,7 +100,7 @@ pub fn document(part: &ValueUpdates) -> AdminResponse {
     let changes = part.changes.iter().map(|change| KeyChange {
         key: change.key.to_string(),
         revision: change.revision,
-        value: change.record.as_deref(),
+        value: change.record.as_ref().map(|record| ValueDocument::new(record, part.expiry_time)),
     });
     AdminResponse::document(&ValuesPart {
         changes: changes.collect(),

@@ -1,20 +1,22 @@
 //! Read-only views for the API, as JSON: the control state, and this server's own observations.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::Serialize;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::access::scope::Scope;
-use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord, TokenRole};
+use zlayer_core::record::{
+    FIRST_WORKER_ID, Liveness, LockRecord, NodeId, NodeRecord, TokenRole, ValueRecord,
+};
 use zlayer_core::resources::{Affinity, Amounts};
 use zlayer_core::service::Kind;
-use zlayer_core::state::{ClassCount, EventsQuery, State, ValueListing};
+use zlayer_core::state::{ClassCount, EventsQuery, PAGE_BYTES, State, ValueListing};
 use zlayer_core::time::MonoMs;
 use zlayer_raft::{CommitStages, LogHealth, Role};
 use zlayer_requests::NodesQuery;
 use zlayer_requests::answers::claims::{RouteList, VolumeList};
-use zlayer_requests::answers::coordination::{LocksPage, ValuesPage};
+use zlayer_requests::answers::coordination::{LocksPage, ValueDocument, ValuesPage};
 use zlayer_requests::answers::nodes::DeviceUse;
 use zlayer_requests::answers::nodes::{
     ClientView, ClientsPage, EventView, EventsPage, NodeState, NodeView, NodesPage, ObservedView,
@@ -159,7 +161,7 @@ pub fn routes(admin: &Admin, scope: &Scope) -> Vec<u8> {
 }
 
 /// This server's observations of some nodes, by node id. Unknown ids are skipped.
-pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> SortedMap<String, ObservedView> {
+pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, ObservedView> {
     let members: Vec<(NodeRecord, usize)> = admin.common.state.with_state(|state| {
         let members = ids.iter().filter_map(|id| state.node(*id));
         members.map(|node| (node.clone(), state.replicas_left_on(node.id))).collect()
@@ -200,7 +202,7 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
             && !spec.has_shared_volumes())
         .then_some(&service.name)
     });
-    let pinned: SortedSet<&String> = pinned.collect();
+    let pinned: BTreeSet<&String> = pinned.collect();
     let [reserved, reserved_by_services] = reserved_on(state, record.id);
     let usage = NodeUsage {
         pinned_services: holders(scope, pinned),
@@ -231,7 +233,7 @@ fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
 /// Return the display names of the services that use a node's resources. Services of another
 /// project appear once, as that project's name.
 fn holders<'a>(scope: &Scope, names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     let all = names.into_iter().map(|name| scope.holder(name));
     all.filter(|name| seen.insert(name.clone())).collect()
 }
@@ -357,50 +359,43 @@ pub fn clients(admin: &Admin, after: NodeId, limit: usize) -> Vec<u8> {
 
 /// A key's record; `None` if the key does not exist.
 pub fn value(admin: &Admin, key: &str) -> Option<Vec<u8>> {
-    admin.common.state.with_state(|state| state.value(key).cloned()).map(|record| bytes(&record))
+    let read = |state: &State| Some(ValueDocument::new(state.value(key)?, state.expiry_time()));
+    admin.common.state.with_state(read).map(|document| bytes(&document))
 }
 
 /// The record of a lock that is held.
 pub fn lock(admin: &Admin, name: &str) -> Option<Vec<u8>> {
-    admin.common.state.with_state(|state| state.lock(name).map(bytes))
-}
-
-/// The records of a page of keys that begin with `prefix`, after `after`.
-fn values_page<'a>(
-    state: &'a zlayer_core::state::State,
-    prefix: &'a str,
-    after: &'a str,
-    limit: usize,
-) -> impl Iterator<Item = &'a zlayer_core::record::ValueRecord> {
-    let mut size = 0;
-    state.values(prefix, after).take(limit).take_while(move |record| {
-        size += record.key.len() + record.value.0.len();
-        size <= zlayer_core::state::PAGE_BYTES
-    })
+    admin.common.state.with_state(|state| state.lock(name)?.view()).map(|lock| bytes(&lock))
 }
 
 /// A page of keys that begin with `prefix`, after `after`.
 pub fn values(admin: &Admin, prefix: &str, after: &str, limit: usize) -> Vec<u8> {
-    let (items, revision) = admin.common.state.with_state(|state| {
-        (values_page(state, prefix, after, limit).cloned().collect(), state.applied_index())
+    let listing =
+        admin.common.state.with_state(|state| ValueListing::of_range(state, prefix, after, limit));
+    let mut size = 0;
+    let records = listing.remaining().take_while(|record| {
+        size += record.size();
+        size <= PAGE_BYTES
     });
-    bytes(&ValuesPage(Page { items, revision, consistency: consistency(admin) }))
+    listed_values(admin, &listing, records)
 }
 
-/// All keys that begin with `prefix`, at one revision.
-pub fn values_snapshot(admin: &Admin, prefix: &str) -> Vec<u8> {
-    let listing = admin.common.state.with_state(|state| ValueListing::new(state, prefix));
-    let items = listing.remaining().map(|record| record.as_ref().clone()).collect();
+/// A page with these records of a listing.
+pub fn listed_values<'a>(
+    admin: &Admin,
+    listing: &ValueListing,
+    records: impl Iterator<Item = &'a ValueRecord>,
+) -> Vec<u8> {
+    let items = records.map(|record| ValueDocument::new(record, listing.expiry_time())).collect();
     let revision = listing.revision();
     bytes(&ValuesPage(Page { items, revision, consistency: consistency(admin) }))
 }
 
 /// The locks that are held.
 pub fn locks(admin: &Admin) -> Vec<u8> {
-    let (items, revision) = admin
-        .common
-        .state
-        .with_state(|state| (state.locks().cloned().collect::<Vec<_>>(), state.locks_revision()));
+    let (items, revision) = admin.common.state.with_state(|state| {
+        (state.locks().filter_map(LockRecord::view).collect::<Vec<_>>(), state.locks_revision())
+    });
     bytes(&LocksPage(Page { items, revision, consistency: consistency(admin) }))
 }
 

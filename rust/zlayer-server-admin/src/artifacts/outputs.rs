@@ -5,11 +5,11 @@
 //! other lane has the same hash, and once that lane is gone, no outcome with this hash can still
 //! arrive.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use zlayer_collections::SortedSet;
 use zlayer_core::state::State;
 
 /// Size of the trailer that follows the archive and contains the fence.
@@ -18,7 +18,7 @@ const TRAILER_BYTES: usize = 512;
 /// The lanes that may still report an outcome.
 #[derive(Default)]
 pub(super) struct OpenLanes {
-    present: SortedSet<u64>,
+    present: BTreeSet<u64>,
     /// The newest fence in this server's state. A lane above it may exist without this server
     /// knowing yet.
     last_fence: u64,
@@ -26,7 +26,7 @@ pub(super) struct OpenLanes {
 
 impl OpenLanes {
     pub(super) fn from_state(state: &State) -> Self {
-        let mut present = SortedSet::new();
+        let mut present = BTreeSet::new();
         for job in state.services_after("").filter(|service| service.job.is_some()) {
             present.extend(job.lanes().map(|(_, replica, _)| replica.fence));
         }

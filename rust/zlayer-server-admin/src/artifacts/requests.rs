@@ -1,11 +1,10 @@
 //! Handles requests about artifacts, and replicates the artifacts that other requests depend on.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, PoisonError};
 
 use tokio::time::Instant;
-use zlayer_collections::{SortedMap, SortedSet};
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::state::State;
@@ -19,12 +18,9 @@ use zlayer_scheduler::scheduling::{ApplicationRequest, ApplicationVerb};
 
 use super::state::{Artifacts, SPARE_BYTES, in_use};
 
-/// The feature level from which every server takes part in transfers.
-const ARTIFACTS_FROM: FeatureLevel = 4;
-
 /// Return the artifacts that a release or a rollback needs, by hash, each with its size and a
 /// service or job that uses it.
-fn needed_files(state: &State, request: &ApplicationRequest) -> SortedMap<String, (u64, String)> {
+fn needed_files(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u64, String)> {
     let specs: Vec<(&String, &Spec)> = match &request.verb {
         ApplicationVerb::Release { declarations, .. } => {
             declarations.iter().map(|declaration| (&declaration.name, &*declaration.spec)).collect()
@@ -52,8 +48,7 @@ impl Artifacts {
         self: &Arc<Self>,
         request: ArtifactRequest,
     ) -> Result<ArtifactFile, ArtifactError> {
-        let file = self.on_thread(move |this| this.handle_blocking(&request)).await;
-        file.map_err(|error| self.with_level_hint(error))
+        self.on_thread(move |this| this.handle_blocking(&request)).await
     }
 
     /// List the artifacts that are in use.
@@ -77,9 +72,7 @@ impl Artifacts {
             let files: Vec<_> =
                 spec.stored_artifacts().map(|(hash, size)| (hash.to_owned(), size)).collect();
             for (sha256, size) in files {
-                self.on_thread(move |this| this.replicate(&sha256, size, None))
-                    .await
-                    .map_err(|error| self.with_level_hint(error))?;
+                self.on_thread(move |this| this.replicate(&sha256, size, None)).await?;
             }
         } else if let AdminRequest::ChangeApplication(request) = request
             && !request.dry_run
@@ -96,18 +89,6 @@ impl Artifacts {
             self.on_thread(move |this| this.prepare_removal(id)).await?;
         }
         Ok(())
-    }
-
-    /// Add the likely cause to the error of a failed transfer, if some servers are too old to
-    /// support artifacts.
-    fn with_level_hint(&self, mut error: ArtifactError) -> ArtifactError {
-        let level = self.common.state.with_state(State::feature_level);
-        if error.reason == Reason::Unavailable && level < ARTIFACTS_FROM {
-            error.message = format!(
-                "{error}; artifacts need feature level {ARTIFACTS_FROM}, and the cluster is at {level}: upgrade every server"
-            );
-        }
-        error
     }
 
     fn handle_blocking(
@@ -148,7 +129,7 @@ impl Artifacts {
     }
 
     fn list(&self) -> ArtifactsInUse {
-        let item = |(sha256, (size, services)): (String, (u64, SortedSet<String>))| ArtifactInUse {
+        let item = |(sha256, (size, services)): (String, (u64, BTreeSet<String>))| ArtifactInUse {
             is_here: self.size(&sha256) == Some(size),
             sha256,
             size,

@@ -1,9 +1,9 @@
 //! Serves the artifact transfers that workers and other servers open.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::project::project_of;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -149,7 +149,7 @@ impl Artifacts {
             let declared = job.spec(lane.version).ok()?.job.as_ref()?;
             // Runs share the outputs that carry over, and a task's next checkpoint replaces its
             // last.
-            let mut sizes: SortedMap<_, _> =
+            let mut sizes: BTreeMap<_, _> =
                 job.outputs().map(|output| (&output.sha256, output.size)).collect();
             let tasks = lane.lane.as_ref()?;
             let running = tasks.tasks.first().map(|range| range.seq);

@@ -1,8 +1,8 @@
 //! Keeps the artifacts and outputs of one project from taking all of a server's disk.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::state::share_of_disk;
 use zlayer_net::artifacts::error::{ArtifactError, Reason};
 
@@ -49,7 +49,7 @@ impl Artifacts {
     }
 
     fn project_bytes(&self, project: &str) -> u64 {
-        let files: SortedMap<String, Option<u64>> = self.common.state.with_state(|state| {
+        let files: BTreeMap<String, Option<u64>> = self.common.state.with_state(|state| {
             state.artifacts_of(project).map(|(sha256, size)| (sha256.to_owned(), size)).collect()
         });
         files.iter().filter_map(|(sha256, size)| size.or_else(|| self.size(sha256))).sum()

@@ -1,5 +1,6 @@
 //! A server's folder of artifacts, and the servers that it exchanges them with.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -8,7 +9,6 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::is_sha256;
 use zlayer_core::state::State;
@@ -34,7 +34,7 @@ pub struct Artifacts {
     /// How to reach the other servers, and the log that lists them; unset on a single server.
     others: OnceLock<(Weak<PeerTransport>, Weak<Replicated>)>,
     /// Number of open incoming transfers, by caller.
-    pub(super) transfers: Mutex<SortedMap<NodeId, usize>>,
+    pub(super) transfers: Mutex<BTreeMap<NodeId, usize>>,
     /// Signalled when an artifact turns out to be missing.
     pub(super) missed: Notify,
     /// Set when a worker or a server has uploaded a file.
@@ -48,7 +48,7 @@ pub(super) struct Holders {
     /// All servers but this one, learners included.
     pub(super) others: Vec<(NodeId, Source)>,
     /// The servers whose copies count toward a majority.
-    pub(super) voters: SortedSet<NodeId>,
+    pub(super) voters: BTreeSet<NodeId>,
     /// In mode `static`, the number of copies that suffices when a majority is unreachable.
     pub(super) act_with: Option<usize>,
 }
@@ -61,7 +61,7 @@ impl Holders {
 
 /// The artifacts that retained versions and runs refer to, by hash, each with its size and the
 /// services that use it.
-pub(super) type InUse = SortedMap<String, (u64, SortedSet<String>)>;
+pub(super) type InUse = BTreeMap<String, (u64, BTreeSet<String>)>;
 
 impl Artifacts {
     /// Create the store, without connections to other servers.
@@ -87,8 +87,8 @@ impl Artifacts {
     pub(super) fn holders(&self) -> Holders {
         let own_id = self.common.node_id;
         let (transport, log) = self.others.get().cloned().unwrap_or_default();
-        let mut servers = SortedMap::new();
-        let mut voters = SortedSet::from([own_id]);
+        let mut servers = BTreeMap::new();
+        let mut voters = BTreeSet::from([own_id]);
         if let Some(log) = log.upgrade() {
             let members = log.members();
             servers.extend(members.peers.into_iter().map(|(id, peer)| (id, peer.raft_addr)));

@@ -1,6 +1,7 @@
 //! Keeps the folder of artifacts in sync with the control state: fetches missing artifacts, and
 //! deletes unreferenced ones.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -8,7 +9,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::service::is_sha256;
 use zlayer_core::state::State;
 
@@ -36,9 +36,9 @@ const OUTPUTS_GRACE: Duration = Duration::from_secs(5);
 struct RoundState {
     /// Since when each file has been unused. A restart resets these times, since the state may lag
     /// then.
-    unused: SortedMap<String, Instant>,
+    unused: BTreeMap<String, Instant>,
     /// Artifacts that could not be fetched, and have been logged.
-    missing: SortedSet<String>,
+    missing: BTreeSet<String>,
     /// Some outputs are unreferenced, and may be deleted soon.
     is_deleting: bool,
 }
@@ -126,7 +126,7 @@ impl Artifacts {
     ) {
         let before = std::mem::take(&mut round_state.unused);
         // Without a leader, this server may be missing the log entry that refers to a file.
-        if self.common.log.leadership().borrow().leader.is_none() {
+        if self.common.leadership().borrow().leader.is_none() {
             return;
         }
         let listed = *self.listed.lock().unwrap_or_else(PoisonError::into_inner);

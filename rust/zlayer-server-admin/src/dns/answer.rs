@@ -1,12 +1,12 @@
 //! Builds the answer to one DNS query.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use hickory_proto::op::{Edns, Header, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
-use zlayer_collections::SortedSet;
 use zlayer_core::project::DEFAULT;
 
 use super::zone::Zone;
@@ -182,7 +182,7 @@ fn add_srv_records(
     endpoints: impl Iterator<Item = SocketAddr>,
     response: &mut Message,
 ) {
-    let mut named = SortedSet::new();
+    let mut named = BTreeSet::new();
     for endpoint in endpoints {
         let Some(target) = address_name(endpoint.ip()) else { continue };
         if named.insert(endpoint.ip()) {

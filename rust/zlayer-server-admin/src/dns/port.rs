@@ -19,8 +19,6 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use zlayer_core::feature_level::ANNOUNCED_FROM;
-use zlayer_core::state::State;
 use zlayer_net::accept::{self, BoundListener, Listener};
 use zlayer_net::admission::Admission;
 use zlayer_net::error::NodeError;
@@ -163,19 +161,13 @@ impl Responder {
     /// Answer a query, unless it `may_wait` for endpoints that are not known yet; `None` if the
     /// message is not a query.
     fn respond(&self, query: &[u8], transport: Transport, may_wait: bool) -> Option<Poll<Vec<u8>>> {
-        let common = &self.services.common;
         let metrics = &self.services.sessions.metrics;
-        // Below this feature level nodes have no recorded addresses, so every service would seem to
-        // have no endpoints.
-        let has_addresses = common.state.with_state(State::feature_level) >= ANNOUNCED_FROM;
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         // Scramble the counter, or a client that alternates A and AAAA queries would get only every
         // second rotation.
         let turn = ((turn as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize;
-        let ((bytes, code), has_zone) = self.zone.read(|zone| {
-            let zone = zone.filter(|_| has_addresses);
-            Some((answer(zone, query, transport, turn)?, zone.is_some()))
-        })?;
+        let ((bytes, code), has_zone) =
+            self.zone.read(|zone| Some((answer(zone, query, transport, turn)?, zone.is_some())))?;
         if code == ResponseCode::ServFail && has_zone && may_wait {
             return Some(Poll::Pending);
         }

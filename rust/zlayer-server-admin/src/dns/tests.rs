@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
-use zlayer_collections::SortedSet;
 use zlayer_requests::TablePosition;
 
 use super::answer::{Transport, answer};
@@ -145,7 +145,7 @@ fn a_large_answer_is_truncated_to_the_clients_limit() {
         let request = query(SRV_NAME, RecordType::SRV, payload);
         let (bytes, _) = answer(Some(&zone), &request, transport, 3).unwrap();
         let response = Message::from_vec(&bytes).unwrap();
-        let distinct: SortedSet<String> = data(&response.answers).into_iter().collect();
+        let distinct: BTreeSet<String> = data(&response.answers).into_iter().collect();
         let case = format!("{count} {transport:?} {payload:?}: {} records", distinct.len());
         assert!(bytes.len() <= limit && distinct.len() >= at_least, "{case}");
         assert_eq!(response.truncation, is_truncated, "{case}");

@@ -1,10 +1,10 @@
 //! The names of all services and the endpoints of the watched ones, arranged for lookups by name.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::project::{QualifiedName, qualify};
 use zlayer_requests::ServiceSelection;
 
@@ -19,7 +19,7 @@ const PRELOADED_MAX: usize = 5_000;
 #[derive(Debug, Default)]
 pub(super) struct Zone {
     /// By name in lower case, then by name as it is written.
-    services: SortedMap<String, SortedMap<Arc<str>, ServiceEntry>>,
+    services: BTreeMap<String, BTreeMap<Arc<str>, ServiceEntry>>,
     /// The feed has listed the watched services once.
     pub(super) is_listed: bool,
     /// A service was looked up for the first time since [`Zone::declare`].
@@ -29,7 +29,7 @@ pub(super) struct Zone {
 /// The endpoints of one service.
 #[derive(Debug, Default)]
 pub(super) struct ServiceEntry {
-    items: SortedMap<u64, Arc<Item>>,
+    items: BTreeMap<u64, Arc<Item>>,
     is_declared: bool,
     /// The service was looked up, and is watched for as long as it exists.
     was_queried: AtomicBool,
@@ -37,7 +37,7 @@ pub(super) struct ServiceEntry {
     pub(super) addresses: Vec<IpAddr>,
     /// The endpoints by the port's name in lower case. A port is listed even if none of its
     /// replicas is an endpoint.
-    pub(super) ports: SortedMap<String, Vec<SocketAddr>>,
+    pub(super) ports: BTreeMap<String, Vec<SocketAddr>>,
 }
 
 impl Zone {
@@ -69,7 +69,7 @@ impl Zone {
     /// Apply consecutive pages of the table of services. A removed service's name stays until
     /// [`Zone::declare`].
     pub(super) fn follow(&mut self, pages: Vec<TablePage>) {
-        let mut changed = SortedSet::new();
+        let mut changed = BTreeSet::new();
         for page in pages {
             if page.reset {
                 self.entries().for_each(|entry| entry.items.clear());
@@ -90,7 +90,7 @@ impl Zone {
     }
 
     fn entries(&mut self) -> impl Iterator<Item = &mut ServiceEntry> {
-        self.services.values_mut().flat_map(SortedMap::values_mut)
+        self.services.values_mut().flat_map(BTreeMap::values_mut)
     }
 
     fn entry(&mut self, name: &Arc<str>) -> &mut ServiceEntry {
@@ -124,7 +124,7 @@ impl ServiceEntry {
     }
 
     fn rebuild_endpoints(&mut self) {
-        let mut addresses = SortedSet::new();
+        let mut addresses = BTreeSet::new();
         self.ports.clear();
         for item in self.items.values() {
             let Item::Replica(replica) = &**item else { continue };

@@ -1,11 +1,12 @@
 //! Builds the responses that describe releases and changes of applications.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::application::{Failure, Part, Release, ReleaseState};
 use zlayer_core::names::qualified::local_name;
-use zlayer_core::service::{Intent, ServiceRecord, ServiceVerb, Spec};
+use zlayer_core::service::{Intent, Route, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::state::{State, VolumeWarning};
 use zlayer_requests::answers::applications::{
     ApplicationChanged, PartAction, PartChanged, PartKind, ReleasePart, ReleaseStatus, ReleaseView,
@@ -78,12 +79,8 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
         notes.extend(scale_warning(before, member));
         notes.extend(route_gap_warning(before, member, &concerned));
     }
-    let is_removed = |member: &&Arc<ServiceRecord>| {
-        release.is_none() || prune.iter().any(|name| name == local_name(&member.name))
-    };
-    let removed = members().filter(is_removed).map(|member| (&*member.name, None));
-    let routes = concerned.iter().map(|member| (&*member.name, member.declared_route()));
-    notes.extend(before.exposed_paths(&routes.chain(removed).collect()));
+    let exposures = before.exposed_paths(&changed_routes(before, after, name));
+    notes.extend(exposures.iter().map(|exposure| format!("warning: {exposure}")));
     let volume_warnings = before.release_volume_warnings(after, name).into_iter();
     notes.extend(
         volume_warnings
@@ -103,6 +100,26 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
         prune,
         notes,
     }
+}
+
+/// Return the route that each member has after a change of its application, if the change declares
+/// or removes that member.
+pub(super) fn changed_routes<'a>(
+    before: &'a State,
+    after: &'a State,
+    name: &str,
+) -> BTreeMap<&'a str, Option<&'a Route>> {
+    let app = after.application(name);
+    let release = app.and_then(|app| app.newest());
+    let is_removed = |member: &&Arc<ServiceRecord>| {
+        release
+            .is_none_or(|release| release.prune.iter().any(|name| name == local_name(&member.name)))
+    };
+    let members = before.application(name).into_iter().flat_map(|app| before.members(app));
+    let removed = members.filter(is_removed).map(|member| (&*member.name, None));
+    let parts = release.into_iter().flat_map(|release| &release.parts);
+    let declared = parts.filter_map(|part| after.member(app?, &part.name));
+    declared.map(|member| (&*member.name, member.declared_route())).chain(removed).collect()
 }
 
 /// Return a note about an effect on a member that the user may not expect.

@@ -1,8 +1,8 @@
 //! Handles reads of applications on the leader, and reads of the sources of services on any server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zlayer_collections::SortedSet;
 use zlayer_core::application::ApplicationRecord;
 use zlayer_core::command::Refusal;
 use zlayer_core::names::qualified::{DEFAULT, local_name, project_of};
@@ -89,7 +89,7 @@ fn view(
 ) -> Option<ApplicationView> {
     let parts = || app.in_force().into_iter().flat_map(|release| &release.parts);
     let names = records.iter().map(|record| local_name(&record.name));
-    let names: SortedSet<&str> = names.chain(parts().map(|part| &*part.name)).collect();
+    let names: BTreeSet<&str> = names.chain(parts().map(|part| &*part.name)).collect();
     let mut facts = Vec::new();
     let mut members = Vec::new();
     for name in names {
@@ -134,8 +134,7 @@ fn view(
 /// state.
 pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> SourcesPage {
     let matches = |service: &&Arc<ServiceRecord>| {
-        let folder = service.source.split_once('/').map(|(folder, _)| folder);
-        service.intent != Intent::Remove && folder == Some(&query.folder)
+        service.intent != Intent::Remove && service.source_folder() == Some(&query.folder)
     };
     let item = |service: &Arc<ServiceRecord>| Sourced {
         name: local_name(&service.name).to_owned(),

@@ -76,7 +76,6 @@ fn decide(
 ) -> Result<(Command, ApplicationChanged), Undecided> {
     let view = &services.common.state;
     let now = services.common.clock.now();
-    let is_release = matches!(request.verb, ApplicationVerb::Release { .. });
     if bytes(&request.verb) > RELEASE_BYTES_MAX {
         return Err(limit("bytes of the declarations of a release", RELEASE_BYTES_MAX));
     }
@@ -85,8 +84,13 @@ fn decide(
         let state = view.with_state(State::clone);
         planner.decide_application(&state, request, now).map(|decision| (state, decision))
     })?;
-    // The quota applies only to releases, so that a rollback is always possible.
-    if is_release {
+    // These checks spare a rollback, so that it is always possible.
+    if !matches!(request.verb, ApplicationVerb::RollBack { .. }) {
+        let routes = application_document::changed_routes(&state, &decision.after, &request.name);
+        state.check_exposed_paths(&routes)?;
+    }
+    if let ApplicationVerb::Release { note, .. } = &request.verb {
+        state.check_release_volume_changes(&decision.after, &request.name, &note.accept_volumes)?;
         let size = |state: &State| {
             state.application(&request.name).map_or(0, |app| bytes::<ApplicationRecord>(app))
         };

@@ -1,9 +1,9 @@
 //! Serialises the requested changes of each service, in the order of their arrival.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, Semaphore, SemaphorePermit};
-use zlayer_collections::SortedMap;
 
 /// Maximum number of waiting changes for one service. Each takes a disk write, and the last must
 /// still finish within its time limit.
@@ -33,7 +33,7 @@ impl ForwardedChanges {
 
 /// The running and waiting changes of each service.
 #[derive(Debug, Default)]
-pub(crate) struct ChangeQueue(Mutex<SortedMap<String, Entry>>);
+pub(crate) struct ChangeQueue(Mutex<BTreeMap<String, Entry>>);
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -57,7 +57,7 @@ struct Place<'a> {
 }
 
 impl ChangeQueue {
-    fn entries(&self) -> MutexGuard<'_, SortedMap<String, Entry>> {
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -1,6 +1,7 @@
 //! Builds the responses that describe services.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::advice::Explanation;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
@@ -10,7 +11,7 @@ use zlayer_core::time::MonoMs;
 use zlayer_requests::answers::names::Qualified;
 use zlayer_requests::answers::services::{
     FormerView, ReplicaDetails, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
-    ShownPhase, ShownState, VersionView, WaitingView,
+    ShownPhase, ShownState, VersionView, WaitingView, WrittenView,
 };
 use zlayer_scheduler::placement::{Avoid, Miss};
 use zlayer_scheduler::reconcile::Change;
@@ -19,6 +20,9 @@ use zlayer_scheduler::verdict::{Tally, Verdict, ready_slots};
 
 use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
+
+/// Maximum number of replicas whose written files a service's details list.
+const WRITTEN_MAX: usize = 100;
 
 /// Describe a change or a dry run. The caller sets the service's new revision.
 pub(super) fn change(
@@ -63,7 +67,7 @@ fn wanted(service: &ServiceRecord, change: &Change) -> usize {
         return service.wanted as usize;
     }
     let new = change.starts().map(|replica| replica.slot).chain(change.pending.iter().copied());
-    service.slots.keys().copied().chain(new).collect::<SortedSet<u32>>().len()
+    service.slots.keys().copied().chain(new).collect::<BTreeSet<u32>>().len()
 }
 
 /// Whether the service has a declared replica count, unlike a `per_node` service.
@@ -91,7 +95,7 @@ fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
 /// old replica.
 fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
     let Decision { service, change, .. } = decision;
-    let started: SortedSet<u32> = change.starts().map(|replica| replica.slot).collect();
+    let started: BTreeSet<u32> = change.starts().map(|replica| replica.slot).collect();
     let is_next = |(slot, replica): &(u32, &ReplicaRecord)| {
         let is_kept = !is_counted(service) || *slot < service.wanted;
         let is_old = replica.version != service.rollout.target() && !replica.stopping;
@@ -103,8 +107,8 @@ fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Opti
     }
     let placement = Wanted { service, spec, slots: &[], run: None, avoid: &fleet.view.avoid };
     let full = fleet.misses(&placement).into_iter().filter(|miss| miss.reason.is_lack_of_room());
-    let mut full: SortedMap<NodeId, Miss> = full.map(|miss| (miss.node, miss)).collect();
-    let stopped: SortedSet<u64> = change.stop.iter().copied().collect();
+    let mut full: BTreeMap<NodeId, Miss> = full.map(|miss| (miss.node, miss)).collect();
+    let stopped: BTreeSet<u64> = change.stop.iter().copied().collect();
     let tight = old.iter().filter(|(_, replica)| full.contains_key(&replica.grant.node));
     let (slot, replica) = tight.min_by_key(|(_, replica)| !stopped.contains(&replica.fence))?;
     let is_certain = stopped.contains(&replica.fence);
@@ -154,6 +158,8 @@ pub(super) fn summary(
         running: facts.running,
         pending: memory.pending,
         moving,
+        repairing: fleet.has_repairs.then_some(facts.repairing),
+        repair_failure: facts.repair_failure.clone().filter(|_| facts.repairing > 0),
         version,
         phase: phase(service.rollout.phase),
         paused: service.rollout.paused,
@@ -171,7 +177,7 @@ pub(super) fn summary(
 pub(super) fn items(
     fleet: &FleetState,
     service: &ServiceRecord,
-    nodes: &SortedMap<NodeId, String>,
+    nodes: &BTreeMap<NodeId, String>,
 ) -> ServiceItems {
     let summary = Item::Service(ServiceSummary {
         version: service.rollout.target(),
@@ -275,7 +281,7 @@ pub(super) fn service(
     memory: &ServiceMemory,
     judged: Judged,
     with_reasons: bool,
-    names: &SortedMap<NodeId, String>,
+    names: &BTreeMap<NodeId, String>,
     now: MonoMs,
 ) -> Option<ServiceView> {
     let spec = service.spec(service.rollout.target()).ok()?;
@@ -288,7 +294,7 @@ pub(super) fn service(
         at_ms: record.at_ms,
         by: record.by.clone(),
         note: record.note.clone(),
-        proven: proven.contains(version),
+        proven: record.has_worked || proven.contains(version),
     });
     let endpoints = fleet.reachability.endpoints(service, &fleet.view);
     let replicas = service.replicas().map(|(slot, record)| {
@@ -301,6 +307,7 @@ pub(super) fn service(
                 state: current_state(fleet, record, now).name().to_owned(),
                 ..replica(fleet, service, slot, record, node_name, is_endpoint)
             },
+            trial: fleet.trial(service, slot, record, now),
             since_ms_ago: since(fleet, record).map(|since| now.since(since)),
         }
     });
@@ -313,13 +320,25 @@ pub(super) fn service(
         node_name: name_of(former.node).to_owned(),
         stop_cause: former.stop_cause,
     });
+    let written = fleet.written_by(&service.name).map(|(node_id, written)| WrittenView {
+        slot: written.slot,
+        fence: written.fence,
+        node_id,
+        node_name: fleet.names.display_name(node_id),
+        files: written.files,
+        names: written.names.clone(),
+        databases: written.databases.clone(),
+        folder: written.folder.clone(),
+    });
     let waits = memory.waits.iter().map(|wait| wait.describe(&service.name, &fleet.names, now));
     let details = ServiceDetails {
         summary: summary(fleet, service, memory, judged, now),
         versions: versions.collect(),
         replicas: replicas.collect(),
         former: former.collect(),
+        written: written.take(WRITTEN_MAX).collect(),
         waits: waits.collect(),
+        rebalance_failure: memory.outcomes.rebalance_failure(service),
         changes_waiting: 0,
         reasons: if with_reasons || memory.pending > 0 {
             reasons::counts(fleet, &placement)
@@ -379,7 +398,7 @@ fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
 }
 
 /// Number of each port of a replica, by name.
-fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> SortedMap<String, u16> {
+fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> BTreeMap<String, u16> {
     let spec = service.spec(replica.version);
     spec.map_or_default(|spec| spec.ports_by_name(&replica.grant.ports))
 }
@@ -424,7 +443,7 @@ pub(super) fn reported_state(fleet: &FleetState, replica: &ReplicaRecord) -> Sho
 pub(super) fn placement_request<'a>(
     service: &'a ServiceRecord,
     slots: &'a [u32],
-    avoid: &'a SortedMap<NodeId, Avoid>,
+    avoid: &'a BTreeMap<NodeId, Avoid>,
 ) -> Option<Wanted<'a>> {
     let spec = service.spec(service.rollout.target()).ok()?;
     Some(Wanted { service, spec, slots, run: None, avoid })

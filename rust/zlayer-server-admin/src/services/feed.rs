@@ -9,12 +9,12 @@
 //! roles. The leader's table has the services that are selected on any server, and a follower
 //! copies all of it.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use zlayer_collections::SortedSet;
 use zlayer_raft::LeaderId;
 use zlayer_requests::{ServiceSelection, TablePosition};
 
@@ -74,7 +74,7 @@ pub struct CopyProgress {
     /// How far the leader's table has been copied.
     pub position: TablePosition,
     /// The keys copied since the last reset; `None` once the copy is complete.
-    since_reset: Option<SortedSet<ItemKey>>,
+    since_reset: Option<BTreeSet<ItemKey>>,
 }
 
 impl Default for ServiceFeed {
@@ -182,7 +182,7 @@ impl ServiceFeed {
 
     /// Select these services, and return the fences of their endpoints; `None` until the table has
     /// all of them.
-    pub fn endpoints(&self, selection: &ServiceSelection) -> Option<SortedSet<u64>> {
+    pub fn endpoints(&self, selection: &ServiceSelection) -> Option<BTreeSet<u64>> {
         let mut inner = self.inner();
         self.renew(&mut inner, selection);
         let table = &inner.table;
@@ -291,7 +291,7 @@ impl ServiceFeed {
         inner.leads = None;
         inner.filled_by = None;
         if page.reset {
-            copied.since_reset = Some(SortedSet::new());
+            copied.since_reset = Some(BTreeSet::new());
         }
         copied.position = page.position;
         for change in page.changes {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::service::ServiceRecord;
 use zlayer_raft::ProposeError;
 use zlayer_requests::answers::service_watch::SelectedNews;
@@ -32,21 +31,6 @@ const STALE_WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of changes in one response. Even with the longest names and texts, that fits into
 /// a message between servers.
 const NEWS_MAX: usize = 5_000;
-
-/// First feature level at which the leader supports `SelectedNews` and `NodeReplicas`.
-const SELECTION_LEVEL: FeatureLevel = 7;
-
-/// Whether the leader supports those requests. Neither writes to the log, so they do not wait for
-/// the active level.
-pub fn leader_supports_selection(services: &Services) -> bool {
-    !services.sessions.mode.is_leader_below(&services.common, SELECTION_LEVEL)
-}
-
-/// Wait for changes of all services since a position, on the leader. Followers of earlier releases
-/// request this.
-pub(crate) async fn service_news(services: &Services, after: TablePosition) -> Handled<TablePage> {
-    Ok(Reply::new(&leader_page(services, ServiceSelection::within(None), after).await?))
-}
 
 /// Add services to the leader's table, and wait for the table's changes since a position, or for
 /// its current end.
@@ -106,16 +90,6 @@ pub fn selection(services: &Services, query: &ServiceWatchQuery) -> ServiceSelec
 fn has_port(service: &ServiceRecord, name: &str) -> bool {
     let mut ports = service.versions.values().flat_map(|version| version.spec.declared_ports());
     ports.any(|port| port.name == name)
-}
-
-/// Wait for a reader's next page of this server's table. After [`NEWS_LIMIT`], an empty page is
-/// returned.
-pub(super) async fn next_page(
-    services: &Services,
-    reader: FeedReader,
-    limit: usize,
-) -> Result<TablePage, AdminError> {
-    wait(services, reader, limit, NEWS_LIMIT, Source::AnyServer).await
 }
 
 /// Whose table a read accepts.

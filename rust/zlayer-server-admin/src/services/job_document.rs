@@ -1,6 +1,7 @@
 //! Builds the responses that describe jobs.
 
-use zlayer_collections::{SortedMap, SortedSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use zlayer_core::job::{FailedAttempt, Halt, JobRecord, JobVerb, RunRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Amounts;
@@ -86,6 +87,7 @@ impl<'a> JobDocument<'a> {
             next_run_ms: job.next_run_ms,
             active_runs: job.unfinished().count(),
             totals: job.totals,
+            reopened: Some(job.reopened).filter(|count| *count > 0),
             last_missed_ms: job.last_missed_ms,
             last_success_ms: job.last_success_ms,
             last_result: last_ended.map(|run| run.state()),
@@ -125,7 +127,7 @@ impl<'a> JobDocument<'a> {
     pub(super) fn view(
         &self,
         query: &JobQuery,
-        names: &SortedMap<NodeId, String>,
+        names: &BTreeMap<NodeId, String>,
     ) -> Option<JobView> {
         let name_of = |id: NodeId| names.get(&id).cloned().unwrap_or_default();
         let number = query.run.unwrap_or(self.job.last_run);
@@ -267,6 +269,8 @@ impl<'a> JobDocument<'a> {
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
             created_ms: run.created_ms,
+            first_created_ms: run.before_retry.map(|before| before.created_ms),
+            earlier_ms: run.before_retry.map(|before| before.ran_ms),
             expected_start_ms: self.planner.expected_start(self.service, number),
             started_ms: run.started_ms,
             ended_ms: run.ended_ms,
@@ -306,7 +310,7 @@ impl<'a> JobDocument<'a> {
     /// Warn if the members of a gang on these nodes may be unable to reach each other.
     fn gang_warning(&self, nodes: impl Iterator<Item = NodeId>) -> Option<String> {
         self.service.job_spec().filter(|spec| spec.gang)?;
-        let nodes: SortedSet<NodeId> = nodes.collect();
+        let nodes: BTreeSet<NodeId> = nodes.collect();
         let FleetState { reachability, names, .. } = self.planner.fleet();
         let warning = |node: &NodeId| {
             Some(format!("node {}: {}", names.display_name(*node), reachability.warning(*node)?))
@@ -457,7 +461,7 @@ impl<'a> JobDocument<'a> {
         let traces = traces.filter(|trace| {
             task.is_none_or(|index| (trace.span.0..=trace.span.1).contains(&index))
         });
-        let mut lanes: SortedMap<u64, LaneView> = traces
+        let mut lanes: BTreeMap<u64, LaneView> = traces
             .map(|trace| {
                 (trace.fence, ended(trace.slot, trace.fence, trace.node, trace.stop_cause))
             })

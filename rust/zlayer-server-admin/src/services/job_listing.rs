@@ -1,6 +1,7 @@
 //! Filters the jobs of a listing, and describes the state of their tasks.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::job::{RunRecord, TaskEnd};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{ServiceRecord, Spec};
@@ -114,7 +115,7 @@ fn ranges(
     fleet: &FleetState,
 ) -> Vec<TaskRow> {
     use TaskRowState::{Cancelled, Failed, Pending, Running, Succeeded};
-    let mut by_first = SortedMap::new();
+    let mut by_first = BTreeMap::new();
     let mut add = |row: TaskRow| {
         if row.first <= row.last {
             by_first.insert(row.first, row);

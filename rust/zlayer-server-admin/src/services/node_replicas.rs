@@ -7,13 +7,12 @@ use zlayer_core::service::ServiceRecord;
 use zlayer_raft::StateView;
 use zlayer_requests::answers::names::Qualified;
 use zlayer_requests::answers::service_watch::{ReplicaOnNode, ReplicasOnNode};
-use zlayer_requests::{Handled, NodeReplicasQuery, Reply, ServiceSelection, TablePosition};
+use zlayer_requests::{Handled, NodeReplicasQuery, Reply};
 
-use super::feed_reader::{FeedReader, Shown};
 use super::leader_read::read_planner;
 use super::state::Services;
-use super::table::{Item, ReplicaSummary};
-use super::{document, feed_polls, job_title};
+use super::table::ReplicaSummary;
+use super::{document, job_title};
 
 /// List the replicas from the planner, on the leader.
 pub(crate) async fn from_planner(
@@ -36,26 +35,6 @@ pub(crate) async fn from_planner(
         Some(sorted(replicas.collect()))
     })
     .await
-}
-
-/// List the replicas from the feed, on a follower whose leader is too old for this request. The feed has no jobs.
-///
-/// # Errors
-/// The feed can't be brought up to date.
-pub async fn from_feed(services: &Services, query: &NodeReplicasQuery) -> Handled<ReplicasOnNode> {
-    let assigned = assigned(&services.common.state, query);
-    let of_services = assigned.into_iter().filter(|(service, ..)| service.job.is_none());
-    let names: Vec<String> = of_services.map(|(service, ..)| service.name.clone()).collect();
-    let reader =
-        FeedReader::new(ServiceSelection::named(names), Shown::Selected, TablePosition::default());
-    let page = feed_polls::next_page(services, reader, usize::MAX).await?;
-    let replicas = page.changes.into_iter().filter_map(|change| match change.item.as_deref()? {
-        Item::Replica(replica) if replica.node_id == query.node_id => {
-            Some(row(change.service.0, change.fence, replica.clone()))
-        }
-        _ => None,
-    });
-    Ok(sorted(replicas.collect()))
 }
 
 /// Return the service, the slot and the fence of each replica.

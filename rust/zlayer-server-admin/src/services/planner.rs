@@ -1,9 +1,9 @@
 //! Shares the leader's [`Planner`] between threads, and builds responses from it. It proposes
 //! nothing: `scheduler` commits the decisions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::Command;
 use zlayer_core::events::incident::Stall;
@@ -54,7 +54,7 @@ pub struct SharedPlanner {
     /// waiting thread has woken.
     next: Mutex<()>,
     /// The planner's stalled workers, for readers that must not wait for it.
-    stalled: Mutex<Arc<SortedMap<NodeId, Stall>>>,
+    stalled: Mutex<Arc<BTreeMap<NodeId, Stall>>>,
     clock: Arc<ClusterClock>,
 }
 
@@ -255,6 +255,7 @@ impl SharedPlanner {
     ) -> Result<(Decision, ServiceChanged), Undecided> {
         let decided = self.with(state, leader, now, |planner| {
             let draft = state.with_state(|state| planner.draft(state, request, now))?;
+            state.with_state(|state| draft.check_side_effects(state, &request.verb))?;
             // A requested change always yields an entry, unless the planner is busy.
             let decision = planner.decide(draft, now).ok_or(Undecided::Busy)?;
             let mut document = document::change(planner.fleet(), &decision, &request.verb);
@@ -541,8 +542,8 @@ impl SharedPlanner {
 }
 
 /// Return the names of these nodes, skipping those that were removed.
-fn node_names(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> SortedMap<NodeId, String> {
-    let nodes: SortedSet<NodeId> = nodes.collect();
+fn node_names(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, String> {
+    let nodes: BTreeSet<NodeId> = nodes.collect();
     state.with_state(|state| {
         let members = nodes.into_iter().filter_map(|id| state.node(id));
         members.map(|node| (node.id, node.name.clone())).collect()

@@ -1,16 +1,15 @@
 //! Handles reads of the queue and of usage, on the leader.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zlayer_collections::SortedSet;
-use zlayer_core::command::Refusal;
 use zlayer_core::job::RunRecord;
 use zlayer_core::project::local_name;
 use zlayer_core::resources::Amounts;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
-use zlayer_core::usage::{Account, LEDGER_LEVEL, period_start};
+use zlayer_core::usage::{Account, period_start};
 use zlayer_raft::StateView;
 use zlayer_requests::answers::queue::{OwnerUsage, QueueEntry, QueueView, UsageReport};
 use zlayer_requests::{AccountingQuery, Handled, QueueQuery, Reply};
@@ -44,20 +43,12 @@ pub(crate) async fn usage(
     query: AccountingQuery,
 ) -> Handled<UsageReport> {
     read_planner(services, query.project.clone(), move |planner, state, now| {
-        Some(match state.with_state(|state| report(state, planner.time(now), &query)) {
-            Ok(report) => Reply::new(&report),
-            Err(refusal) => Reply::refused(refusal),
-        })
+        Some(Reply::new(&state.with_state(|state| report(state, planner.time(now), &query))))
     })
     .await
 }
 
-fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> Result<UsageReport, Refusal> {
-    let level = state.feature_level();
-    let needed = LEDGER_LEVEL;
-    if level < needed {
-        return Err(Refusal::FeatureLevelTooLow { command: "usage".into(), needed, level });
-    }
+fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> UsageReport {
     let until_ms = now.max(state.stamp());
     let since_ms = period_start(query.since_ms.min(until_ms), until_ms);
     let all = state.ledger().used(since_ms, until_ms);
@@ -71,7 +62,7 @@ fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> Result<UsageRe
         memory_gib_seconds: used.memory_gib_seconds(),
         device_seconds: used.device_seconds().collect(),
     });
-    Ok(UsageReport { items: items.collect(), since_ms, until_ms })
+    UsageReport { items: items.collect(), since_ms, until_ms }
 }
 
 fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -> QueueView {
@@ -138,7 +129,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
     let replicas = service
         .replicas()
         .filter(|(_, replica)| replica.lane.as_ref().is_none_or(|lane| lane.run == queued.run));
-    let nodes: SortedSet<_> = replicas.map(|(_, replica)| replica.grant.node).collect();
+    let nodes: BTreeSet<_> = replicas.map(|(_, replica)| replica.grant.node).collect();
     let nodes = nodes.into_iter().take(NODES_MAX).map(|id| {
         let named = state.node(id).filter(|node| !node.name.is_empty());
         named.map_or_else(|| id.to_string(), |node| node.name.clone())

@@ -7,10 +7,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use zlayer_core::command::Refusal;
+use zlayer_core::feature_level::MIN_RUNNING;
 use zlayer_core::project::project_of;
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
-use zlayer_core::state::{RESERVE_LEVEL, SERVICES_BYTES_MAX, SharedStore};
+use zlayer_core::state::{SERVICES_BYTES_MAX, SharedStore};
 
 /// One leader's estimate of the size of all declarations.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl ServiceQuota {
         // Only the leader checks this quota, so the reserve for other projects applies at any
         // feature level.
         let admitted =
-            SharedStore { what, limit: self.limit, used }.admit(RESERVE_LEVEL, growth, held);
+            SharedStore { what, limit: self.limit, used }.admit(MIN_RUNNING, growth, held);
         self.at_most = Some(if admitted.is_ok() { used + growth } else { used });
         admitted
     }

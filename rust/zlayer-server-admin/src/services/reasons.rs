@@ -1,6 +1,7 @@
 //! Converts the core's placement reasons for responses.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_requests::answers::services::{NodeReason, ReasonCount};
 use zlayer_scheduler::placement::{Miss, ReasonKind};
 use zlayer_scheduler::scheduling::{FleetState, Obstacle, Wanted};
@@ -10,7 +11,7 @@ use zlayer_scheduler::scheduling::{FleetState, Obstacle, Wanted};
 pub(super) fn counts(fleet: &FleetState, wanted: &Wanted<'_>) -> Vec<ReasonCount> {
     let mut misses = fleet.misses(wanted);
     misses.sort_by_key(Miss::distance);
-    let mut nodes: SortedMap<ReasonKind, u64> = SortedMap::new();
+    let mut nodes: BTreeMap<ReasonKind, u64> = BTreeMap::new();
     misses.retain(|miss| {
         let count = nodes.entry(miss.reason.kind()).or_default();
         *count += 1;

@@ -25,7 +25,8 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
     let mut remarks: Vec<String> = remarks.into_iter().flatten().chain(warnings).collect();
     // A release adds these notes once, for all of its services.
     if verb.application().is_none() {
-        remarks.extend(state.exposed_paths(&[(&*after.name, after.declared_route())].into()));
+        let exposures = state.exposed_paths(&[(&*after.name, after.declared_route())].into());
+        remarks.extend(exposures.iter().map(|exposure| format!("warning: {exposure}")));
         let is_lowered = matches!(verb, ServiceVerb::Apply { .. }) && after.wanted < before.wanted;
         remarks.extend(is_lowered.then(|| scale_override_note(before, after)));
     }

@@ -7,7 +7,7 @@ use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::State;
 use zlayer_requests::answers::services::{RevivedRun, ServiceChanged};
-use zlayer_scheduler::scheduling::{cancelled_for, revives_runs};
+use zlayer_scheduler::scheduling::cancelled_for;
 
 /// Maximum number of revived runs that a response lists. It keeps responses small.
 const LISTED_MAX: usize = 1_000;
@@ -26,19 +26,11 @@ pub(super) fn describe(
     match (verb, response.run) {
         (ServiceVerb::Job(JobVerb::Retry { .. }), Some(number)) => {
             let cancelled = cancelled_for(state, after, number).into_iter();
-            if revives_runs(state) {
-                let named = |(job, run): (&ServiceRecord, u64)| RevivedRun {
-                    job: local_name(&job.name).to_owned(),
-                    run,
-                };
-                response.revived = cancelled.take(LISTED_MAX).map(named).collect();
-            } else {
-                response.notes.extend(cancelled.take(NAMED_MAX).map(|(job, run)| {
-                    let retry = Advice::new(AdviceVerb::JobRetry, &job.name).with(run);
-                    let name = local_name(&job.name);
-                    format!("run {run} of {name} stays cancelled, because the cluster is not fully upgraded; {retry} queues it again")
-                }));
-            }
+            let named = |(job, run): (&ServiceRecord, u64)| RevivedRun {
+                job: local_name(&job.name).to_owned(),
+                run,
+            };
+            response.revived = cancelled.take(LISTED_MAX).map(named).collect();
         }
         (ServiceVerb::Apply { spec, .. }, _) => {
             let notes = spec.only().and_then(|only| carried_over(state, after, only));

@@ -1,7 +1,8 @@
 //! Describes a rollback in words: its target version, and how that differs.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::Value;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::service::{Intent, Rollback, ServiceRecord, Spec};
 
@@ -73,18 +74,19 @@ fn describe_move(service: &ServiceRecord, from: u64, to: u64) -> String {
 }
 
 /// Return the keys of the service file in which two declarations differ.
-fn differing_keys(old: &Spec, new: &Spec) -> SortedSet<String> {
+fn differing_keys(old: &Spec, new: &Spec) -> BTreeSet<String> {
     let (old, new) = (settings(old), settings(new));
     let differing = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
     differing.map(|(key, inner)| file_key(key, inner)).collect()
 }
 
 /// Return the values of a declaration by their key and, within a mapping, their inner key.
-fn settings(spec: &Spec) -> SortedMap<(String, String), Value> {
-    let Ok(Value::Object(keys)) = serde_json::to_value(spec) else { return SortedMap::new() };
-    let mut all = SortedMap::new();
-    // The leader sets this key, and no file has it.
-    for (key, value) in keys.into_iter().filter(|(key, _)| key != "reachable_route") {
+fn settings(spec: &Spec) -> BTreeMap<(String, String), Value> {
+    let Ok(Value::Object(keys)) = serde_json::to_value(spec) else { return BTreeMap::new() };
+    let mut all = BTreeMap::new();
+    // The leader sets these keys, and no file has them.
+    let is_declared = |key: &str| !matches!(key, "reachable_route" | "strict");
+    for (key, value) in keys.into_iter().filter(|(key, _)| is_declared(key)) {
         if let Value::Object(inner) = value {
             all.extend(inner.into_iter().map(|(name, value)| ((key.clone(), name), value)));
         } else {

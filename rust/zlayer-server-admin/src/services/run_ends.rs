@@ -109,7 +109,7 @@ pub(super) fn unable_to_kill(state: &State, job: &ServiceRecord) -> Option<Strin
             node.inventory.as_ref().and_then(|inventory| inventory.feature_level) < Some(KILL_LEVEL)
         })?;
     Some(format!(
-        "workers before 0.4.0, such as {}, wait for stop.timeout before they kill a task: upgrade them",
+        "the worker on {} is too old to kill a task, and waits for stop.timeout: upgrade it",
         node.name
     ))
 }

@@ -1,7 +1,8 @@
 //! Explains the results of a run: files left on nodes, and outputs that can't be stored or are
 //! gone.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
 use zlayer_core::job::RunRecord;
 use zlayer_core::names::qualified::sibling;
@@ -18,7 +19,7 @@ const NODES_MAX: usize = 100;
 pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
     let sample = run.results.as_ref()?.sample.as_ref();
     let present = || run.files_left_by_lane().filter(|(_, lane)| lane.files > 0);
-    let nodes: SortedSet<_> = present().filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
+    let nodes: BTreeSet<_> = present().filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
     let view = LeftView {
         files: present().map(|(_, lane)| u64::from(lane.files)).sum(),
         bytes: present().map(|(_, lane)| lane.bytes).fold(0, u64::saturating_add),

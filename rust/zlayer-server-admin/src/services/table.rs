@@ -4,10 +4,10 @@
 //! are retained for a while, for readers that reconnect. A reader that was away for longer starts
 //! over.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_requests::TablePosition;
 use zlayer_requests::answers::names::Qualified;
 
@@ -18,14 +18,14 @@ pub(crate) use zlayer_requests::answers::service_watch::{ReplicaSummary, Service
 const REMOVED_MAX: usize = 10_000;
 
 /// The fence of a notice, which only says that a service outside the table has changed. A notice is
-/// retained like a removal, and followers of earlier releases treat it as one.
+/// retained like a removal.
 pub(crate) const NOTICE: u64 = u64::MAX;
 
 /// The key of an item: the service's name, and the replica's fence or 0 for the service itself.
 pub(crate) type ItemKey = (Arc<str>, u64);
 
 /// All items of one service, by fence.
-pub(crate) type ServiceItems = SortedMap<u64, Item>;
+pub(crate) type ServiceItems = BTreeMap<u64, Item>;
 
 /// The watched services, indexed by key and by change number.
 #[derive(Debug)]
@@ -33,15 +33,15 @@ pub(crate) struct ServiceTable {
     id: u64,
     /// Number of the newest change.
     newest: u64,
-    items: SortedMap<ItemKey, (u64, Option<Arc<Item>>)>,
+    items: BTreeMap<ItemKey, (u64, Option<Arc<Item>>)>,
     /// Each item once, by the number of its latest change.
-    by_change: SortedMap<u64, ItemKey>,
+    by_change: BTreeMap<u64, ItemKey>,
     /// Changes that removed something.
-    removals: SortedSet<u64>,
+    removals: BTreeSet<u64>,
     /// All removals after this change are still retained.
     complete_after: u64,
     /// Services that a follower has copied only in part.
-    pub(super) partial: SortedSet<Arc<str>>,
+    pub(super) partial: BTreeSet<Arc<str>>,
 }
 
 impl Default for ServiceTable {
@@ -51,11 +51,11 @@ impl Default for ServiceTable {
             // table".
             id: RandomState::new().hash_one(0) | 1,
             newest: 0,
-            items: SortedMap::new(),
-            by_change: SortedMap::new(),
-            removals: SortedSet::new(),
+            items: BTreeMap::new(),
+            by_change: BTreeMap::new(),
+            removals: BTreeSet::new(),
             complete_after: 0,
-            partial: SortedSet::new(),
+            partial: BTreeSet::new(),
         }
     }
 }
@@ -117,13 +117,13 @@ impl ServiceTable {
     }
 
     /// Return the names of all services.
-    pub(crate) fn services(&self) -> SortedSet<Arc<str>> {
+    pub(crate) fn services(&self) -> BTreeSet<Arc<str>> {
         let present = self.items.iter().filter(|(_, (_, item))| item.is_some());
         present.map(|((service, _), _)| Arc::clone(service)).collect()
     }
 
     /// Remove all items but these.
-    pub(crate) fn keep_only(&mut self, keys: &SortedSet<ItemKey>) {
+    pub(crate) fn keep_only(&mut self, keys: &BTreeSet<ItemKey>) {
         let gone: Vec<ItemKey> = self
             .items
             .keys()
@@ -150,7 +150,7 @@ impl ServiceTable {
     pub(crate) fn read_names(&self, after: TablePosition) -> TablePage {
         let reset = self.is_reset(after);
         let keys = self.by_change.range(after.change + 1..).take_while(|_| !reset);
-        let names: SortedSet<&Arc<str>> = keys.map(|(_, (name, _))| name).collect();
+        let names: BTreeSet<&Arc<str>> = keys.map(|(_, (name, _))| name).collect();
         let changes = names.into_iter().map(|name| ItemChange {
             service: Qualified(Arc::clone(name)),
             fence: 0,

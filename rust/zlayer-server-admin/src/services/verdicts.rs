@@ -110,7 +110,7 @@ impl<'a> Judge<'a> {
         if let Some(trouble) = fleet.volume_trouble(service) {
             return Some(trouble);
         }
-        if let Some(replica) = facts.failing.or(facts.cut_off) {
+        if let Some(replica) = facts.failing.or(facts.crashing).or(facts.cut_off) {
             let status = fleet.statuses.get(&replica.fence);
             let with_detail = status.filter(|status| !status.detail.is_empty());
             let text = match (with_detail, status.map_or(0, |status| status.restarts)) {

@@ -1,14 +1,14 @@
 //! Hashes of the admin secrets of the nodes' machines. Each node announces its own in its health
 //! document.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 
 /// The hash that each node last announced to this process.
 #[derive(Debug, Default)]
-pub struct AdminSecrets(Mutex<SortedMap<NodeId, String>>);
+pub struct AdminSecrets(Mutex<BTreeMap<NodeId, String>>);
 
 impl AdminSecrets {
     /// Record the hash of a node's secret. An empty hash means that the node has no secret.
@@ -35,7 +35,7 @@ impl AdminSecrets {
         self.hashes().keys().copied().collect()
     }
 
-    fn hashes(&self) -> MutexGuard<'_, SortedMap<NodeId, String>> {
+    fn hashes(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,13 +1,13 @@
 //! A node's view of the other nodes and of the leader, in mode `static`.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
-use zlayer_collections::SortedSet;
-use zlayer_core::feature_level::{FeatureLevel, MAX};
+use zlayer_core::feature_level::{FeatureLevel, MAX, MIN_RUNNING};
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::peer_view::StaticRules;
 use zlayer_core::time::MonoMs;
@@ -88,18 +88,16 @@ impl StaticCluster {
     /// Highest feature level that the leader supports.
     pub(crate) fn leader_level(&self, state: &StateView) -> FeatureLevel {
         let leader = self.leader(state);
-        if leader == self.node_id { MAX } else { self.observations.level(leader) }
+        if leader == self.node_id {
+            MAX
+        } else {
+            self.probed_feature_level(leader).unwrap_or(MIN_RUNNING)
+        }
     }
 
     /// Feature level of another node; `None` until it has answered a probe.
     pub fn probed_feature_level(&self, id: NodeId) -> Option<FeatureLevel> {
         self.observations.probed_feature_level(id)
-    }
-
-    /// Return another node that is not known to support this feature level, if there is one.
-    pub fn node_below_feature_level(&self, level: FeatureLevel) -> Option<NodeId> {
-        let mut others = self.options.peers.iter().map(|peer| peer.id);
-        others.find(|id| *id != self.node_id && self.observations.level(*id) < level)
     }
 
     /// Whether this node is the leader, as it sees it.
@@ -118,7 +116,7 @@ impl StaticCluster {
     }
 
     /// Ids of the other nodes that the last probe did not find healthy.
-    pub(super) fn misses(&self) -> SortedSet<NodeId> {
+    pub(super) fn misses(&self) -> BTreeSet<NodeId> {
         let view = self.observations.view();
         let ids = self.options.peers.iter().map(|peer| peer.id);
         ids.filter(|id| *id != self.node_id && view.leader_reported_by(*id).is_none()).collect()

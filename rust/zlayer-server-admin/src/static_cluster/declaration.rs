@@ -1,11 +1,11 @@
 //! Keeps the nodes in the control state in sync with the configured peer list, and tracks the
 //! leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, DeclaredNode, Outcome};
 use zlayer_core::desired::{DesiredItem, DesiredState, Lineage};
 use zlayer_core::record::{LAST_SERVER_ID, Labels, Liveness, NodeId};
@@ -54,7 +54,7 @@ async fn declare(cluster: &StaticCluster, common: &Common) {
 /// Unlisted nodes are not probed, so they stay for the failure threshold. That gives them time to
 /// learn that they are excluded, and to stop.
 fn wanted_nodes(cluster: &StaticCluster, state: &State) -> Vec<DeclaredNode> {
-    let mut nodes = SortedMap::new();
+    let mut nodes = BTreeMap::new();
     if state.lowest_alive(cluster.node_id) == cluster.node_id {
         // Include unknown nodes with replicas, which a leader with a longer peer list has placed
         // there.
@@ -92,7 +92,7 @@ async fn drop_unlisted(cluster: &StaticCluster, common: &Common) {
 async fn share_earlier_state(cluster: &StaticCluster, common: &Common) {
     let earlier: Vec<DesiredItem> = common.state.with_state(|state| {
         let names = state.services_after("").map(|service| service.name.as_str());
-        let names: zlayer_collections::SortedSet<&str> =
+        let names: std::collections::BTreeSet<&str> =
             names.chain(state.volumes().slots().map(|(name, ..)| name)).collect();
         let services = names.into_iter().map(|name| DesiredItem::Service {
             name: name.to_owned(),

@@ -1,9 +1,9 @@
 //! Tracks the nodes' processes that have announced that they are stopping.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 
 /// The nodes whose process has announced that it is stopping.
@@ -12,7 +12,7 @@ pub struct Departures {
     /// Whether this node has announced that it is stopping.
     has_left: AtomicBool,
     /// The incarnation of each other node that has announced that it is stopping.
-    others: watch::Sender<SortedMap<NodeId, u64>>,
+    others: watch::Sender<BTreeMap<NodeId, u64>>,
 }
 
 impl Departures {
@@ -34,7 +34,7 @@ impl Departures {
     }
 
     /// Subscribe to the departures of other nodes.
-    pub(super) fn watch(&self) -> watch::Receiver<SortedMap<NodeId, u64>> {
+    pub(super) fn watch(&self) -> watch::Receiver<BTreeMap<NodeId, u64>> {
         self.others.subscribe()
     }
 }

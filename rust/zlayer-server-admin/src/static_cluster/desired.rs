@@ -40,7 +40,7 @@ pub(crate) fn read(answer: Result<AdminResponse, AdminError>) -> Result<DesiredA
     let failed = |reason: String| format!("its desired state can't be read: {reason}");
     match answer {
         Ok(AdminResponse::Document(document)) => {
-            zlayer_serde::erased(document).map_err(|error| failed(error.to_string()))
+            serde_json::from_value(document).map_err(|error| failed(error.to_string()))
         }
         Ok(other) => Err(failed(format!("{other:?}"))),
         Err(error) => Err(failed(error.to_string())),

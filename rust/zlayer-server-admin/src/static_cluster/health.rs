@@ -1,7 +1,7 @@
 //! The health document, which a node returns to the probes of the other nodes.
 
 use serde::{Deserialize, Serialize};
-use zlayer_core::feature_level::{FeatureLevel, MAX, MIN};
+use zlayer_core::feature_level::{FeatureLevel, MAX, MIN_RUNNING};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
@@ -27,9 +27,9 @@ pub struct HealthDocument {
     pub(super) cluster_id: String,
     /// Hash of the node's configured peer list.
     pub(super) peers_hash: String,
-    /// Ids in the node's peer list; `None` from earlier releases, which require equal hashes.
+    /// Ids in the node's peer list.
     #[serde(default)]
-    pub(super) peer_ids: Option<IdRanges>,
+    pub(super) peer_ids: IdRanges,
     /// Random id of the node's process. It is a string because it has 64 bits, and JSON numbers
     /// keep only 53.
     pub(super) incarnation: String,
@@ -48,25 +48,25 @@ pub struct HealthDocument {
     pub(super) desired: String,
     /// Unix time by its wall clock, milliseconds.
     pub(super) wall_ms: u64,
-    /// The resources that the node offers to replicas; `None` if it runs none. The feature level is
-    /// left out, since older nodes would reject it.
+    /// The resources that the node offers to replicas; `None` if it runs none. The fields below
+    /// replace those of the same name in it.
     pub(super) inventory: Option<Inventory>,
-    /// Highest feature level that it supports; none before level 4.
+    /// Highest feature level that it supports.
     #[serde(default)]
-    pub(super) feature_level: Option<FeatureLevel>,
-    /// IP address of its replicas; empty if it runs none, and before level 4.
+    pub(super) feature_level: FeatureLevel,
+    /// IP address of its replicas; empty if it runs none.
     #[serde(default)]
     pub(super) address: String,
-    /// Model of its GPUs; empty if it is unknown, and before level 6.
+    /// Model of its GPUs; empty if it is unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) gpu_model: String,
     /// Hash of the admin secret of its machine; empty for none.
     #[serde(default)]
     pub(super) secret_hash: String,
-    /// Ids of the nodes that did not answer its last probe, for display; none before level 4.
+    /// Ids of the nodes that did not answer its last probe, for display.
     #[serde(default)]
     pub(super) misses: Option<IdRanges>,
-    /// The disk usage of the node's data folder; `None` before level 5.
+    /// The disk usage of the node's data folder.
     #[serde(default)]
     pub(super) disk: Option<Disk>,
     /// The node's scheduled backups; `None` without a schedule.
@@ -78,8 +78,8 @@ pub struct HealthDocument {
 }
 
 impl HealthDocument {
-    /// Build this node's health document for the node `asker`.
-    pub fn new(cluster: &StaticCluster, common: &Common, asker: NodeId) -> Self {
+    /// Build this node's health document.
+    pub fn new(cluster: &StaticCluster, common: &Common) -> Self {
         let inventory =
             |state: &State| state.node(cluster.node_id).and_then(|node| node.inventory.clone());
         let inventory = common.state.with_state(inventory);
@@ -87,8 +87,8 @@ impl HealthDocument {
             protocol: PROTOCOL,
             node_id: cluster.node_id,
             cluster_id: common.cluster_id.clone(),
-            peers_hash: cluster.lists.hash_for(asker),
-            peer_ids: Some(cluster.lists.runs()),
+            peers_hash: cluster.lists.hash.clone(),
+            peer_ids: cluster.lists.runs(),
             incarnation: cluster.incarnation.to_string(),
             name: cluster.options.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -97,11 +97,15 @@ impl HealthDocument {
             leader: cluster.leader(&common.state),
             desired: common.state.with_state(State::desired_digest).to_string(),
             wall_ms: Clock::unix().0,
-            inventory: inventory.as_ref().map(|inventory| inventory.at_level(MIN)),
+            inventory: inventory.clone().map(|inventory| Inventory {
+                address_in_doubt: false,
+                network: None,
+                ..inventory
+            }),
             containers: inventory.as_ref().map_or_default(|inventory| inventory.containers),
             gpu_model: inventory.as_ref().map_or_default(|inventory| inventory.gpu_model.clone()),
             address: inventory.map_or_default(|inventory| inventory.address),
-            feature_level: Some(MAX),
+            feature_level: MAX,
             secret_hash: cluster.secrets.hash_of(cluster.node_id),
             misses: Some(to_ranges(&cluster.misses())),
             disk: common.disks.get(cluster.node_id),
@@ -119,7 +123,7 @@ impl HealthDocument {
         from: NodeId,
         cluster_id: &str,
     ) -> Result<(Self, u64), String> {
-        let health: Self = zlayer_serde::from_json(answer)
+        let health: Self = serde_json::from_slice(answer)
             .map_err(|error| format!("its health document can't be read: {error}"))?;
         if health.protocol != PROTOCOL {
             return Err(format!(
@@ -132,6 +136,12 @@ impl HealthDocument {
             return Err(format!(
                 "the peer identifies itself as node {} of cluster {}",
                 health.node_id, health.cluster_id
+            ));
+        }
+        if health.feature_level < MIN_RUNNING {
+            return Err(format!(
+                "the peer runs version {}, which can't run beside this one: upgrade it",
+                health.version
             ));
         }
         match health.incarnation.parse() {
@@ -152,7 +162,7 @@ mod tests {
         let good = serde_json::json!({
             "protocol": 1, "node_id": 2, "cluster_id": "zl-a", "peers_hash": "abc", "incarnation": "9",
             "name": "two", "version": "9.9", "ready": true, "leader": 1, "desired": "7",
-            "wall_ms": 1, "inventory": null, "of_a_later_version": [],
+            "wall_ms": 1, "inventory": null, "feature_level": 9, "of_a_later_version": [],
         });
         let read = |document: &serde_json::Value| {
             HealthDocument::read(document.to_string().as_bytes(), 2, "zl-a")
@@ -162,6 +172,7 @@ mod tests {
             ("protocol", serde_json::json!(2), "version 2"),
             ("node_id", serde_json::json!(3), "node 3"),
             ("cluster_id", serde_json::json!("zl-b"), "zl-b"),
+            ("feature_level", serde_json::json!(8), "upgrade it"),
             ("incarnation", serde_json::json!("x"), "incarnation"),
             ("leader", serde_json::json!("x"), "can't be read"),
         ] {

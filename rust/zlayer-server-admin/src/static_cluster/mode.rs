@@ -1,8 +1,9 @@
 //! The implementation of `Mode` for mode `static`.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
-use zlayer_collections::SortedSet;
 use zlayer_core::command::Command;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
@@ -30,13 +31,9 @@ impl Mode for StaticCluster {
         self.leader_level(&common.state)
     }
 
-    fn is_leader_below(&self, common: &Common, level: FeatureLevel) -> bool {
-        self.is_healthy(self.leader(&common.state)) && self.leader_level(&common.state) < level
-    }
-
     /// This node, and the nodes that it has heard from recently. A wrong clock would give a node a
     /// certificate that no other node accepts.
-    fn clock_voters(&self, common: &Common) -> SortedSet<NodeId> {
+    fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
         let now = common.clock.now();
         let within = self.options.threshold_ms.min(FRESH_MS);
         let view = self.observations.view();

@@ -1,10 +1,10 @@
 //! Holds this node's observations of the others behind a lock, and notifies a waiter of changes.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
-use zlayer_collections::SortedMap;
-use zlayer_core::feature_level::{FeatureLevel, UNANNOUNCED_WORKER};
+use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::peer_view::{PeerView, StaticRules};
 use zlayer_core::time::MonoMs;
@@ -16,9 +16,9 @@ use super::peer_lists::IdRanges;
 pub(super) struct Observations {
     view: Mutex<PeerView>,
     /// The highest feature level that each node supports.
-    levels: Mutex<SortedMap<NodeId, FeatureLevel>>,
+    levels: Mutex<BTreeMap<NodeId, FeatureLevel>>,
     /// For each node, the nodes that it reports as unreachable.
-    misses: Mutex<SortedMap<NodeId, Option<IdRanges>>>,
+    misses: Mutex<BTreeMap<NodeId, Option<IdRanges>>>,
     notify: Notify,
 }
 
@@ -33,14 +33,9 @@ impl Observations {
     }
 
     /// Record the feature level that a node announces.
-    pub(super) fn record_level(&self, id: NodeId, level: Option<FeatureLevel>) {
+    pub(super) fn record_level(&self, id: NodeId, level: FeatureLevel) {
         let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
-        levels.insert(id, level.unwrap_or(UNANNOUNCED_WORKER));
-    }
-
-    /// Return the highest feature level that another node is known to support.
-    pub(super) fn level(&self, id: NodeId) -> FeatureLevel {
-        self.probed_feature_level(id).unwrap_or(UNANNOUNCED_WORKER)
+        levels.insert(id, level);
     }
 
     /// Return the feature level of a node that has answered a probe of this process.

@@ -9,9 +9,9 @@
 //! * A node that meets a list which differs by more, or which it can't compare, does not act as the
 //!   leader. It stops nothing: that list may be a mistake.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::{LAST_SERVER_ID, NodeId};
 use zlayer_requests::answers::members::PeerListsView;
@@ -20,7 +20,7 @@ use zlayer_requests::answers::members::PeerListsView;
 pub(super) type IdRanges = Vec<(NodeId, NodeId)>;
 
 /// Compress a set of ids into ranges.
-pub(super) fn to_ranges(ids: &SortedSet<NodeId>) -> IdRanges {
+pub(super) fn to_ranges(ids: &BTreeSet<NodeId>) -> IdRanges {
     let mut runs = IdRanges::new();
     for id in ids {
         match runs.last_mut() {
@@ -36,30 +36,28 @@ pub(super) fn to_ranges(ids: &SortedSet<NodeId>) -> IdRanges {
 pub(super) struct Difference {
     /// The lists differ in anything, including an address or a label.
     differs: bool,
-    /// The lists differ by more than one node, or by an unknown number.
+    /// The lists differ by more than one node.
     is_far: bool,
     /// The other list does not include this node.
     pub(super) lacks_own: bool,
-    /// Hash of the list, if the node's release accepts only peers with the same hash.
-    required_hash: Option<String>,
 }
 
 /// This node's peer list, and how the probed nodes' lists differ from it.
 #[derive(Debug)]
 pub(crate) struct PeerLists {
     own_id: NodeId,
-    ids: SortedSet<NodeId>,
-    hash: String,
+    ids: BTreeSet<NodeId>,
+    pub(super) hash: String,
     /// An entry for each node that has been probed.
-    seen: Mutex<SortedMap<NodeId, Difference>>,
+    seen: Mutex<BTreeMap<NodeId, Difference>>,
 }
 
 impl PeerLists {
-    pub(super) fn new(own_id: NodeId, ids: SortedSet<NodeId>, hash: String) -> Self {
+    pub(super) fn new(own_id: NodeId, ids: BTreeSet<NodeId>, hash: String) -> Self {
         Self { own_id, ids, hash, seen: Mutex::default() }
     }
 
-    fn seen(&self) -> MutexGuard<'_, SortedMap<NodeId, Difference>> {
+    fn seen(&self) -> MutexGuard<'_, BTreeMap<NodeId, Difference>> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -68,29 +66,16 @@ impl PeerLists {
         to_ranges(&self.ids)
     }
 
-    /// The hash to send in response to a node's probe. A node that requires its own hash gets that
-    /// hash, or it would consider this node dead.
-    pub(super) fn hash_for(&self, asker: NodeId) -> String {
-        let required = self.seen().get(&asker).and_then(|seen| seen.required_hash.clone());
-        required.unwrap_or_else(|| self.hash.clone())
-    }
-
-    /// Compare another node's list with this one's. A node of an earlier release sends the hash
-    /// without the ids.
-    pub(super) fn compare(&self, hash: &str, runs: Option<&[(NodeId, NodeId)]>) -> Difference {
+    /// Compare another node's list with this one's.
+    pub(super) fn compare(&self, hash: &str, runs: &[(NodeId, NodeId)]) -> Difference {
         let differs = hash != self.hash;
-        let Some(runs) = runs else {
-            let required_hash = differs.then(|| hash.to_owned());
-            return Difference { differs, is_far: differs, lacks_own: false, required_hash };
-        };
-        let ids: SortedSet<NodeId> =
+        let ids: BTreeSet<NodeId> =
             runs.iter().flat_map(|(first, last)| *first..=LAST_SERVER_ID.min(*last)).collect();
         let apart = ids.difference(&self.ids).count() + self.ids.difference(&ids).count();
         Difference {
             differs: differs || apart > 0,
             is_far: apart > 1,
             lacks_own: !ids.contains(&self.own_id),
-            required_hash: None,
         }
     }
 
@@ -160,10 +145,7 @@ mod tests {
     }
 
     fn probe(from: &PeerLists, target: &PeerLists) {
-        from.record(
-            target.own_id,
-            Some(from.compare(&target.hash_for(from.own_id), Some(&target.runs()))),
-        );
+        from.record(target.own_id, Some(from.compare(&target.hash, &target.runs())));
     }
 
     #[test]
@@ -200,15 +182,5 @@ mod tests {
         assert!(first.are_close(), "the node with that list was stopped");
         probe(&first, &lists(3, &[3]));
         assert!(first.is_admitted() && !first.are_close() && !first.is_listed());
-    }
-
-    #[test]
-    fn a_node_of_an_earlier_release_is_answered_with_its_own_hash() {
-        let first = lists(1, &[1, 2]);
-        first.record(2, Some(first.compare("[1, 2]", None)));
-        assert!(first.are_close() && first.view().is_none());
-        first.record(2, Some(first.compare("another", None)));
-        assert!(first.is_admitted() && !first.are_close());
-        assert_eq!((first.hash_for(2), first.hash_for(3)), ("another".into(), "[1, 2]".into()));
     }
 }

@@ -139,8 +139,7 @@ impl PeerProbe {
                 self.sessions.common.backups.record(id, health.backups.clone());
                 self.sessions.common.servers_software.record(id, &health.version, &health.commit);
                 self.cluster.secrets.record(id, &health.secret_hash);
-                let list =
-                    self.cluster.lists.compare(&health.peers_hash, health.peer_ids.as_deref());
+                let list = self.cluster.lists.compare(&health.peers_hash, &health.peer_ids);
                 // A node accepts no requests from a node that it does not list.
                 let reconciled =
                     if list.lacks_own { Ok(()) } else { self.reconcile(&health).await };
@@ -283,15 +282,14 @@ impl PeerProbe {
         let HealthDocument { name, inventory, feature_level, .. } = health;
         self.cluster.observations.record_level(id, *feature_level);
         self.cluster.observations.record_misses(id, health.misses.clone());
-        let active = self.sessions.common.state.with_state(State::feature_level);
         let inventory = &inventory.clone().map(|mut inventory| {
-            inventory.feature_level = *feature_level;
+            inventory.feature_level = Some(*feature_level);
             inventory.address.clone_from(&health.address);
             inventory.containers = health.containers;
             if is_label_value(&health.gpu_model) {
                 inventory.gpu_model.clone_from(&health.gpu_model);
             }
-            inventory.at_level(active)
+            inventory
         });
         let (is_renamed, has_new_inventory) = self.sessions.common.state.with_state(|state| {
             state.node(id).map_or((false, false), |node| {

@@ -3,9 +3,9 @@
 //! Silence is counted in checks, not in time, so that a pause of this process makes no other server
 //! look silent.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zlayer_collections::SortedMap;
 use zlayer_core::liveness::Event;
 use zlayer_core::record::NodeId;
 use zlayer_raft::PeerHealth;
@@ -45,7 +45,7 @@ impl Silence {
 
 /// Servers that are nodes themselves and have no session yet in this leadership.
 #[derive(Debug, Default)]
-pub struct AwaitedServers(SortedMap<NodeId, Silence>);
+pub struct AwaitedServers(BTreeMap<NodeId, Silence>);
 
 impl AwaitedServers {
     /// Replace the set of awaited servers.

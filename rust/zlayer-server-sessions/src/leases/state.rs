@@ -1,9 +1,9 @@
 //! A server's leases, and the operations that open and end sessions.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::liveness::{
     Ack, ConnectionEnd, Event, Granted, Handover, LivenessError, SessionId,
 };
@@ -37,7 +37,7 @@ pub struct Leases {
     pub beats_per_second: AtomicU64,
     /// Disconnect events of sessions whose workers are expected to reconnect, by the deadline for
     /// doing so.
-    handovers: Mutex<SortedMap<MonoMs, Vec<Event>>>,
+    handovers: Mutex<BTreeMap<MonoMs, Vec<Event>>>,
 }
 
 impl Leases {
@@ -48,7 +48,7 @@ impl Leases {
             state: Arc::clone(&common.state),
             engine,
             session_mover: SessionMover::default(),
-            locks: LockLeases::default(),
+            locks: LockLeases::new(&options.control_dir),
             max_heartbeats_per_second: options.ttl.max_heartbeats_per_second,
             beats_per_second: AtomicU64::new(0),
             handovers: Mutex::default(),
@@ -155,7 +155,7 @@ impl Leases {
         std::mem::replace(&mut *handovers, later).into_values().flatten().collect()
     }
 
-    fn handovers(&self) -> MutexGuard<'_, SortedMap<MonoMs, Vec<Event>>> {
+    fn handovers(&self) -> MutexGuard<'_, BTreeMap<MonoMs, Vec<Event>>> {
         self.handovers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

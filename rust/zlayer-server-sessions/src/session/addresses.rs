@@ -1,12 +1,10 @@
 //! Chooses an address for workers that advertise none, by the rules of
 //! [`zlayer_core::node::address`].
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
-use zlayer_collections::SortedMap;
-use zlayer_core::feature_level::ANNOUNCED_FROM;
-use zlayer_core::feature_level::worker_levels::ADDRESS_DOUBT_FROM;
 use zlayer_core::node::address::Origin;
 use zlayer_core::record::{Inventory, NodeId};
 use zlayer_core::state::State;
@@ -19,10 +17,10 @@ pub struct Addresses {
     /// Address of another machine of the cluster.
     other_machine: OnceLock<IpAddr>,
     /// Workers on this machine whose sessions began without an address for other machines.
-    local: Mutex<SortedMap<NodeId, LocalWorker>>,
+    local: Mutex<BTreeMap<NodeId, LocalWorker>>,
     /// Chosen addresses that differ from the worker's source address. These are rare, so
     /// `Connection` has no field for them.
-    chosen: Mutex<SortedMap<NodeId, IpAddr>>,
+    chosen: Mutex<BTreeMap<NodeId, IpAddr>>,
 }
 
 #[derive(Debug)]
@@ -80,7 +78,7 @@ impl Addresses {
     /// recorded ones.
     pub fn reassign(&self, state: &State) -> Vec<(NodeId, Inventory)> {
         let mut changed = Vec::new();
-        if !self.has_other_machine() || state.feature_level() < ANNOUNCED_FROM {
+        if !self.has_other_machine() {
             return changed;
         }
         self.local.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, worker| {
@@ -93,12 +91,11 @@ impl Addresses {
             }
             // Compare even after it was recorded: the inventory from the worker's hello may reach
             // the log later.
-            let recordable = worker.inventory.at_level(state.feature_level());
             if state
                 .node(*node)
-                .is_some_and(|record| record.inventory.as_ref() != Some(&recordable))
+                .is_some_and(|record| record.inventory.as_ref() != Some(&worker.inventory))
             {
-                changed.push((*node, recordable));
+                changed.push((*node, worker.inventory.clone()));
             }
             true
         });
@@ -129,8 +126,7 @@ impl Addresses {
             unusual.insert(connection.node_id, chosen.ip);
         }
         inventory.address = chosen.ip.to_string();
-        inventory.address_in_doubt =
-            chosen.is_in_doubt && state.feature_level() >= ADDRESS_DOUBT_FROM;
+        inventory.address_in_doubt = chosen.is_in_doubt;
         !origin.is_local() || outward == Some(chosen.ip)
     }
 }
@@ -174,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reassigned_inventory_has_only_the_fields_of_the_active_feature_level() {
+    fn an_inventory_is_reassigned_until_it_is_recorded() {
         let mut state = State::new("zl-test".into());
         commit(&mut state, Command::JoinPeer { id: NODE, name: "a".into(), labels: Labels::new() });
         let source = (Ipv4Addr::LOCALHOST, 9).into();
@@ -187,12 +183,8 @@ mod tests {
         let origin = Origin { own: Some(source), source };
         addresses.assign(&state, &connection, origin, Some(&mut offered));
 
-        for (level, gpu_model) in [(4, ""), (6, "A100")] {
-            commit(&mut state, Command::RaiseFeatureLevel { to: level });
-            let expected = Inventory { gpu_model: gpu_model.into(), ..offered.clone() };
-            assert_eq!(addresses.reassign(&state), [(NODE, expected.clone())]);
-            commit(&mut state, Command::NoteInventory { node_id: NODE, inventory: Some(expected) });
-            assert_eq!(addresses.reassign(&state), []);
-        }
+        assert_eq!(addresses.reassign(&state), [(NODE, offered.clone())]);
+        commit(&mut state, Command::NoteInventory { node_id: NODE, inventory: Some(offered) });
+        assert_eq!(addresses.reassign(&state), []);
     }
 }

@@ -1,7 +1,9 @@
 //! Builds the responses that send a worker its assignments.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::assignment::{Assignment, Update};
+use zlayer_core::project::{DEFAULT, project_of};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_net::wire_records::assignment_to_wire;
@@ -63,7 +65,7 @@ fn parts(
     let mut parts = Vec::new();
     let mut part = AssignmentDelta { removed, ..AssignmentDelta::default() };
     let mut bytes = 0;
-    let mut named: SortedSet<(u64, u64)> = SortedSet::new();
+    let mut named: BTreeSet<(u64, u64)> = BTreeSet::new();
     for item in set {
         for number in std::iter::once(item.version).chain(item.successor) {
             if bytes >= PART_BYTES {
@@ -84,6 +86,7 @@ fn parts(
         if !state.volumes().is_empty()
             && let Some(service) = state.service_by_id(item.service)
             && let Ok(spec) = service.spec(item.version)
+            && let spec = state.implied_volumes(service, Some(item.slot)).add_to(spec)
             && !spec.volumes.is_empty()
         {
             let slot_volumes = state.volumes().of_slot(&service.name, item.slot);
@@ -129,12 +132,18 @@ fn is_stop_delayed(state: &State, item: &Assignment) -> bool {
 
 fn version(state: &State, item: &Assignment, number: u64) -> Option<ServiceVersion> {
     let service = state.service_by_id(item.service)?;
-    let spec = &service.versions.get(&number)?.spec;
+    let stored = &service.versions.get(&number)?.spec;
+    let spec = state.implied_volumes(service, Some(item.slot)).add_to(stored);
+    let project = project_of(&service.name);
     Some(ServiceVersion {
         service_id: item.service,
         version: number,
         service: service.name.clone(),
         // Texts and numbers always serialise.
         spec: serde_json::to_string(&spec.for_worker_of(&item.grant)).unwrap_or_default(),
+        project_uid: if state.has_project_uids() { state.project_uid(project) } else { 0 },
+        // Whoever may apply in `default` can choose any `user`.
+        project_trusted: project == DEFAULT
+            || state.project(project).is_some_and(|settings| settings.trusted),
     })
 }

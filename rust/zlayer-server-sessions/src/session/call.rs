@@ -36,6 +36,7 @@ const SERVICES: [(&str, CalledService, &[&str]); 2] = [
         CalledService::Coordination,
         &[
             "AcquireLock",
+            "AcquireInMode",
             "RenewLocks",
             "AwaitLocks",
             "ReleaseLock",
@@ -46,6 +47,8 @@ const SERVICES: [(&str, CalledService, &[&str]); 2] = [
             "TransactBatch",
             "TransactIfHeld",
             "DeletePrefix",
+            "UpdateValues",
+            "ReadValues",
             "SnapshotValues",
             "WatchValues",
             "ListServers",

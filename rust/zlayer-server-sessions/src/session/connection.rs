@@ -1,13 +1,12 @@
 //! The shared state of a worker connection, for the tasks that serve it, the engine and the API.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::Wake;
 
 use tokio::sync::Semaphore;
-use zlayer_collections::SortedSet;
 use zlayer_core::liveness::{Ack, ConnectionEnd, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -30,6 +29,15 @@ const BATCHED_MAX: usize = 512;
 /// Maximum number of requests queued for a worker that does not read its watch.
 const REQUESTS_MAX: usize = 1_024;
 
+/// How the peer has connected. It is one byte, because every worker pays for a connection's size.
+#[derive(Debug, Clone, Copy)]
+enum ConnectionKind {
+    Tls,
+    DirectTls,
+    Guest,
+    DirectGuest,
+}
+
 /// A worker connection. It carries at most one session at a time.
 #[derive(Debug)]
 pub struct Connection {
@@ -46,6 +54,7 @@ pub struct Connection {
     pub address: SocketAddr,
     /// Whether the certificate is a client's.
     pub is_client: AtomicBool,
+    kind: ConnectionKind,
     /// Whether the node drains; sent to the worker in each ack.
     pub draining: AtomicBool,
     /// Whether the worker runs on the machine that is recorded for the node.
@@ -95,8 +104,6 @@ pub struct Extras {
     reports: AtomicU32,
     /// Permits for the connection's batched transactions that are running.
     pub batched: Semaphore,
-    /// Fences of the locks that were acquired on this connection, and not released.
-    pub acquired: Mutex<SortedSet<u64>>,
 }
 
 /// A connection is the waker of its own socket, timers and streams.
@@ -125,6 +132,7 @@ impl Connection {
             not_after: identity.not_after,
             address,
             is_client: AtomicBool::new(identity.replica.is_some()),
+            kind: ConnectionKind::Tls,
             draining: AtomicBool::new(false),
             is_holder: AtomicBool::new(false),
             socket,
@@ -147,14 +155,42 @@ impl Connection {
         }
     }
 
-    /// Return the state for locks, batches and requests for output.
+    /// Create the state of a guest's connection. A guest counts as a client with the id of its
+    /// server, and its bytes have no limit.
+    pub fn of_guest(id: u64, server: NodeId, address: SocketAddr) -> Self {
+        let identity =
+            WorkerIdentity { node_id: server, replica: None, not_after: UnixMs(u64::MAX) };
+        let connection = Self::new(id, identity, address, Arc::default());
+        Self { is_client: AtomicBool::new(true), kind: ConnectionKind::Guest, ..connection }
+    }
+
+    /// Whether the peer is a guest of the data folder, which has every grant.
+    pub fn is_guest(&self) -> bool {
+        matches!(self.kind, ConnectionKind::Guest | ConnectionKind::DirectGuest)
+    }
+
+    /// Whether this is a direct connection: an extra one of a blocking caller, on a thread of its own.
+    pub fn is_direct(&self) -> bool {
+        matches!(self.kind, ConnectionKind::DirectTls | ConnectionKind::DirectGuest)
+    }
+
+    /// Record whether this is a direct connection.
+    pub fn set_direct(&mut self, is_direct: bool) {
+        self.kind = match (self.is_guest(), is_direct) {
+            (false, false) => ConnectionKind::Tls,
+            (false, true) => ConnectionKind::DirectTls,
+            (true, false) => ConnectionKind::Guest,
+            (true, true) => ConnectionKind::DirectGuest,
+        };
+    }
+
+    /// Return the state for batches and requests for output.
     pub fn extras(&self) -> &Extras {
         self.extras.get_or_init(|| {
             Box::new(Extras {
                 requests: Mutex::default(),
                 reports: AtomicU32::new(0),
                 batched: Semaphore::new(BATCHED_MAX),
-                acquired: Mutex::default(),
             })
         })
     }
@@ -383,6 +419,8 @@ pub struct NodeUsage {
     pub(crate) resources: LastResources,
     /// Rate limit of all its reports.
     pub(crate) reports: SharedRate,
+    /// Fences of the locks that it has acquired through this server, and not released.
+    pub acquired: Mutex<BTreeSet<u64>>,
 }
 
 /// The connection that a request came on.

@@ -4,10 +4,10 @@
 //! Only a host's TCP stack has to answer, so this works for every kind of worker, and a paused one
 //! stays connected.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::liveness::ConnectionEnd;
 use zlayer_core::liveness::host_probe::{
     HostProbe, HostVerdict, QUICK_PROBE_MS, is_mass_silence, keepalive_secs,
@@ -25,7 +25,7 @@ use super::meter::SocketState;
 pub(crate) struct HostWatch {
     added: Mutex<Vec<Host>>,
     /// Hosts by the time of their next check, rounded down to whole ticks. Only the tick uses this.
-    due: Mutex<SortedMap<MonoMs, Vec<Host>>>,
+    due: Mutex<BTreeMap<MonoMs, Vec<Host>>>,
 }
 
 #[derive(Debug)]
@@ -51,9 +51,7 @@ impl HostWatch {
         let mut hosts =
             std::mem::take(&mut *self.added.lock().unwrap_or_else(PoisonError::into_inner));
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
-        while let Some(mut batch) = due.pop_first_if(|deadline| *deadline <= now) {
-            hosts.append(&mut batch);
-        }
+        hosts.extend(due.extract_if(..=now, |_, _| true).flat_map(|(_, batch)| batch));
         // A separate pass without system calls, so that the processor can prefetch the sockets'
         // states together.
         hosts.retain(|host| host.socket.end().is_none());

@@ -1,12 +1,12 @@
 //! Requests for the private material of replicas, queued for the embedding program, which has the
 //! keys.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_requests::answers::material::{MaterialOrder, MaterialRequest};
 
@@ -33,7 +33,7 @@ pub struct MaterialRequests {
 #[derive(Default)]
 struct Queue {
     last_id: u64,
-    waiting: SortedMap<u64, Waiting>,
+    waiting: BTreeMap<u64, Waiting>,
 }
 
 struct Waiting {

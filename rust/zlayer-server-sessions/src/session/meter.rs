@@ -3,7 +3,7 @@
 //! It also covers HTTP/2 frames that have no limit of their own, such as PING and SETTINGS.
 
 use std::io::{self, ErrorKind, IoSlice};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use zlayer_core::liveness::ConnectionEnd;
 use zlayer_net::clock::Clock;
 
@@ -95,6 +96,20 @@ impl<T> Metered<T> {
             self.state.record_end(limit);
             io::Error::new(ErrorKind::QuotaExceeded, limit.to_string())
         })
+    }
+}
+
+impl Metered<TcpStream> {
+    /// Have the current runtime report the readiness of an attached socket, instead of the runtime
+    /// that accepted it.
+    ///
+    /// # Errors
+    /// The operating system's error.
+    pub fn move_to_this_runtime(&mut self) -> io::Result<()> {
+        let moved = TcpStream::from_std(self.inner.as_fd().try_clone_to_owned()?.into())?;
+        self.state.tcp.attach(Some(moved.as_raw_fd()));
+        self.inner = moved;
+        Ok(())
     }
 }
 

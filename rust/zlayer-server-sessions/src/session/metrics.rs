@@ -1,9 +1,9 @@
 //! Counters of the worker port. They only grow; the reader computes rates.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use zlayer_collections::SortedMap;
 use zlayer_net::port_metrics::{ByReason, PortMetrics};
 
 /// A monotonic counter.
@@ -67,8 +67,8 @@ pub struct Metrics {
 
 impl Metrics {
     /// Every counter by its metric name; those by reason carry it as a suffix.
-    pub fn read(&self) -> SortedMap<String, u64> {
-        let mut all: SortedMap<String, u64> = [
+    pub fn read(&self) -> BTreeMap<String, u64> {
+        let mut all: BTreeMap<String, u64> = [
             ("beats_total", &self.beats),
             ("acks_total", &self.acks),
             ("accepted_connections_total", &self.accepted),

@@ -60,7 +60,7 @@ impl Registry {
     }
 
     /// Add a connection. If the node then has more than `per_node_max`, its oldest connections are
-    /// closed.
+    /// closed. Direct connections have a limit of their own, and do not count.
     pub fn insert(&self, connection: &Arc<Connection>, per_node_max: usize) -> Arc<NodeUsage> {
         if let Some(fence) = connection.replica {
             self.replicas.insert(connection, fence, per_node_max);
@@ -70,11 +70,12 @@ impl Registry {
         let entry = nodes.entry(connection.node_id).or_default();
         entry.connections.reserve_exact(1);
         entry.connections.push(Arc::clone(connection));
-        let surplus = entry.connections.len().saturating_sub(per_node_max);
+        let counted = entry.connections.iter().filter(|connection| !connection.is_direct());
+        let surplus = counted.clone().count().saturating_sub(per_node_max);
         // Cloned machines that start together must not evict the original's connection.
         let holder = entry.in_session().filter(|held| held.is_holder.load(Ordering::Relaxed));
         let spared = holder.filter(|_| per_node_max > 1).map(|held| held.id);
-        for old in entry.connections.iter().filter(|old| Some(old.id) != spared).take(surplus) {
+        for old in counted.filter(|old| Some(old.id) != spared).take(surplus) {
             old.end(SessionRefusal::TooManyConnections);
         }
         Arc::clone(&entry.usage)
@@ -209,6 +210,21 @@ mod tests {
         }
         assert_eq!(all[0].ending(), Some(SessionRefusal::TooManyConnections));
         assert_eq!((all[1].ending(), all[2].ending(), other.ending()), (None, None, None));
+    }
+
+    #[test]
+    fn direct_connections_end_no_others() {
+        let registry = Registry::default();
+        let all = [false, true, true, false].map(|is_direct| {
+            let mut connection =
+                Arc::into_inner(connection(&registry, 1000)).unwrap_or_else(|| unreachable!());
+            connection.set_direct(is_direct);
+            Arc::new(connection)
+        });
+        for connection in &all {
+            registry.insert(connection, 2);
+        }
+        assert_eq!(all.map(|connection| connection.ending()), [None; 4]);
     }
 
     #[test]

@@ -1,16 +1,16 @@
 //! The open connections of replicas. They are kept apart from those of their nodes, and don't count
 //! against a node's limit.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_net::refusal::SessionRefusal;
 
 use super::connection::Connection;
 
 /// Connections by node and fence, oldest first.
-type ByReplica = SortedMap<(NodeId, u64), Vec<Arc<Connection>>>;
+type ByReplica = BTreeMap<(NodeId, u64), Vec<Arc<Connection>>>;
 
 /// The connections of replicas to this server.
 #[derive(Debug, Default)]
@@ -22,12 +22,13 @@ impl ReplicaConnections {
     }
 
     /// Add a connection. If the replica then has more than `limit`, its oldest connections are
-    /// closed.
+    /// closed. Direct connections do not count.
     pub(super) fn insert(&self, connection: &Arc<Connection>, fence: u64, limit: usize) {
         let mut all = self.all();
         let connections = all.entry((connection.node_id, fence)).or_default();
         connections.push(Arc::clone(connection));
-        for old in &connections[..connections.len().saturating_sub(limit)] {
+        let counted = connections.iter().filter(|connection| !connection.is_direct());
+        for old in counted.rev().skip(limit) {
             old.end(SessionRefusal::TooManyConnections);
         }
     }

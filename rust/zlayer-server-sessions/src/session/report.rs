@@ -18,7 +18,6 @@ use zlayer_core::liveness::{Ack, ConnectionEnd, Event, Handover, SessionId};
 use zlayer_core::node::address::Origin;
 use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_core::time::MonoMs;
-use zlayer_net::compat::FirstRelease;
 use zlayer_net::refusal::{Refused, SessionRefusal};
 use zlayer_net::wire_records::{inventory_from_wire, report_from_wire};
 use zlayer_scheduler::scheduling::NodeReport;
@@ -69,8 +68,6 @@ pub struct ReportStream<I = Streaming<ReportStatusRequest>> {
     granted: Option<Ack>,
     /// The last ack that was sent.
     last: Option<Ack>,
-    /// Set for a worker of the first release.
-    first_release: Option<FirstRelease>,
 }
 
 enum SessionPhase {
@@ -97,7 +94,6 @@ impl<I> ReportStream<I> {
         session: SessionId,
         inbound: I,
         deadline: Option<Deadline>,
-        first_release: Option<FirstRelease>,
     ) -> Self {
         let phase = SessionPhase::Fresh;
         let deadline = deadline.map(Deadline::sleep);
@@ -114,7 +110,6 @@ impl<I> ReportStream<I> {
             awaited: VecDeque::new(),
             granted: None,
             last: None,
-            first_release,
         }
     }
 
@@ -156,9 +151,7 @@ impl<I> ReportStream<I> {
             let hold_ms = reports.wait_ms(now, rate, burst / 2).min(HOLD_MAX_MS);
             self.hold = (hold_ms > 0).then(|| Box::pin(sleep(Duration::from_millis(hold_ms))));
         }
-        // A worker of the first release skips the number of a report that a newer one replaced
-        // before it was sent.
-        if report.seq != self.seq.wrapping_add(1) && self.first_release.is_none() {
+        if report.seq != self.seq.wrapping_add(1) {
             return Err(SessionRefusal::Protocol.with_text(format!(
                 "the report after seq {} has seq {}: it is 1 in the first report and grows by 1",
                 self.seq, report.seq
@@ -314,19 +307,12 @@ impl<I> ReportStream<I> {
 
     /// Queue the worker's inventory for the log, if it differs from the recorded inventory.
     fn record_inventory(&self, hello: &Hello) {
-        // The watch of the first release carries no replicas, so its workers get no inventory.
-        let inventory = hello.inventory.as_ref().filter(|_| self.first_release.is_none());
-        let mut announced = inventory.map(inventory_from_wire);
+        let mut inventory = hello.inventory.as_ref().map(inventory_from_wire);
         let connection = &self.caller.connection;
         let origin = Origin { own: hello.local_address.parse().ok(), source: connection.address };
-        let level = self.sessions.common.state.with_state(|state| {
-            self.sessions.addresses.assign(state, connection, origin, announced.as_mut());
-            state.feature_level()
-        });
         let node = connection.node_id;
-        let inventory = announced.as_ref().map(|announced| announced.at_level(level));
-        let deferred = announced.filter(|announced| Some(announced) != inventory.as_ref());
         let (is_known, is_assigned) = self.sessions.common.state.with_state(|state| {
+            self.sessions.addresses.assign(state, connection, origin, inventory.as_mut());
             let is_known = state.node(node).is_some_and(|record| record.inventory == inventory);
             (is_known, state.assignments(node).is_some())
         });
@@ -339,8 +325,6 @@ impl<I> ReportStream<I> {
         if !is_known {
             self.sessions.worker_reports.queue_inventory(node, inventory);
         }
-        // Last, so that the partial inventory can't replace a released one.
-        self.sessions.worker_reports.defer_inventory(node, self.session, deferred, level);
     }
 
     /// Grant the session its first lease, or a new lease after an expiry. If another server leads,

@@ -52,10 +52,7 @@ impl ServerList {
             worker_fallback_addr: fallback.to_owned(),
         };
         let [address, fallback] = &self.own;
-        let mut wanted = note(address, fallback);
-        if !fallback.is_empty() && state.check_level(&wanted).is_err() {
-            wanted = note(fallback, "");
-        }
+        let wanted = note(address, fallback);
         let recorded = note(&server.worker_addr, &server.worker_fallback_addr);
         (!address.is_empty() && wanted != recorded).then_some(wanted)
     }
@@ -166,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fallback_is_recorded_alone_until_the_feature_level_allows_both_addresses() {
+    fn both_addresses_of_a_server_are_listed() {
         let mut state = State::new("c".into());
         let levels = Some(LevelRange::OWN);
         let raft_addr = "h:1".into();
@@ -174,14 +171,11 @@ mod tests {
         apply(&mut state, Command::NoteServer { id: 1, raft_addr, api_addr, levels });
         let own = ServerList::new(1, ["10.0.0.1:3".into(), "host:3".into()]);
         let other = ServerList::new(2, Default::default());
-        for (level, listed) in [(8, &["host:3"][..]), (9, &["10.0.0.1:3", "host:3"])] {
-            apply(&mut state, Command::RaiseFeatureLevel { to: level });
-            let announcement = own.announcement(&state).unwrap();
-            apply(&mut state, announcement);
-            assert!(own.announcement(&state).is_none());
-            assert!(other.refresh(&state));
-            assert_eq!(*other.load(), listed);
-        }
+        let announcement = own.announcement(&state).unwrap();
+        apply(&mut state, announcement);
+        assert!(own.announcement(&state).is_none());
+        assert!(other.refresh(&state));
+        assert_eq!(*other.load(), ["10.0.0.1:3", "host:3"]);
         assert_eq!([(); 2].map(|()| other.move_target(&state, 1)), ["10.0.0.1:3", "host:3"]);
     }
 }

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use tonic::{Status, Streaming};
 use zlayer_core::liveness::SessionId;
-use zlayer_net::compat::FirstRelease;
 use zlayer_net::refusal::SessionRefusal;
 use zlayer_wire::v1::control_plane_service_server::{
     ControlPlaneService, ControlPlaneServiceServer,
@@ -52,7 +51,6 @@ pub fn open_session<I>(
     caller: CallSource,
     inbound: I,
     deadline: Option<Deadline>,
-    release: Option<FirstRelease>,
 ) -> Result<ReportStream<I>, Status> {
     check_worker(sessions, &caller)?;
     let session = SessionId(sessions.registry.next_id());
@@ -60,7 +58,7 @@ pub fn open_session<I>(
         let text = "this connection has an open session: one ReportStatus at a time";
         return Err(call::refuse(sessions, SessionRefusal::Protocol.with_text(text)));
     }
-    Ok(ReportStream::new(Arc::clone(sessions), caller, session, inbound, deadline, release))
+    Ok(ReportStream::new(Arc::clone(sessions), caller, session, inbound, deadline))
 }
 
 /// Begin a watch of the caller's assignments.
@@ -72,12 +70,11 @@ pub fn open_watch(
     caller: &CallSource,
     last_revision: u64,
     deadline: Option<Deadline>,
-    release: Option<FirstRelease>,
 ) -> Result<AssignmentStream, Status> {
     check_worker(sessions, caller)?;
     let sessions = Arc::clone(sessions);
     let connection = Arc::clone(&caller.connection);
-    Ok(AssignmentStream::new(sessions, connection, last_revision, deadline, release))
+    Ok(AssignmentStream::new(sessions, connection, last_revision, deadline))
 }
 
 #[tonic::async_trait]
@@ -90,8 +87,7 @@ impl ControlPlaneService for WorkerService {
     ) -> Result<tonic::Response<ReportStream>, Status> {
         let caller = call::source(&mut request)?;
         let deadline = request.extensions_mut().remove::<Deadline>();
-        let release = request.extensions_mut().remove::<FirstRelease>();
-        open_session(&self.sessions, caller, request.into_inner(), deadline, release)
+        open_session(&self.sessions, caller, request.into_inner(), deadline)
             .map(tonic::Response::new)
     }
 
@@ -103,8 +99,7 @@ impl ControlPlaneService for WorkerService {
     ) -> Result<tonic::Response<AssignmentStream>, Status> {
         let caller = call::source(&mut request)?;
         let deadline = request.extensions_mut().remove::<Deadline>();
-        let release = request.extensions_mut().remove::<FirstRelease>();
-        open_watch(&self.sessions, &caller, request.get_ref().last_revision, deadline, release)
+        open_watch(&self.sessions, &caller, request.get_ref().last_revision, deadline)
             .map(tonic::Response::new)
     }
 

@@ -11,7 +11,6 @@ use futures_core::Stream;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 use zlayer_core::record::Liveness;
-use zlayer_net::compat::{self, FirstRelease};
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{RenewalRequest, ServerList, WatchAssignmentsResponse};
 
@@ -64,8 +63,6 @@ pub struct AssignmentStream {
     servers_sent: Arc<Vec<String>>,
     /// The last value of `ServerList::renewals` that this stream has handled.
     renewals_seen: u64,
-    /// Present if the worker opened this stream under the gRPC name of zlayer's first release.
-    first_release: Option<FirstRelease>,
     done: bool,
 }
 
@@ -75,7 +72,6 @@ impl AssignmentStream {
         connection: Arc<Connection>,
         last_revision: u64,
         deadline: Option<Deadline>,
-        first_release: Option<FirstRelease>,
     ) -> Self {
         connection.hold_open();
         let deadline = deadline.map(Deadline::sleep);
@@ -91,7 +87,6 @@ impl AssignmentStream {
             has_requests: false,
             servers_sent: Arc::default(),
             renewals_seen: 0,
-            first_release,
             done: false,
         }
     }
@@ -106,10 +101,6 @@ impl AssignmentStream {
 
     /// The next response, if there is one.
     fn next(&mut self, cx: &mut Context<'_>) -> Option<WatchAssignmentsResponse> {
-        if self.first_release.is_some() {
-            let before = std::mem::replace(&mut self.progress, Progress::Sent(0));
-            return matches!(before, Progress::Opening(_)).then(compat::no_assignments);
-        }
         if self.parts.is_empty() && self.should_load(cx) {
             self.load_assignments();
         }

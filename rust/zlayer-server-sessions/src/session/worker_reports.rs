@@ -1,15 +1,14 @@
 //! Queues the reports of this server's workers, about their replicas and machines, until the leader
 //! has them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
-use zlayer_collections::{SortedMap, SortedSet};
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::liveness::SessionId;
 use zlayer_core::record::{Inventory, NodeId};
 
-use zlayer_scheduler::scheduling::{DETAIL_MAX, NodeReport};
+use zlayer_scheduler::scheduling::{DETAIL_MAX, NodeReport, WrittenFiles};
 
 use crate::software::SoftwareTable;
 
@@ -40,26 +39,16 @@ pub struct WorkerReports {
 
 #[derive(Debug, Default)]
 struct Inner {
-    newest: SortedMap<NodeId, (SessionId, NodeReport)>,
+    newest: BTreeMap<NodeId, (SessionId, NodeReport)>,
     /// Nodes whose report the leader does not have.
-    unsent: SortedSet<NodeId>,
+    unsent: BTreeSet<NodeId>,
     /// The node that the next request starts with, so that workers that report often do not starve
     /// the others.
     next: NodeId,
     /// Inventories that differ from the recorded ones.
-    inventories: SortedMap<NodeId, Option<Inventory>>,
+    inventories: BTreeMap<NodeId, Option<Inventory>>,
     /// Inventories that the log rejected, until they are retried.
-    refused: SortedMap<NodeId, Option<Inventory>>,
-    /// Inventories that the log can record in full only at a higher feature level.
-    deferred: SortedMap<NodeId, Deferred>,
-}
-
-#[derive(Debug)]
-struct Deferred {
-    session: SessionId,
-    full: Inventory,
-    /// The fields of this feature level are already queued or recorded.
-    queued_level: FeatureLevel,
+    refused: BTreeMap<NodeId, Option<Inventory>>,
 }
 
 impl WorkerReports {
@@ -82,51 +71,11 @@ impl WorkerReports {
         self.notify.notify_one();
     }
 
-    /// Hold a new session's full inventory until the feature level has risen above `level`. `full`
-    /// is `None` if the log can record it now.
-    pub(crate) fn defer_inventory(
-        &self,
-        node: NodeId,
-        session: SessionId,
-        full: Option<Inventory>,
-        level: FeatureLevel,
-    ) {
-        let Some(full) = full else { return drop(self.inner().deferred.remove(&node)) };
-        self.inner().deferred.insert(node, Deferred { session, full, queued_level: level });
-        self.notify.notify_one();
-    }
-
-    /// Whether inventories wait for a higher feature level.
-    pub fn has_deferred(&self) -> bool {
-        !self.inner().deferred.is_empty()
-    }
-
-    /// Queue the deferred inventories that gain fields at the active feature level. Fields of higher
-    /// levels stay deferred, because an older leader rejects an inventory that has them.
-    pub fn release_deferred(&self, level: FeatureLevel) {
-        let Inner { deferred, inventories, .. } = &mut *self.inner();
-        deferred.retain(|node, waiting| {
-            if level <= waiting.queued_level {
-                return true;
-            }
-            let recordable = waiting.full.at_level(level);
-            let is_partial = recordable != waiting.full;
-            if recordable != waiting.full.at_level(waiting.queued_level) {
-                inventories.insert(*node, Some(recordable));
-            }
-            waiting.queued_level = level;
-            is_partial
-        });
-    }
-
     /// Forget the report of a session that has ended.
     pub(crate) fn forget(&self, node: NodeId, session: SessionId) {
         let mut inner = self.inner();
         if inner.newest.get(&node).is_some_and(|(owner, _)| *owner == session) {
             inner.newest.remove(&node);
-        }
-        if inner.deferred.get(&node).is_some_and(|waiting| waiting.session == session) {
-            inner.deferred.remove(&node);
         }
     }
 
@@ -155,13 +104,13 @@ impl WorkerReports {
             if let Some((_, report)) = inner.newest.get(&node) {
                 let sizes =
                     report.replicas.iter().map(|replica| REPLICA_BYTES + replica.detail.len());
-                // Count healthy replicas at full size: they may have to be unpacked for the leader.
                 bytes += sizes.sum::<usize>()
                     + report.healthy.len() * REPLICA_BYTES
                     + (report.outcomes.len() + report.left.len()) * OUTCOME_BYTES;
                 let volumes =
                     report.volumes.iter().map(|volume| volume.service.len() + volume.name.len());
                 bytes += volumes.map(|names| REPLICA_BYTES + names).sum::<usize>();
+                bytes += report.written.iter().map(WrittenFiles::bytes).sum::<usize>();
                 bytes += report.deferred_deletions.len() * 2 * DETAIL_MAX;
                 bytes += report
                     .network
@@ -226,7 +175,7 @@ mod tests {
         };
         let large = NodeReport { replicas: vec![failing; 300], ..report(1) };
         let reports = WorkerReports::default();
-        let mut sent = SortedSet::new();
+        let mut sent = BTreeSet::new();
         for _ in 0..5 {
             (0..100).for_each(|node| reports.queue_report(node, SessionId(node), large.clone()));
             let taken = reports.take();
@@ -234,38 +183,6 @@ mod tests {
             sent.extend(taken.into_iter().map(|(node, _)| node));
         }
         assert_eq!(sent.len(), 100);
-    }
-
-    #[test]
-    fn a_deferred_inventory_is_recorded_only_while_its_session_lasts() {
-        let full = || Some(Inventory { feature_level: Some(4), ..Inventory::default() });
-        let reports = WorkerReports::default();
-        (1..=3).for_each(|node| reports.defer_inventory(node, SessionId(node), full(), 3));
-        reports.forget(2, SessionId(2));
-        reports.defer_inventory(3, SessionId(9), None, 3);
-        assert!(reports.has_deferred() && reports.take_inventories().is_empty());
-        reports.release_deferred(4);
-        assert_eq!(
-            (reports.take_inventories(), reports.has_deferred()),
-            (vec![(1, full())], false)
-        );
-    }
-
-    #[test]
-    fn each_feature_level_releases_only_its_own_fields() {
-        let announced = Inventory { feature_level: Some(8), ..Inventory::default() };
-        let full = Inventory { gpu_model: "A100".into(), ..announced.clone() };
-        let reports = WorkerReports::default();
-        reports.defer_inventory(1, SessionId(1), Some(full.clone()), 3);
-        let released_at = |level| {
-            reports.release_deferred(level);
-            reports.take_inventories()
-        };
-        assert_eq!(released_at(3), []);
-        assert_eq!(released_at(4), [(1, Some(announced))]);
-        assert_eq!(released_at(5), []);
-        assert_eq!(released_at(6), [(1, Some(full))]);
-        assert!(!reports.has_deferred());
     }
 
     #[test]

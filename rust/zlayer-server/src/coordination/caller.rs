@@ -1,5 +1,5 @@
-//! The worker, client or replica that makes a call: checks its grants, and ties the call to its
-//! connection.
+//! The worker, client, replica or guest that makes a call: checks its grants, and ties the call to
+//! its connection.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -19,7 +19,7 @@ use zlayer_core::record::NodeId;
 use zlayer_net::refusal::SessionRefusal;
 use zlayer_raft::ProposeError;
 use zlayer_server_sessions::session::call::{self, Deadline};
-use zlayer_server_sessions::session::connection::Connection;
+use zlayer_server_sessions::session::connection::{CallSource, Connection, NodeUsage};
 use zlayer_server_sessions::session::state::Sessions;
 
 /// Maximum wait for a leader before a read fails. It covers several elections, as for writes.
@@ -29,7 +29,7 @@ const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 /// worker or client follows the prefix. The caller needs no grant for these locks.
 const SESSION_PREFIX: &str = "session";
 
-/// Maximum number of fences that a connection remembers. A limit is needed because expired locks
+/// Maximum number of fences that are remembered for an identity. A limit is needed because expired locks
 /// are never removed from the set.
 const ACQUIRED_MAX: usize = 1_024;
 
@@ -37,6 +37,7 @@ const ACQUIRED_MAX: usize = 1_024;
 pub(super) struct Caller {
     pub(super) sessions: Arc<Sessions>,
     connection: Arc<Connection>,
+    usage: Arc<NodeUsage>,
     /// The caller's deadline for the call.
     deadline: Option<Deadline>,
 }
@@ -56,11 +57,11 @@ impl Caller {
         sessions: &Arc<Sessions>,
         request: &mut Request<T>,
     ) -> Result<Self, Status> {
-        let connection = call::caller(sessions, request)?.connection;
+        let CallSource { connection, usage } = call::caller(sessions, request)?;
         connection.record_call();
         connection.hold_open();
         let deadline = request.extensions_mut().remove::<Deadline>();
-        Ok(Self { sessions: Arc::clone(sessions), connection, deadline })
+        Ok(Self { sessions: Arc::clone(sessions), connection, usage, deadline })
     }
 
     /// Fence of the replica, if the caller is one.
@@ -93,7 +94,9 @@ impl Caller {
 
     /// Return the grant that the caller needs for a lock; `None` for one of its own session locks.
     pub(super) fn grant_for_lock(&self, name: &str) -> Option<Grant> {
-        (!name.starts_with(&self.session_prefix())).then(|| Grant::for_lock(name))
+        // A guest has every grant, so the limit on locks without one is not for guests.
+        let needs_grant = self.connection.is_guest() || !name.starts_with(&self.session_prefix());
+        needs_grant.then(|| Grant::for_lock(name))
     }
 
     /// Return the name prefix of the caller's own session locks.
@@ -106,18 +109,16 @@ impl Caller {
 
     /// Remember that the caller holds or awaits the lock with this fence.
     pub(super) fn record_acquired(&self, fence: u64) {
-        let acquired = &self.connection.extras().acquired;
-        let mut fences = acquired.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fences = self.usage.acquired.lock().unwrap_or_else(PoisonError::into_inner);
         fences.insert(fence);
         if fences.len() > ACQUIRED_MAX {
             fences.pop_first();
         }
     }
 
-    /// Forget a fence, and return whether the caller acquired it on this connection.
+    /// Forget a fence, and return whether the caller acquired it through this server.
     pub(super) fn take_acquired(&self, fence: u64) -> bool {
-        let acquired = &self.connection.extras().acquired;
-        acquired.lock().unwrap_or_else(PoisonError::into_inner).remove(&fence)
+        self.usage.acquired.lock().unwrap_or_else(PoisonError::into_inner).remove(&fence)
     }
 
     /// As [`Caller::check`], for a lock.
@@ -156,11 +157,24 @@ impl Caller {
         Ok(())
     }
 
+    /// As [`Caller::check`], for reading each of these keys or prefixes.
+    pub(super) async fn check_reads(&self, prefixes: &[String]) -> Result<(), Status> {
+        if !self.connection.is_guest() {
+            for prefix in prefixes {
+                self.check(Grant::ReadValues(prefix.clone())).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Check a grant against the state that this server has applied so far.
     ///
     /// # Errors
     /// The caller lacks the grant, which the status names, or has been removed.
     pub(super) fn check_now(&self, needed: Grant) -> Result<(), Status> {
+        if self.connection.is_guest() {
+            return Ok(());
+        }
         self.sessions.common.state.with_state(|state| {
             if let Some(fence) = self.replica() {
                 let node_id = self.node_id();
@@ -184,6 +198,10 @@ impl Caller {
     /// # Errors
     /// There is no leader.
     pub(super) async fn catch_up(&self) -> Result<(), Status> {
+        // A node in mode `static` has a log of its own, but first copies the others' state.
+        if self.sessions.mode.has_common_log() && self.sessions.common.is_always_current() {
+            return Ok(());
+        }
         let confirmed = timeout(CATCH_UP_LIMIT, self.sessions.freshness.confirm()).await;
         confirmed.map_err(|_| call_refusal::status_from_error(&ProposeError::NoLeader.into()))
     }

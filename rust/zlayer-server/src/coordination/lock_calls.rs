@@ -6,10 +6,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zlayer_client::locks::{Answer, LockRequest, LockService};
 use zlayer_core::command::{Command, HeldLock};
+use zlayer_core::record::LockMode;
 use zlayer_requests::answers::coordination::LockTurn;
 use zlayer_requests::{AdminRequest, AdminResponse};
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_sessions::common::Common;
+use zlayer_wire::v1;
 
 use crate::relay::forward::Forwarder;
 pub(crate) use zlayer_requests::answers::coordination::Claim;
@@ -20,6 +22,15 @@ pub(crate) struct ServerLocks(Arc<Forwarder>);
 impl ServerLocks {
     pub(crate) fn new(forwarder: &Arc<Forwarder>) -> Self {
         Self(Arc::clone(forwarder))
+    }
+}
+
+/// Return the command that acquires a lock, which is exclusive if there is no `mode`.
+pub(super) fn acquire_command(request: v1::AcquireLockRequest, mode: Option<LockMode>) -> Command {
+    let v1::AcquireLockRequest { name, holder, owner, ttl_ms, queue } = request;
+    match mode {
+        Some(mode) => Command::AcquireInMode { name, holder, owner, ttl_ms, queue, mode },
+        None => Command::AcquireLock { name, holder, owner, ttl_ms, queue },
     }
 }
 
@@ -34,7 +45,7 @@ pub(crate) async fn renew(
     let request = ControlRequest::Admin(AdminRequest::RenewLocks { items });
     match forwarder.submit(request).await {
         Ok(AdminResponse::Document(mut answer)) => {
-            zlayer_serde::erased(answer["gone"].take()).map_err(|error| error.to_string())
+            serde_json::from_value(answer["gone"].take()).map_err(|error| error.to_string())
         }
         Ok(other) => Err(format!("{other:?}")),
         Err(error) => Err(error.to_string()),
@@ -45,7 +56,7 @@ pub(crate) async fn renew(
 /// counts as waiting.
 pub(crate) fn claim(common: &Common, lock: &HeldLock) -> Claim {
     common.state.with_state(|state| match state.lock(&lock.name) {
-        Some(held) if held.fence == lock.fence => Claim::Held,
+        Some(held) if held.is_held_with(lock.fence) => Claim::Held,
         Some(held) if held.ttl_of(lock.fence).is_some() => Claim::Waiting,
         _ if state.applied_index() < lock.fence => Claim::Waiting,
         _ => Claim::Gone,
@@ -71,8 +82,9 @@ pub(crate) async fn await_claim(
 #[tonic::async_trait]
 impl LockService for ServerLocks {
     async fn acquire(&self, request: &LockRequest, queue: bool) -> Answer {
-        let LockRequest { name, holder, owner, ttl_ms, .. } = request.clone();
-        let command = Command::AcquireLock { name, holder, owner, ttl_ms, queue };
+        let LockRequest { name, holder, owner, ttl_ms, mode, .. } = request.clone();
+        let command =
+            acquire_command(v1::AcquireLockRequest { name, holder, owner, ttl_ms, queue }, mode);
         self.0.submit(ControlRequest::Command(command)).await
     }
 

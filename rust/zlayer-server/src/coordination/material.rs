@@ -1,10 +1,11 @@
 //! Authorizes and serves workers' requests for private material. A worker gets only what the
 //! versions of its own replicas refer to.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 use tonic::Status;
 use zlayer_client::call_refusal::{status_from_error, status_from_refusal};
-use zlayer_collections::SortedMap;
 use zlayer_core::command::Refusal;
 use zlayer_core::project::sibling;
 use zlayer_core::record::NodeId;
@@ -92,9 +93,11 @@ fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec
         jobs.flat_map(|(job, all)| all.iter().map(move |(index, output)| (job, index, output)));
     let mut rest = all.skip(skipped as usize);
     let outputs: Vec<_> = rest.by_ref().take(OUTPUTS_PER_PAGE).collect();
-    let variables = service.address_variables(item.version);
+    let spec = service.spec(item.version).ok()?;
+    let inputs = service.inputs_of(fence, item.version);
+    let variables = inputs.variables(spec);
     let more = rest.next().is_some();
-    let hosts = service.address_hosts(item.version);
+    let hosts = inputs.hosts(spec);
     let page = json!({"variables": variables, "hosts": hosts, "outputs": outputs, "more": more});
     serde_json::to_vec(&page).ok()
 }
@@ -121,7 +124,7 @@ fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Opt
     let (_, version) = state.assigned_version(node_id, fence)?;
     let own_paths =
         state.project(&version.spec.project).map_or(&[][..], |project| &project.allow_paths);
-    let mut all = SortedMap::<&str, bool>::new();
+    let mut all = BTreeMap::<&str, bool>::new();
     for project in state.projects() {
         let has_all_rights = project.user.as_deref().is_none_or(|user| user == "root");
         for path in project.allow_paths.iter().filter(|path| path.as_str() > after) {
@@ -129,7 +132,7 @@ fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Opt
         }
     }
     let more = all.len() > PATHS_PER_PAGE;
-    let paths: SortedMap<_, _> = all.into_iter().take(PATHS_PER_PAGE).collect();
+    let paths: BTreeMap<_, _> = all.into_iter().take(PATHS_PER_PAGE).collect();
     serde_json::to_vec(&json!({"paths": paths, "own": own_paths, "more": more})).ok()
 }
 
@@ -156,7 +159,10 @@ fn order(
         | Wanted::Checkpoint(_) => Err(refused()),
         Wanted::Secret(name) | Wanted::SuccessorSecret(name) => {
             let name = &sibling(&service.name, name);
-            let id = version.secrets.get(name).ok_or_else(refused)?;
+            // A stale replica keeps its value, even if its worker starts it again.
+            let pinned = service.stale.get(&fence).filter(|_| matches!(wanted, Wanted::Secret(_)));
+            let secrets = pinned.map_or(&version.secrets, |inputs| &inputs.secrets);
+            let id = secrets.get(name).ok_or_else(refused)?;
             // In mode `static`, a service's copy may arrive before that of its secret.
             let value = state.secret(name).and_then(|secret| secret.value_with(id));
             let value = value.cloned().ok_or_else(|| Refusal::Invalid {

@@ -1,6 +1,7 @@
 //! Sends a worker the map of its private networks, as soon as the map differs from the worker's
 //! copy.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
@@ -9,7 +10,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use zlayer_client::call_refusal;
-use zlayer_collections::SortedSet;
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::ProposeError;
@@ -93,7 +93,7 @@ fn compute_map(
         ServiceSelection::named(around.services().map(|service| service.name.as_str()))
     };
     let selection = state.with_state(select);
-    let mut endpoints = SortedSet::new();
+    let mut endpoints = BTreeSet::new();
     if !selection.names.is_empty() {
         feed.get_or_insert_with(|| services.feed.subscribe_request()).borrow_and_update();
         endpoints = services.feed.endpoints(&selection)?;

@@ -8,11 +8,13 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use zlayer_client::call_refusal;
 use zlayer_client::locks::LOCKS_PER_CALL;
+use zlayer_client::value_messages::{lock_message, mode_from_message, read_from_message};
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::events::record::EventClass;
+use zlayer_core::record::LockMode;
 use zlayer_core::selector::Selector;
-use zlayer_core::state::{State, TRANSACTION_BYTES_MAX, ValueListing};
+use zlayer_core::state::{State, TRANSACTION_BYTES_MAX, ValueListing, ValueRead};
 use zlayer_net::batcher;
 use zlayer_requests::options::ServerLimits;
 use zlayer_requests::{AdminError, AdminResponse};
@@ -30,9 +32,10 @@ use super::event_watch::{EventCursor, may_see_all_events};
 use super::lock_calls::{self, Claim};
 use super::message_budget::page;
 use super::service_watch::{NAMES_MAX, ServiceCursor};
+use super::thread_wakeups::mirror_on_this_thread;
 use super::value_watch::ValueWatch;
-use super::values::{lock_from_message, lock_message, transaction};
-use super::watching::{Responses, watch};
+use super::values::{lock_from_message, transaction};
+use super::watching::{Responses, Watches};
 use super::{material, nodes, unlisted_lanes, values};
 use crate::relay::forward::Forwarder;
 
@@ -47,24 +50,31 @@ pub(crate) struct Coordination {
     sessions: Arc<Sessions>,
     services: Arc<Services>,
     forwarder: Arc<Forwarder>,
+    watches: Watches,
 }
 
-/// Make the service, with its limits on message sizes.
+/// Make the service.
 pub(crate) fn coordination(
     services: &Arc<Services>,
     forwarder: &Arc<Forwarder>,
-) -> CoordinationServiceServer<Coordination> {
+) -> Arc<Coordination> {
     let sessions = Arc::clone(&services.sessions);
     let services = Arc::clone(services);
     let forwarder = Arc::clone(forwarder);
-    let limit = sessions.common.limits.message_bytes_max;
-    let request_limit = request_bytes_max(&sessions.common.limits);
-    CoordinationServiceServer::new(Coordination { sessions, services, forwarder })
-        .max_decoding_message_size(request_limit)
+    Arc::new(Coordination { sessions, services, forwarder, watches: Watches::default() })
+}
+
+/// Wrap the service in its generated server, with the limit on message sizes.
+pub(crate) fn generated_server(
+    service: &Arc<Coordination>,
+) -> CoordinationServiceServer<Coordination> {
+    let limit = request_bytes_max(&service.sessions.common.limits);
+    CoordinationServiceServer::from_arc(Arc::clone(service))
+        .max_decoding_message_size(limit)
         .max_encoding_message_size(limit)
 }
 
-/// Return the maximum size of a request, in bytes.
+/// Return the maximum size of a request or a response, in bytes.
 pub(crate) fn request_bytes_max(limits: &ServerLimits) -> usize {
     limits.message_bytes_max.max(TRANSACTION_BYTES_MAX)
 }
@@ -146,6 +156,31 @@ impl Coordination {
         Ok(())
     }
 
+    /// Acquire a lock that the caller's grants allow, or join its queue.
+    async fn acquire(
+        &self,
+        caller: &Caller,
+        request: v1::AcquireLockRequest,
+        mode: Option<LockMode>,
+    ) -> Result<v1::AcquireLockResponse, Status> {
+        caller.check_lock(&request.name).await?;
+        if caller.grant_for_lock(&request.name).is_none() {
+            if mode.is_some() {
+                return Err(invalid("name", &"the locks of a session are exclusive"));
+            }
+            self.check_session_locks(caller, &request)?;
+        }
+        let response = match self.propose(lock_calls::acquire_command(request, mode)).await? {
+            Outcome::Locked { fence } => v1::AcquireLockResponse { fence, queued: false, ahead: 0 },
+            Outcome::Queued { fence, ahead } => {
+                v1::AcquireLockResponse { fence, queued: true, ahead }
+            }
+            other => return Err(Status::internal(format!("{other:?}"))),
+        };
+        caller.record_acquired(response.fence);
+        Ok(response)
+    }
+
     /// Have the leader commit a command.
     async fn propose(&self, command: Command) -> Result<Outcome, Status> {
         outcome(self.forwarder.submit(ControlRequest::Command(command)).await)
@@ -177,22 +212,22 @@ impl Coordination {
         }
     }
 
-    /// Carry out a write if the caller has the `needed` grants. With `lock`, the caller also needs
-    /// the grant for that lock, and the lock must be held.
+    /// Carry out a write if the caller has the `needed` grants. The caller also needs the grant
+    /// for each of `locks`, which must be held.
     async fn write_if_held(
         &self,
         caller: &Caller,
         needed: Vec<Grant>,
         write: Command,
-        lock: Option<v1::HeldLock>,
+        locks: Vec<v1::HeldLock>,
     ) -> Result<Outcome, Status> {
         for needed in needed {
             caller.check(needed).await?;
         }
-        if let Some(lock) = &lock {
+        for lock in &locks {
             caller.check_lock(&lock.name).await?;
         }
-        self.propose(write.if_held(lock.map(lock_from_message))).await
+        self.propose(write.if_held(locks.into_iter().map(lock_from_message))).await
     }
 
     /// As [`Coordination::write`] for each transaction. Those that are allowed go to the leader
@@ -220,6 +255,43 @@ impl Coordination {
         decided.into_iter().map_while(|decided| decided.or_else(|| written.next())).collect()
     }
 
+    /// Check a write against the caller's grants, and return its command.
+    async fn admit_update(caller: &Caller, update: v1::ValueUpdate) -> Result<Command, Status> {
+        for lock in &update.if_held {
+            caller.check_lock(&lock.name).await?;
+        }
+        let (needed, command) = values::update(caller, update)
+            .map_err(|refusal| call_refusal::status_from_refusal(&refusal))?;
+        if needed.is_empty() {
+            // Otherwise a caller without any grant could fill the log.
+            return Err(invalid("transaction", &"is empty"));
+        }
+        for needed in needed {
+            caller.check(needed).await?;
+        }
+        Ok(command)
+    }
+
+    /// Check the caller's grants for a read of values. Unless `stale` is set, also wait for every
+    /// write that was acknowledged before the call, and for the expiry of the keys that are due.
+    async fn prepare_read(
+        &self,
+        caller: &Caller,
+        read: &ValueRead,
+        stale: bool,
+    ) -> Result<(), Status> {
+        caller.check_reads(read.scope()).await?;
+        if stale {
+            return Ok(());
+        }
+        caller.catch_up().await?;
+        if self.sessions.common.must_expire_before(read) {
+            Box::pin(self.propose(Command::ExpireValues { now_ms: 0, skew_ms: 0 })).await?;
+            caller.catch_up().await?;
+        }
+        Ok(())
+    }
+
     /// Read the state. Unless `stale` is set, first wait for every write that was acknowledged
     /// before the call.
     async fn read<T>(
@@ -242,21 +314,17 @@ impl CoordinationService for Coordination {
         request: Request<v1::AcquireLockRequest>,
     ) -> Result<Response<v1::AcquireLockResponse>, Status> {
         let (caller, request) = self.begin(request)?;
-        caller.check_lock(&request.name).await?;
-        if caller.grant_for_lock(&request.name).is_none() {
-            self.check_session_locks(&caller, &request)?;
-        }
-        let v1::AcquireLockRequest { name, holder, owner, ttl_ms, queue } = request;
-        let acquire = Command::AcquireLock { name, holder, owner, ttl_ms, queue };
-        let response = match self.propose(acquire).await? {
-            Outcome::Locked { fence } => v1::AcquireLockResponse { fence, queued: false, ahead: 0 },
-            Outcome::Queued { fence, ahead } => {
-                v1::AcquireLockResponse { fence, queued: true, ahead }
-            }
-            other => return Err(Status::internal(format!("{other:?}"))),
-        };
-        caller.record_acquired(response.fence);
-        Ok(Response::new(response))
+        self.acquire(&caller, request, None).await.map(Response::new)
+    }
+
+    async fn acquire_in_mode(
+        &self,
+        request: Request<v1::AcquireInModeRequest>,
+    ) -> Result<Response<v1::AcquireInModeResponse>, Status> {
+        let (caller, v1::AcquireInModeRequest { lock, mode }) = self.begin(request)?;
+        let mode = mode.map(mode_from_message).ok_or_else(|| invalid("mode", &"is required"))?;
+        let lock = self.acquire(&caller, lock.unwrap_or_default(), Some(mode)).await?;
+        Ok(Response::new(v1::AcquireInModeResponse { lock: Some(lock) }))
     }
 
     async fn renew_locks(
@@ -329,12 +397,14 @@ impl CoordinationService for Coordination {
         let (caller, v1::GetLockRequest { name }) = self.begin(request)?;
         caller.check_lock(&name).await?;
         let lookup = |state: &State| {
-            let holder = state.lock(&name).map(|lock| v1::LockHolder {
-                owner: lock.owner.clone(),
-                fence: lock.fence,
-                since_ms: lock.since_ms.0,
-                waiters: lock.waiters.len() as u64,
-            });
+            let holder =
+                state.lock(&name).filter(|lock| lock.holders > 0).map(|lock| v1::LockHolder {
+                    owner: lock.owner.clone(),
+                    fence: lock.fence,
+                    since_ms: lock.since_ms.0,
+                    waiters: lock.waiter_count() as u64,
+                    other_holders: lock.holders as u64 - 1,
+                });
             v1::GetLockResponse { holder }
         };
         self.read(&caller, false, lookup).await
@@ -345,10 +415,10 @@ impl CoordinationService for Coordination {
         request: Request<v1::GetValueRequest>,
     ) -> Result<Response<v1::GetValueResponse>, Status> {
         let (caller, v1::GetValueRequest { key, stale }) = self.begin(request)?;
-        caller.check(Grant::ReadValues(key.clone())).await?;
-        let lookup =
-            |state: &State| v1::GetValueResponse { value: state.value(&key).map(values::message) };
-        self.read(&caller, stale, lookup).await
+        self.prepare_read(&caller, &ValueRead::Get { keys: vec![key.clone()] }, stale).await?;
+        let lookup = |state: &State| Some(values::message(state.value(&key)?, state.expiry_time()));
+        let value = self.sessions.common.state.with_state(lookup);
+        Ok(Response::new(v1::GetValueResponse { value }))
     }
 
     async fn list_values(
@@ -357,12 +427,13 @@ impl CoordinationService for Coordination {
     ) -> Result<Response<v1::ListValuesResponse>, Status> {
         let (caller, request) = self.begin(request)?;
         let v1::ListValuesRequest { prefix, after, limit, stale } = request;
-        caller.check(Grant::ReadValues(prefix.clone())).await?;
-        let lookup = |state: &State| v1::ListValuesResponse {
-            values: page(state.values(&prefix, &after).map(values::message), limit),
-            revision: state.applied_index(),
+        self.prepare_read(&caller, &ValueRead::of_prefix(&prefix), stale).await?;
+        let lookup = |state: &State| {
+            let message = |record| values::message(record, state.expiry_time());
+            let values = page(state.values(&prefix, &after).map(message), limit);
+            v1::ListValuesResponse { values, revision: state.applied_index() }
         };
-        self.read(&caller, stale, lookup).await
+        Ok(Response::new(self.sessions.common.state.with_state(lookup)))
     }
 
     type SnapshotValuesStream = Responses<v1::SnapshotValuesResponse>;
@@ -372,9 +443,47 @@ impl CoordinationService for Coordination {
         request: Request<v1::SnapshotValuesRequest>,
     ) -> Result<Response<Self::SnapshotValuesStream>, Status> {
         let (caller, v1::SnapshotValuesRequest { prefix, stale }) = self.begin(request)?;
-        caller.check(Grant::ReadValues(prefix.clone())).await?;
-        let listing = self.read(&caller, stale, |state| ValueListing::new(state, &prefix)).await?;
-        Ok(listing.map(values::snapshot_parts))
+        self.prepare_read(&caller, &ValueRead::of_prefix(&prefix), stale).await?;
+        let listing =
+            self.sessions.common.state.with_state(|state| ValueListing::new(state, &prefix));
+        Ok(Response::new(values::snapshot_parts(listing)))
+    }
+
+    type ReadValuesStream = Responses<v1::ReadValuesResponse>;
+
+    async fn read_values(
+        &self,
+        request: Request<v1::ReadValuesRequest>,
+    ) -> Result<Response<Self::ReadValuesStream>, Status> {
+        let (caller, v1::ReadValuesRequest { stale, kind }) = self.begin(request)?;
+        let read = read_from_message(kind)
+            .map_err(|refusal| call_refusal::status_from_refusal(&refusal))?;
+        self.prepare_read(&caller, &read, stale).await?;
+        Ok(Response::new(values::reading_parts(self.sessions.common.read_values(&read))))
+    }
+
+    async fn update_values(
+        &self,
+        request: Request<v1::UpdateValuesRequest>,
+    ) -> Result<Response<v1::UpdateValuesResponse>, Status> {
+        let (caller, v1::UpdateValuesRequest { updates }) = self.begin(request)?;
+        if updates.len() > batcher::ITEMS_MAX {
+            let reason = format!("at most {}, got {}", batcher::ITEMS_MAX, updates.len());
+            return Err(invalid("updates", &reason));
+        }
+        let _permit = caller.reserve_transactions(updates.len()).await;
+        let admitted =
+            join_all(updates.into_iter().map(|update| Self::admit_update(&caller, update))).await;
+        let mut commands = Vec::with_capacity(admitted.len());
+        let refusals: Vec<_> = admitted
+            .into_iter()
+            .map(|admitted| admitted.map(|command| commands.push(command)).err())
+            .collect();
+        let mut written = self.forwarder.submit_writes(commands).await.into_iter().map(outcome);
+        let outcomes =
+            refusals.into_iter().map_while(|refusal| refusal.map(Err).or_else(|| written.next()));
+        let results = outcomes.map(values::update_result).collect();
+        Ok(Response::new(v1::UpdateValuesResponse { results }))
     }
 
     async fn transact_if_held(
@@ -385,7 +494,8 @@ impl CoordinationService for Coordination {
         let lock = request.if_held.ok_or_else(|| invalid("if_held", &"is required"))?;
         let (needed, write) = transaction(&caller, request.transaction.unwrap_or_default())
             .map_err(|refusal| call_refusal::status_from_refusal(&refusal))?;
-        let revision = revision(self.write_if_held(&caller, needed, write, Some(lock)).await?)?;
+        let locks = std::iter::once(lock).chain(request.also_held).collect();
+        let revision = revision(self.write_if_held(&caller, needed, write, locks).await?)?;
         Ok(Response::new(v1::TransactIfHeldResponse { revision }))
     }
 
@@ -393,10 +503,11 @@ impl CoordinationService for Coordination {
         &self,
         request: Request<v1::DeletePrefixRequest>,
     ) -> Result<Response<v1::DeletePrefixResponse>, Status> {
-        let (caller, v1::DeletePrefixRequest { prefix, if_held }) = self.begin(request)?;
+        let (caller, v1::DeletePrefixRequest { prefix, if_held, also_held }) =
+            self.begin(request)?;
+        let locks = if_held.into_iter().chain(also_held).collect();
         let needed = vec![Grant::WriteValues(prefix.clone())];
-        match self.write_if_held(&caller, needed, Command::DeletePrefix { prefix }, if_held).await?
-        {
+        match self.write_if_held(&caller, needed, Command::DeletePrefix { prefix }, locks).await? {
             Outcome::Deleted { count } => Ok(Response::new(v1::DeletePrefixResponse { count })),
             other => Err(Status::internal(format!("{other:?}"))),
         }
@@ -433,10 +544,9 @@ impl CoordinationService for Coordination {
         request: Request<v1::WatchValuesRequest>,
     ) -> Result<Response<Self::WatchValuesStream>, Status> {
         let (caller, request) = self.begin(request)?;
-        caller.check(Grant::ReadValues(request.prefix.clone())).await?;
-        caller.catch_up().await?;
-        let cursor = self.sessions.common.state.with_state(|state| ValueWatch::new(state, request));
-        Ok(Response::new(watch(caller, cursor, self.sessions.common.state.watch_values())))
+        self.prepare_read(&caller, &ValueRead::of_prefix(&request.prefix), false).await?;
+        let (cursor, changes) = ValueWatch::new(&self.sessions.common.state, request);
+        Ok(Response::new(self.watches.begin(caller, cursor, changes)))
     }
 
     async fn list_servers(
@@ -511,7 +621,8 @@ impl CoordinationService for Coordination {
         let classes = classes.iter().map(class).collect::<Result<_, _>>()?;
         caller.catch_up().await?;
         let cursor = EventCursor::new(after_revision, after_mark, classes);
-        Ok(Response::new(watch(caller, cursor, self.sessions.common.log.watch())))
+        let changes = mirror_on_this_thread(self.sessions.common.log.watch());
+        Ok(Response::new(self.watches.begin(caller, cursor, changes)))
     }
 
     type WatchServicesStream = Responses<v1::WatchServicesResponse>;
@@ -527,6 +638,7 @@ impl CoordinationService for Coordination {
         }
         caller.catch_up().await?;
         let cursor = ServiceCursor::new(Arc::clone(&self.services), caller.project()?, &names);
-        Ok(Response::new(watch(caller, cursor, self.services.feed.subscribe())))
+        let changes = mirror_on_this_thread(self.services.feed.subscribe());
+        Ok(Response::new(self.watches.begin(caller, cursor, changes)))
     }
 }

@@ -1,53 +1,81 @@
 //! Converts values, locks and transactions between the core's types and protobuf messages.
 
 use futures_util::stream;
+use tonic::Status;
+use zlayer_client::call_refusal;
+use zlayer_client::value_messages::{Transaction, binding_message, update_from_message};
 use zlayer_core::access::grant::Grant;
-use zlayer_core::command::{Command, Condition, HeldLock, Refusal, Write};
+use zlayer_core::command::{Command, Condition, HeldLock, Outcome, Refusal, Touched, Write};
 use zlayer_core::record::{self, NodeId, Value, ValueRecord};
-use zlayer_core::state::ValueListing;
+use zlayer_core::state::{ExpiryTime, ValueListing, ValueReading};
 use zlayer_wire::v1::{self, binding::To};
 
 use super::caller::Caller;
 use super::message_budget::MessageBudget;
 use super::watching::Responses;
 
-/// Convert the core's record of a value.
-pub(super) fn message(record: &ValueRecord) -> v1::Value {
-    let to = record.binding.as_ref().map(|binding| match binding.clone() {
-        record::Binding::Node(id) => To::NodeId(id),
-        record::Binding::Lock { name, fence } => To::Lock(v1::HeldLock { name, fence }),
-    });
+/// Convert a record to its message. `time` is the state's expiry time, which gives the Unix time of
+/// the record's deadline.
+pub(super) fn message(record: &ValueRecord, time: ExpiryTime) -> v1::Value {
     v1::Value {
-        key: record.key.clone(),
-        value: record.value.0.clone(),
-        revision: record.revision,
-        created_revision: record.created_revision,
-        binding: to.map(|to| v1::Binding { to: Some(to) }),
+        key: record.key().to_owned(),
+        value: record.value().to_vec(),
+        revision: record.revision(),
+        created_revision: record.created_revision(),
+        binding: record.binding().map(binding_message),
+        expires_ms: time.expires_ms(record).map_or(0, |at| at.0),
     }
 }
 
-/// Return the responses of a snapshot. Each part is converted only when the caller is ready for it.
-pub(super) fn snapshot_parts(mut listing: ValueListing) -> Responses<v1::SnapshotValuesResponse> {
-    Box::pin(stream::iter(std::iter::from_fn(move || {
-        if listing.is_finished() {
-            return None;
-        }
+/// Return the parts of a listing, at least one. Each is converted only when it is taken.
+fn parts(listing: ValueListing) -> impl Iterator<Item = v1::SnapshotValuesResponse> {
+    let mut unfinished = Some(listing);
+    std::iter::from_fn(move || {
+        let listing = unfinished.as_mut()?;
+        let time = listing.expiry_time();
+        let revision = listing.revision();
         let mut budget = MessageBudget::default();
-        let values =
-            listing.take_part(|record| Some(message(record)).filter(|value| budget.try_add(value)));
-        let more = !listing.is_finished();
-        Some(Ok(v1::SnapshotValuesResponse { values, revision: listing.revision(), more }))
-    })))
+        let values = listing
+            .take_part(|record| Some(message(record, time)).filter(|value| budget.try_add(value)));
+        let more = unfinished.take_if(|listing| listing.is_finished()).is_none();
+        Some(v1::SnapshotValuesResponse { values, revision, more })
+    })
+}
+
+/// Return the responses of a snapshot.
+pub(super) fn snapshot_parts(listing: ValueListing) -> Responses<v1::SnapshotValuesResponse> {
+    Box::pin(stream::iter(parts(listing).map(Ok)))
+}
+
+/// Return the responses of a read.
+pub(super) fn reading_parts(reading: ValueReading) -> Responses<v1::ReadValuesResponse> {
+    let number = match reading {
+        ValueReading::Values(listing) => {
+            let response = |part| Ok(v1::ReadValuesResponse { part: Some(part), number: 0 });
+            return Box::pin(stream::iter(parts(listing).map(response)));
+        }
+        ValueReading::Count(listing) => listing.count() as u64,
+        ValueReading::Time(now) => now.0,
+    };
+    Box::pin(stream::iter([Ok(v1::ReadValuesResponse { part: None, number })]))
+}
+
+/// Convert the outcome of a write of `UpdateValues`.
+pub(super) fn update_result(outcome: Result<Outcome, Status>) -> v1::UpdateResult {
+    let (revision, counter, expires_ms) = match outcome {
+        Ok(Outcome::Updated { revision, counter, expires_ms }) => {
+            (Ok(revision), counter, expires_ms)
+        }
+        Ok(other) => (Err(Status::internal(format!("{other:?}"))), 0, None),
+        Err(status) => (Err(status), 0, None),
+    };
+    let expires_ms = expires_ms.map_or(0, |at| at.0);
+    v1::UpdateResult { result: Some(call_refusal::to_result(revision)), counter, expires_ms }
 }
 
 /// Convert a lock from its protobuf message.
 pub(super) fn lock_from_message(v1::HeldLock { name, fence }: v1::HeldLock) -> HeldLock {
     HeldLock { name, fence }
-}
-
-/// Convert a lock to its protobuf message.
-pub(super) fn lock_message(HeldLock { name, fence }: HeldLock) -> v1::HeldLock {
-    v1::HeldLock { name, fence }
 }
 
 /// Return the grants that a transaction needs, and its command.
@@ -58,26 +86,49 @@ pub(super) fn transaction(
     caller: &Caller,
     request: v1::TransactRequest,
 ) -> Result<(Vec<Grant>, Command), Refusal> {
-    let v1::TransactRequest { conditions, writes } = request;
+    let (conditions, writes) = transaction_from_message(caller, request)?;
+    let needed =
+        grants(caller, Touched { conditions: &conditions, writes: &writes, ..Touched::default() });
+    Ok((needed, Command::Transact { conditions, writes }))
+}
+
+/// Return the grants that a write needs, apart from those of its locks, and its command.
+///
+/// # Errors
+/// [`Refusal::Invalid`] if the kind of write is unknown, or a binding is not allowed.
+pub(super) fn update(
+    caller: &Caller,
+    v1::ValueUpdate { if_held, kind }: v1::ValueUpdate,
+) -> Result<(Vec<Grant>, Command), Refusal> {
+    let update = update_from_message(kind, |request| transaction_from_message(caller, request))?;
+    let needed = grants(caller, update.touched());
+    let if_held = if_held.into_iter().map(lock_from_message).collect();
+    Ok((needed, Command::UpdateValues { now_ms: 0, if_held, update }))
+}
+
+/// Return the grants that a write needs for what it touches.
+fn grants(caller: &Caller, Touched { key, conditions, writes, .. }: Touched<'_>) -> Vec<Grant> {
     let read = conditions.iter().map(|condition| Grant::ReadValues(condition.key.clone()));
-    let written = writes.iter().map(|write| Grant::WriteValues(write.key.clone()));
-    let mut needed: Vec<Grant> = read.chain(written).collect();
+    let written = writes.iter().map(|write| write.key.as_str()).chain(key);
+    let locks = writes.iter().filter_map(|write| match write.binding.as_ref()? {
+        record::Binding::Lock { name, .. } => caller.grant_for_lock(name),
+        record::Binding::Node(_) => None,
+    });
+    read.chain(written.map(|key| Grant::WriteValues(key.to_owned()))).chain(locks).collect()
+}
+
+fn transaction_from_message(
+    caller: &Caller,
+    v1::TransactRequest { conditions, writes }: v1::TransactRequest,
+) -> Result<Transaction, Refusal> {
     let node = caller.is_node().then(|| caller.node_id());
-    for write in &writes {
-        if let Some(To::Lock(lock)) = write.binding.as_ref().and_then(|binding| binding.to.as_ref())
-        {
-            needed.extend(caller.grant_for_lock(&lock.name));
-        }
-    }
-    let conditions = conditions
-        .into_iter()
-        .map(|v1::Condition { key, revision }| Condition { key, revision })
-        .collect();
+    let conditions =
+        conditions.into_iter().map(|v1::Condition { key, revision }| Condition { key, revision });
     let writes = writes.into_iter().map(|v1::Write { key, value, binding }| {
         let binding = binding.map(|binding| binding_from_message(binding, node)).transpose()?;
         Ok(Write { key, value: value.map(Value), binding })
     });
-    Ok((needed, Command::Transact { conditions, writes: writes.collect::<Result<_, _>>()? }))
+    Ok((conditions.collect(), writes.collect::<Result<_, Refusal>>()?))
 }
 
 /// Convert a binding from its protobuf message. `node` is the calling worker, or `None` for a

@@ -59,8 +59,7 @@ impl ClockSync {
         }
     }
 
-    /// Sample one server. A server of an older release does not support the request, so its clock
-    /// is ignored.
+    /// Sample one server.
     async fn sample(&self, id: NodeId, addr: String) {
         let Ok(request) = serde_json::to_vec(&ControlRequest::Admin(AdminRequest::Clock {})) else {
             return;
@@ -74,17 +73,17 @@ impl ClockSync {
             Err(_) => return self.record_failure(&target, sent, "no answer in time"),
         };
         let received = self.common.clock.now();
-        let answer: Result<Result<AdminResponse, AdminError>, _> = zlayer_serde::from_json(&answer);
+        let answer: Result<Result<AdminResponse, AdminError>, _> = serde_json::from_slice(&answer);
         if let Ok(Ok(AdminResponse::Document(document))) = answer
             && let Some(wall_ms) = document["wall_ms"].as_u64()
         {
             self.common.cluster_clock.record_reading(id, UnixMs(wall_ms), sent, received);
-            self.common.disks.record(id, zlayer_serde::erased(document["disk"].clone()).ok());
-            let backups = zlayer_serde::erased(document["backups"].clone()).ok();
+            self.common.disks.record(id, serde_json::from_value(document["disk"].clone()).ok());
+            let backups = serde_json::from_value(document["backups"].clone()).ok();
             self.common.backups.record(id, backups);
             let text = |key: &str| document[key].as_str().unwrap_or_default();
             self.common.servers_software.record(id, text("version"), text("commit"));
-            let report = zlayer_serde::erased(document["reach"].clone()).ok();
+            let report = serde_json::from_value(document["reach"].clone()).ok();
             if self.common.reach().record_answer(id, received, report) {
                 tracing::info!(server = id, "another server can be reached again");
             }

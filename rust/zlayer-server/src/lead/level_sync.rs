@@ -1,11 +1,13 @@
 //! Announces the feature levels that this server supports. On the leader, raises the active level
-//! once every member supports a higher one and the level is not on hold.
+//! once every member supports a higher one and the level is not on hold. A log below the lowest
+//! level that servers run is migrated even then.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::{Instant, timeout};
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::feature_level::{FeatureLevel, LevelRange};
+use zlayer_core::feature_level::{FeatureLevel, LevelRange, MIN_RUNNING};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_raft::Replicated;
@@ -13,10 +15,17 @@ use zlayer_requests::AdminResponse;
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_sessions::common::Common;
 
+use super::migration::{force_raise, wait_for_snapshot};
 use crate::relay::forward::Forwarder;
 
 /// Interval between checks, too short for an operator to notice.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Interval between checks during a migration, which delays the start of every new cluster.
+const MIGRATION_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Time that a migration waits for all servers to announce their levels.
+const MIGRATION_WAIT: Duration = Duration::from_secs(2);
 
 /// The task that keeps the feature level in line with what the servers support.
 pub(crate) struct LevelSync {
@@ -31,27 +40,70 @@ pub(crate) struct LevelSync {
 impl LevelSync {
     /// Run until the server stops.
     pub(crate) async fn run(self) {
-        let stopping = self.common.stopping.clone();
-        let mut checks = self.common.checks.every(CHECK_INTERVAL);
+        self.common.stopping.run_until_cancelled(self.sync()).await;
+    }
+
+    async fn sync(&self) {
         // The error that was logged last.
         let mut logged = String::new();
+        let mut report = |checked: Result<(), String>| match checked {
+            Ok(()) => logged.clear(),
+            Err(reason) if reason != logged => {
+                tracing::warn!(why = reason, "the feature level is not settled yet; retrying");
+                logged = reason;
+            }
+            Err(_) => {}
+        };
+        if !self.common.migration.is_done() {
+            self.migrate(&mut report).await;
+        }
+        let mut checks = self.common.checks.every(CHECK_INTERVAL);
         loop {
-            tokio::select! {
-                () = stopping.cancelled() => return,
-                () = checks.tick() => {}
+            checks.tick().await;
+            report(self.check().await);
+        }
+    }
+
+    /// Wait until the log has been migrated, and then let this server serve.
+    async fn migrate(&self, mut report: impl FnMut(Result<(), String>)) {
+        let needs_migration = || self.common.state.with_state(State::needs_migration);
+        let mut leadership = self.common.log.leadership();
+        let mut leader_since = None;
+        while needs_migration() {
+            let has_leader = leadership.borrow_and_update().leader.is_some();
+            leader_since = has_leader.then(|| leader_since.unwrap_or_else(Instant::now));
+            let is_overdue = leader_since.is_some_and(|since| since.elapsed() >= MIGRATION_WAIT);
+            if has_leader {
+                let checked = self.check().await;
+                report(if is_overdue { self.force().await.and(checked) } else { checked });
             }
-            let checked = tokio::select! {
-                () = stopping.cancelled() => return,
-                checked = self.check() => checked,
-            };
-            match checked {
-                Ok(()) => logged.clear(),
-                Err(reason) if reason != logged => {
-                    tracing::warn!(why = reason, "the feature level is not settled yet; retrying");
-                    logged = reason;
-                }
-                Err(_) => {}
+            if needs_migration() {
+                let is_quick = has_leader && !is_overdue;
+                let interval = if is_quick { MIGRATION_INTERVAL } else { CHECK_INTERVAL };
+                let _ = timeout(interval, leadership.changed()).await;
             }
+        }
+        wait_for_snapshot(&*self.common.log).await;
+        self.common.migration.finish();
+    }
+
+    /// On the leader, migrate in spite of a hold and of servers that are down or old.
+    async fn force(&self) -> Result<(), String> {
+        let Common { log, state, .. } = &self.common;
+        let Some(replicated) = &self.replicated else { return Ok(()) };
+        let leader = log.leadership().borrow().own;
+        // A server that has just started may not have applied an earlier raise yet.
+        log.read_barrier().await.map_err(|error| error.to_string())?;
+        let voters = Vec::from_iter(replicated.members().voters);
+        let (level, may_force) =
+            state.with_state(|state| (state.feature_level(), state.may_force_migration(&voters)));
+        match leader {
+            _ if level >= MIN_RUNNING => Ok(()),
+            Some(leader) if may_force => force_raise(&**log, leader, MIN_RUNNING).await,
+            _ => Err(format!(
+                "the data is at feature level {level}, and this version serves from level \
+                 {MIN_RUNNING} on: start this version on all servers"
+            )),
         }
     }
 

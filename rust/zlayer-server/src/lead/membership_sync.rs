@@ -3,12 +3,11 @@
 //! from Raft, along with its node if it has one. This runs on the leader, which also finishes the
 //! changes that an earlier leader started.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{NodeId, ServerRecord};
 use zlayer_core::state::State;
@@ -130,7 +129,7 @@ impl MembershipSync {
         }
     }
 
-    fn records(&self) -> SortedMap<NodeId, ServerRecord> {
+    fn records(&self) -> BTreeMap<NodeId, ServerRecord> {
         self.sessions
             .common
             .state
@@ -209,7 +208,7 @@ fn nodes_of_removed_servers(state: &State) -> Vec<NodeId> {
 /// The changes that are due, by server id.
 fn steps(
     members: &Members,
-    records: &SortedMap<NodeId, ServerRecord>,
+    records: &BTreeMap<NodeId, ServerRecord>,
     was_removed: impl Fn(NodeId) -> bool,
 ) -> Vec<(NodeId, MembershipStep)> {
     let mut steps = Vec::new();
@@ -317,11 +316,11 @@ mod tests {
         let raft_addr = "h1:1".to_owned();
         let api_addr = "h1:2".to_owned();
         let note = MembershipStep::Note { raft_addr, api_addr };
-        assert_eq!(steps(&members(&[1], &[1]), &SortedMap::new(), |_| false), [(1, note.clone())]);
+        assert_eq!(steps(&members(&[1], &[1]), &BTreeMap::new(), |_| false), [(1, note.clone())]);
         let mut elsewhere = record(1, false, false);
         elsewhere.1.raft_addr = "before:1".into();
         assert_eq!(
-            steps(&members(&[1], &[1]), &SortedMap::from([elsewhere]), |_| false),
+            steps(&members(&[1], &[1]), &BTreeMap::from([elsewhere]), |_| false),
             [(1, note)]
         );
     }

@@ -1,10 +1,10 @@
 //! Removes, on the leader, the workers that [`zlayer_core::state::retention`] finds gone for too
 //! long.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zlayer_collections::SortedSet;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
@@ -31,10 +31,10 @@ impl NodeRetention {
     async fn check_regularly(&self) {
         let common = &self.sessions.common;
         let mut leading = None;
-        let mut logged = SortedSet::new();
+        let mut logged = BTreeSet::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL.min(Duration::from_millis(self.keep_ms))).await;
-            let Some(leader) = common.log.leadership().borrow().own else { continue };
+            let Some(leader) = common.leadership().borrow().own else { continue };
             let began = (common.clock.now(), common.cluster_clock.now());
             leading = leading.filter(|(known, _)| *known == leader);
             let (_, retention) =
@@ -50,7 +50,7 @@ impl NodeRetention {
         &self,
         leader: LeaderId,
         retention: Retention,
-        logged: &mut SortedSet<NodeId>,
+        logged: &mut BTreeSet<NodeId>,
     ) -> Result<(), ProposeError> {
         let common = &self.sessions.common;
         let engine = &self.sessions.leases.engine;

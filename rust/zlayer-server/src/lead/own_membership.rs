@@ -92,15 +92,13 @@ impl OwnMembership {
         }
     }
 
-    /// Record this server's name in the log, if it has changed and the feature level allows that.
-    /// The next check retries a failure.
+    /// Record this server's name in the log, if it has changed. The next check retries a failure.
     async fn record_name(&self) {
         let command = Command::NameServer { id: self.own_member.id, name: self.name.clone() };
         let is_due = self.sessions.common.state.with_state(|state| {
             state
                 .server(self.own_member.id)
                 .is_some_and(|server| !server.removed && server.name != self.name)
-                && state.check_level(&command).is_ok()
         });
         if is_due
             && !self.name.is_empty()

@@ -1,6 +1,7 @@
 //! Counts the workers on each server, and plans moves that balance them.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
+
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
 use zlayer_core::servers::session_balance::{SessionMoves, session_moves};
 use zlayer_raft::VOTER_LAG_MAX;
@@ -30,7 +31,7 @@ pub(super) fn next_moves(sessions: &Sessions) -> Option<SessionMoves> {
         .map(|peer| peer.id)
         .collect();
     eligible.push(sessions.common.node_id);
-    let mut counts: SortedMap<NodeId, u64> = sessions.common.state.with_state(|state| {
+    let mut counts: BTreeMap<NodeId, u64> = sessions.common.state.with_state(|state| {
         let servers = state.servers().filter(|server| !server.removed);
         let reachable = servers.filter(|server| !server.worker_addr.is_empty());
         reachable

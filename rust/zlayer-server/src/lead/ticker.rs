@@ -11,7 +11,6 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use zlayer_core::command::{Command, Outcome, Transition};
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::liveness::host_probe::QUICK_PROBE_MS;
 use zlayer_core::liveness::{CloseReason, Effect, Event};
 use zlayer_core::record::{Liveness, NodeId, Reason};
@@ -19,6 +18,7 @@ use zlayer_net::refusal::SessionRefusal;
 use zlayer_net::task::boxed;
 use zlayer_raft::{ControlLog, LeaderId, Leadership, ProposeError};
 use zlayer_server_sessions::leases::engine::EngineEffect;
+use zlayer_server_sessions::leases::lock_leases::is_predecessor;
 use zlayer_server_sessions::leases::silence::{self, AwaitedServers};
 use zlayer_server_sessions::session::connection::Connection;
 use zlayer_server_sessions::session::state::Sessions;
@@ -50,6 +50,26 @@ const SETTLED_SECONDS: u64 = 5;
 type Commit =
     Pin<Box<dyn Future<Output = (Vec<Transition>, Result<Outcome, ProposeError>)> + Send>>;
 
+/// Continue the leases of locks that a single server had before its restart. The release of the
+/// expired ones enters the log before any caller's request.
+fn continue_own_leases(sessions: &Sessions, leader: LeaderId) {
+    let (common, locks) = (&sessions.common, &sessions.leases.locks);
+    let now = common.clock.now();
+    let items = common.state.with_state(|state| {
+        locks.begin(leader, state, now);
+        if let Some((_, Some(renewals))) = locks.take_own_renewals()
+            && is_predecessor(&renewals, leader, &[])
+        {
+            locks.inherit(leader, &renewals, state, (now, common.cluster_clock.now()));
+        }
+        locks.due(state, now)
+    });
+    if !items.is_empty() {
+        // A tick proposes the release again if this fails.
+        drop(common.log.propose_if_leader(leader, Command::ReleaseLocks { items }));
+    }
+}
+
 /// The task that drives the engine.
 pub(crate) struct Ticker {
     sessions: Arc<Sessions>,
@@ -74,12 +94,12 @@ impl Ticker {
     pub(crate) fn new(port: Arc<Port>, effects: UnboundedReceiver<EngineEffect>) -> Self {
         let sessions = Arc::clone(&port.sessions);
         let events = EventFollower::new(Arc::clone(&port));
-        let mut leadership = sessions.common.log.leadership();
+        let mut leadership = sessions.common.leadership();
         let own_leadership = leadership.borrow_and_update().own;
         // With several servers, none leads before a quorum has confirmed it.
         let state = match own_leadership.filter(|_| sessions.leases.engine.is_leader()) {
             Some(own_leadership) => {
-                sessions.leases.locks.begin(sessions.common.clock.now());
+                continue_own_leases(&sessions, own_leadership);
                 sessions.leases.engine.handle_all(load_events(&sessions));
                 LeadershipState::Leader(own_leadership)
             }
@@ -232,11 +252,6 @@ impl Ticker {
             return;
         };
         let correction = Command::CorrectClock { to_ms };
-        if self.sessions.common.state.with_state(|state| state.check_level(&correction).is_err()) {
-            // A server of the previous version does not know the command, so the correction waits
-            // for the feature level.
-            return;
-        }
         tracing::warn!(
             ahead_ms,
             "the log's newest timestamp was ahead of the servers' clocks, and was set back"
@@ -313,7 +328,8 @@ impl Ticker {
     fn begin(&mut self, id: LeaderId) {
         update_server_count(&self.sessions);
         self.sessions.leases.engine.begin_leadership(load_events(&self.sessions));
-        self.sessions.leases.locks.begin(self.sessions.common.clock.now());
+        let Sessions { common, leases, .. } = &*self.sessions;
+        common.state.with_state(|state| leases.locks.begin(id, state, common.clock.now()));
         self.state = LeadershipState::Leader(id);
         self.settled_at = self.ticks + SETTLED_SECONDS * TICKS_PER_SECOND;
         self.evaluate_clocks();
@@ -398,8 +414,7 @@ impl Ticker {
         let count = self.queued.len().min(BATCH_MAX);
         let items: Vec<_> = self.queued.drain(..count).collect();
         let common = &self.sessions.common;
-        let level = common.state.with_state(zlayer_core::state::State::feature_level);
-        self.in_flight = Some(Box::pin(commit(Arc::clone(&common.log), leader, level, items)));
+        self.in_flight = Some(Box::pin(commit(Arc::clone(&common.log), leader, items)));
     }
 
     fn finish_commit(&mut self, items: &[Transition], result: Result<Outcome, ProposeError>) {
@@ -442,14 +457,13 @@ async fn committed(
 async fn commit(
     log: Arc<dyn ControlLog>,
     leader: LeaderId,
-    level: FeatureLevel,
     items: Vec<Transition>,
 ) -> (Vec<Transition>, Result<Outcome, ProposeError>) {
     let expires = items.iter().any(|item| item.reason == Reason::LeaseExpired);
     if expires && let Err(error) = log.confirm_leader().await {
         return (items, Err(error));
     }
-    let command = Command::transition_at(level, items.clone());
+    let command = Command::Transition { items: items.clone() };
     let result = log.propose_if_leader(leader, command).await;
     (items, result)
 }

@@ -3,10 +3,10 @@
 //! Such a change takes many entries, and each gives a worker one replica or so. A message and a
 //! report for each of them cost the server more than the placement does.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use zlayer_collections::SortedSet;
 use zlayer_core::record::NodeId;
 
 /// Number of nodes at which a change counts as large. Fewer are woken within a few tens of
@@ -26,14 +26,14 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 /// Nodes that have yet to be woken. Small changes and the first large change are never delayed.
 #[derive(Debug, Default)]
 pub(super) struct WakeBatches {
-    held: SortedSet<NodeId>,
+    held: BTreeSet<NodeId>,
     /// The earliest time for the next large batch.
     next: Option<Instant>,
 }
 
 impl WakeBatches {
     /// Add the nodes of a change; return the nodes to wake now.
-    pub(super) fn take(&mut self, mut nodes: SortedSet<NodeId>, now: Instant) -> SortedSet<NodeId> {
+    pub(super) fn take(&mut self, mut nodes: BTreeSet<NodeId>, now: Instant) -> BTreeSet<NodeId> {
         if nodes.len() >= LARGE_CHANGE_NODES {
             self.held.append(&mut nodes);
         }
@@ -62,10 +62,10 @@ mod tests {
         assert_eq!(batches.due(), None);
         assert!(batches.take((0..1_000).collect(), now).is_empty());
         assert!(batches.take((500..1_500).collect(), now).is_empty());
-        assert_eq!(batches.take(SortedSet::from([7]), now), SortedSet::from([7]));
+        assert_eq!(batches.take(BTreeSet::from([7]), now), BTreeSet::from([7]));
         let due = now + Duration::from_millis(250);
         assert_eq!(batches.due(), Some(due));
-        assert_eq!(batches.take(SortedSet::new(), due), (0..1_500).collect());
+        assert_eq!(batches.take(BTreeSet::new(), due), (0..1_500).collect());
         assert_eq!(batches.due(), None);
     }
 

@@ -6,27 +6,28 @@ use std::future::ready;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use futures_util::future::Map;
-use futures_util::{FutureExt, TryFutureExt};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use tokio::time::sleep;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service as _;
-use zlayer_net::compat;
 use zlayer_server_sessions::session::call::{self, CalledService};
 use zlayer_server_sessions::session::connection::CallSource;
 use zlayer_server_sessions::session::service::WorkerService;
+use zlayer_wire::calls;
 use zlayer_wire::v1::control_plane_service_server::ControlPlaneServiceServer;
-use zlayer_wire::v1::coordination_service_server::CoordinationServiceServer;
 
-use crate::coordination::service::Coordination;
+use super::direct_threads::syncing_lone_writes;
+use crate::coordination::frequent_calls;
+use crate::coordination::service::{Coordination, generated_server};
 
 /// The services of the port, shared by all connections.
 pub(crate) struct PortServices {
     pub(crate) control_plane: ControlPlaneServiceServer<WorkerService>,
-    pub(crate) coordination: CoordinationServiceServer<Coordination>,
+    pub(crate) coordination: Arc<Coordination>,
 }
 
 /// The service on one connection: attaches the connection to each request.
@@ -47,7 +48,7 @@ impl ConnectionService {
         let socket = &self.caller.connection.socket;
         let is_prompt =
             socket.call_delay().is_zero() || request.uri().path().ends_with("/RenewLocks");
-        let answer = self.services.coordination.clone().call(request);
+        let answer = generated_server(&self.services.coordination).call(request);
         if is_prompt {
             return answer;
         }
@@ -87,9 +88,25 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
 }
 
 impl ConnectionService {
+    /// Answer a call in frames without the layers of HTTP and gRPC. Returns `None` unless it is a
+    /// valid call of a frequent method, with at most `bytes_max`, from a caller within its byte
+    /// rate; [`Self::answer`] takes all others.
+    pub(super) fn answer_frequent(&self, request: &[u8], bytes_max: usize) -> Option<Answer> {
+        let (method, message) = calls::split_request(request)?;
+        let connection = &self.caller.connection;
+        if message.len() > bytes_max || !connection.socket.call_delay().is_zero() {
+            return None;
+        }
+        let service = &self.services.coordination;
+        let mut answer = frequent_calls::answer(service, &self.caller, method, message)?;
+        if connection.is_direct() {
+            answer = syncing_lone_writes(answer);
+        }
+        Some(answer.map(map_decode_error_status))
+    }
+
     /// Answer a call, over HTTP/2 or in frames.
     pub(super) fn answer(&self, mut request: Request<Body>) -> Answer {
-        let is_first_release = compat::rename_call(&mut request);
         let answer: BoxFuture<ServiceResult> = match call::check(&request) {
             Ok((service, deadline)) => {
                 request.extensions_mut().insert(self.caller.clone());
@@ -98,10 +115,6 @@ impl ConnectionService {
                 }
                 // The generated services are always ready.
                 match service {
-                    CalledService::ControlPlane if is_first_release => {
-                        let answer = self.services.control_plane.clone().call(request);
-                        Box::pin(answer.map_ok(compat::rename_refusals))
-                    }
                     CalledService::ControlPlane => {
                         self.services.control_plane.clone().call(request)
                     }

@@ -75,6 +75,10 @@ impl<T: Transport> ConnectionDriver<T> {
 
     /// Poll transport and timer once; ready when the connection has ended.
     fn round(&mut self) -> Poll<()> {
+        // A call that ends within one poll never sets the timer to `ends_at`.
+        if self.connection.makes_calls() && Instant::now() >= self.ends_at {
+            self.connection.end(self.end_reason);
+        }
         let cx = &mut Context::from_waker(&self.waker);
         if self.transport.poll(cx, &self.connection).is_ready() {
             return Poll::Ready(());

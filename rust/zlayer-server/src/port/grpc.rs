@@ -40,7 +40,7 @@ impl Streams {
     }
 }
 
-/// The server's end of gRPC, on a socket or inside the frames of the compact transport.
+/// The server's end of gRPC on a socket.
 pub(crate) struct Grpc<S> {
     http: http2::Connection<TokioIo<S>, ConnectionService, Streams>,
     pub(super) new_streams: Streams,

@@ -3,8 +3,10 @@
 
 mod compact;
 pub(super) mod connection_service;
+mod direct_threads;
 pub(super) mod drive;
 mod grpc;
+pub(super) mod guests;
 pub(super) mod joins;
 pub(super) mod serve;
 pub(super) mod shards;

@@ -46,6 +46,13 @@ pub(crate) async fn serve(
     // Boxed, because the futures of a handshake and of a join are both large, and never needed
     // together.
     match Box::pin(route_and_handshake(&port, socket, address, handshake)).await {
+        Some(Routed::Worker(mut socket, identity)) if is_direct(&socket) => {
+            Arc::clone(&port).direct_threads.spawn(|load| async move {
+                if socket.get_mut().move_to_this_runtime().is_ok() {
+                    admit(&port, services, socket, identity, address, load);
+                }
+            });
+        }
         Some(Routed::Worker(socket, identity)) => {
             admit(&port, services, socket, identity, address, load);
         }
@@ -113,6 +120,10 @@ async fn route_and_handshake(
     }
 }
 
+fn is_direct(socket: &WorkerSocket) -> bool {
+    socket.alpn_protocol() == Some(tls::DIRECT_ALPN)
+}
+
 fn record_rejection(port: &Port, address: SocketAddr, error: HandshakeError) {
     port.sessions.metrics.port.record_failure(error);
     tracing::debug!(%address, why = error.name(), "connection refused");
@@ -129,7 +140,7 @@ async fn tls_handshake(
     })?;
     if !matches!(
         socket.alpn_protocol(),
-        Some(b"h2" | tls::COMPACT_ALPN | tls::FIRST_COMPACT_ALPN | tls::CALLS_ALPN)
+        Some(b"h2" | tls::COMPACT_ALPN | tls::CALLS_ALPN | tls::DIRECT_ALPN)
     ) {
         return Err("alpn");
     }
@@ -156,7 +167,13 @@ fn admit(
     };
     let id = port.sessions.registry.next_id();
     let state = socket.get_ref().state();
-    let connection = Arc::new(Connection::new(id, identity, address, state));
+    let mut connection = Connection::new(id, identity, address, state);
+    connection.set_direct(is_direct(&socket));
+    if connection.is_direct() {
+        // Its caller has just made calls, and expects it to stay open for as long as such a caller's.
+        connection.record_call();
+    }
+    let connection = Arc::new(connection);
     let is_client = port.common.state.with_state(|state| {
         if identity.replica.is_some() {
             let rate = port.common.limits.bytes_per_second_with_grants;
@@ -173,6 +190,9 @@ fn admit(
         connection.expect_reports(state, &port.common.limits);
         state.is_client(identity.node_id)
     });
+    if connection.is_direct() && !is_client {
+        return; // A worker would exceed its limit of connections this way.
+    }
     let connections_max = if is_client {
         port.common.limits.connections_per_client_max
     } else {

@@ -7,15 +7,17 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 
 use futures_util::FutureExt;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::sync::CancellationToken;
 
 /// The I/O threads. Dropping this ends them, and drops what still runs on them.
 pub(crate) struct Shards {
-    shards: Vec<Shard>,
+    name: &'static str,
+    threads: Vec<Shard>,
     end: CancellationToken,
 }
 
@@ -46,24 +48,51 @@ impl Drop for Load {
 }
 
 impl Shards {
+    /// Make an empty set, whose threads will have this name and a number.
+    pub(super) fn new(name: &'static str) -> Self {
+        Self { name, threads: Vec::new(), end: CancellationToken::new() }
+    }
+
     /// Start `count` threads.
     ///
     /// # Errors
-    /// The operating system's error.
+    /// The operating system's error. The earlier threads are stopped.
     pub(crate) fn start(count: usize) -> io::Result<Self> {
-        // Create the owner first: if a later thread fails to start, dropping it stops the earlier
-        // threads.
-        let mut started = Self { shards: Vec::with_capacity(count), end: CancellationToken::new() };
-        for index in 0..count {
-            let runtime = Builder::new_current_thread().enable_all().build()?;
-            let handle = runtime.handle().clone();
-            let until = started.end.clone();
-            let thread = std::thread::Builder::new()
-                .name(format!("zlayer-io-{index}"))
-                .spawn(move || runtime.block_on(until.cancelled()))?;
-            started.shards.push(Shard { handle, load: Arc::default(), thread });
+        let mut shards = Self::new("zlayer-io");
+        for _ in 0..count {
+            shards.add()?;
         }
-        Ok(started)
+        Ok(shards)
+    }
+
+    /// Start another thread.
+    pub(super) fn add(&mut self) -> io::Result<()> {
+        // The thread comes first: if it failed to start, a task could not drop the runtime.
+        let (hand_over, runtimes) = channel::<Runtime>();
+        let until = self.end.clone();
+        let thread = std::thread::Builder::new()
+            .name(format!("{}-{}", self.name, self.count()))
+            .spawn(move || {
+                if let Ok(runtime) = runtimes.recv() {
+                    runtime.block_on(until.cancelled());
+                }
+            })?;
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let handle = runtime.handle().clone();
+        // The thread waits for it, so this can't fail.
+        drop(hand_over.send(runtime));
+        self.threads.push(Shard { handle, load: Arc::default(), thread });
+        Ok(())
+    }
+
+    /// Return the number of threads.
+    pub(super) fn count(&self) -> usize {
+        self.threads.len()
+    }
+
+    /// Whether a thread serves no socket.
+    pub(super) fn has_idle(&self) -> bool {
+        self.threads.iter().any(|shard| shard.load.load(Ordering::Relaxed) == 0)
     }
 
     /// Run a socket's future on the thread that serves the fewest sockets. It has to keep its
@@ -72,7 +101,7 @@ impl Shards {
         &self,
         serve: impl FnOnce(Load) -> F,
     ) {
-        let least = self.shards.iter().min_by_key(|shard| shard.load.load(Ordering::Relaxed));
+        let least = self.threads.iter().min_by_key(|shard| shard.load.load(Ordering::Relaxed));
         let Some(shard) = least else { return };
         shard.load.fetch_add(1, Ordering::Relaxed);
         shard.handle.spawn(serve(Load(Arc::clone(&shard.load))));
@@ -82,7 +111,7 @@ impl Shards {
 impl Drop for Shards {
     fn drop(&mut self) {
         self.end.cancel();
-        for shard in self.shards.drain(..) {
+        for shard in self.threads.drain(..) {
             // The runtime has reported a panic already.
             let _ = shard.thread.join();
         }

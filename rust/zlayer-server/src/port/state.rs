@@ -14,6 +14,7 @@ use zlayer_server_admin::streams::Streams;
 use zlayer_server_sessions::common::Common;
 use zlayer_server_sessions::session::state::Sessions;
 
+use super::direct_threads::DirectThreads;
 use super::joins::Joins;
 use super::sni::Names;
 
@@ -35,6 +36,7 @@ pub(crate) struct Port {
     gateway_handshakes: Handshakes,
     pub(crate) connections: Arc<ConnectionLimit>,
     pub(crate) joins: Joins,
+    pub(crate) direct_threads: DirectThreads,
 }
 
 impl Port {
@@ -65,6 +67,7 @@ impl Port {
                 limits.connections_per_source_max,
             ),
             joins: Joins::new(sessions.common.clock, limits),
+            direct_threads: DirectThreads::new(),
         }
     }
 

@@ -8,12 +8,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
-use zlayer_collections::SortedMap;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::Command;
-use zlayer_core::node::machine::{ClaimStep, HolderSession, MACHINES_LEVEL, judge_claim};
+use zlayer_core::node::machine::{ClaimStep, HolderSession, judge_claim};
 use zlayer_core::record::{Liveness, NodeId};
-use zlayer_core::state::State;
 use zlayer_net::refusal::SessionRefusal;
 use zlayer_requests::{AdminRequest, AdminResponse};
 use zlayer_server_admin::control_request::ControlRequest;
@@ -28,13 +26,6 @@ const RULING_LIMIT: Duration = Duration::from_secs(4);
 /// Delay before repeating a step that made no progress.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Interval between checks whether the feature level has risen.
-const LEVEL_CHECK: Duration = Duration::from_millis(500);
-
-/// Maximum number of deferred claims recorded at each check: a small share of the proposals that a
-/// leader will queue.
-const DEFERRED_MAX: usize = 256;
-
 /// The task that decides on claims.
 pub(crate) struct ClaimRelay {
     pub(crate) forwarder: Arc<Forwarder>,
@@ -48,58 +39,30 @@ impl ClaimRelay {
 
     async fn serve(&self) {
         let sessions = &self.forwarder.admin.sessions;
-        let mut checks = sessions.common.checks.every(LEVEL_CHECK);
         let mut judging = FuturesUnordered::new();
-        let mut recording = FuturesUnordered::new();
-        // Claims that were admitted while the feature level was too low to record machines.
-        let mut deferred = SortedMap::<NodeId, Claim>::new();
         loop {
-            let unrecorded: Option<Claim> = tokio::select! {
+            tokio::select! {
                 claims = sessions.claims.take() => {
                     for (claim, reply) in claims {
                         judging.push(self.answer(claim, reply));
                     }
-                    None
                 }
-                () = checks.tick(), if !deferred.is_empty() && recording.is_empty() => {
-                    while self.has_level()
-                        && recording.len() < DEFERRED_MAX
-                        && let Some((_, claim)) = deferred.pop_first()
-                    {
-                        recording.push(self.record_first(claim));
-                    }
-                    None
-                }
-                Some(claim) = judging.next() => claim,
-                Some(claim) = recording.next() => claim,
-            };
-            deferred.extend(unrecorded.map(|claim| (claim.node_id, claim)));
+                Some(()) = judging.next() => {}
+            }
         }
     }
 
-    fn has_level(&self) -> bool {
-        self.forwarder.admin.common.state.with_state(State::feature_level) >= MACHINES_LEVEL
+    /// Propose a command. The next step of the judgement shows whether it was applied.
+    async fn propose(&self, command: Command) {
+        let _ = Box::pin(self.forwarder.submit(ControlRequest::Command(command))).await;
     }
 
-    /// Record the first machine of a node. Returns the claim if that has to be retried.
-    async fn record_first(&self, claim: Claim) -> Option<Claim> {
-        let Claim { node_id, machine, .. } = claim;
-        let command = Command::ClaimNode { node_id, epoch: 0, holder: None, machine };
-        (!self.propose(command).await).then_some(claim)
-    }
-
-    /// Return whether the command was applied.
-    async fn propose(&self, command: Command) -> bool {
-        Box::pin(self.forwarder.submit(ControlRequest::Command(command))).await.is_ok()
-    }
-
-    /// Decide on a claim, unless its connection closes first. Returns the claim if it was admitted
-    /// but not recorded.
-    async fn answer(&self, claim: Claim, mut reply: oneshot::Sender<Ruling>) -> Option<Claim> {
+    /// Decide on a claim, unless its connection closes first.
+    async fn answer(&self, claim: Claim, mut reply: oneshot::Sender<Ruling>) {
         let node_id = claim.node_id;
         let mut session = HolderSession::Unasked;
         let judged = tokio::select! {
-            () = reply.closed() => return None,
+            () = reply.closed() => return,
             judged = timeout(RULING_LIMIT, self.judge(claim, &mut session)) => judged,
         };
         let ruling = judged.unwrap_or_else(|_| {
@@ -110,12 +73,8 @@ impl ClaimRelay {
                 SessionRefusal::InDoubt.with_text(text)
             })
         });
-        let state = &self.forwarder.admin.common.state;
-        let is_unrecorded =
-            ruling.is_ok() && state.with_state(|state| state.node(node_id)?.machine).is_none();
         // Fails only if the connection has just ended.
         let _ = reply.send(ruling);
-        is_unrecorded.then_some(claim)
     }
 
     /// Repeat the steps of `judge_claim` until the claim is admitted or refused. `session` holds
@@ -127,8 +86,7 @@ impl ClaimRelay {
         loop {
             sessions.freshness.confirm().await;
             let judged = sessions.common.state.with_state(|state| {
-                let node =
-                    state.node(node_id).filter(|_| state.feature_level() >= MACHINES_LEVEL)?;
+                let node = state.node(node_id)?;
                 let is_held = node.liveness == Liveness::Ready && node.incarnation != incarnation;
                 let holder_session = if is_held { *session } else { HolderSession::Gone };
                 let step = judge_claim(

@@ -11,7 +11,6 @@ use zlayer_raft::LeaderId;
 use zlayer_requests::{AdminRequest, AdminResponse, SelectedNewsQuery, TablePosition};
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_admin::services::feed::CopyProgress;
-use zlayer_server_admin::services::feed_polls::leader_supports_selection;
 use zlayer_server_admin::services::scheduler::{leader, plan};
 use zlayer_server_admin::services::state::Services;
 use zlayer_server_sessions::common::Common;
@@ -108,13 +107,10 @@ impl FeedFiller {
         }
     }
 
-    /// Build the request for the services watched on this server; `None` if the leader is too old
-    /// and sends all services.
-    fn selected_news(&self, after: Option<TablePosition>) -> Option<AdminRequest> {
-        leader_supports_selection(&self.services).then(|| {
-            let selection = Arc::unwrap_or_clone(self.services.feed.selected());
-            AdminRequest::SelectedNews(SelectedNewsQuery { after, selection })
-        })
+    /// Build the request for the services watched on this server.
+    fn selected_news(&self, after: Option<TablePosition>) -> ControlRequest {
+        let selection = Arc::unwrap_or_clone(self.services.feed.selected());
+        ControlRequest::Admin(AdminRequest::SelectedNews(SelectedNewsQuery { after, selection }))
     }
 
     /// Tell the leader about newly watched services while a long poll is still waiting there.
@@ -122,10 +118,8 @@ impl FeedFiller {
         loop {
             // The sender lives as long as the server.
             let _ = growth.changed().await;
-            if let Some(request) = self.selected_news(None) {
-                // If this request is lost, the next long poll carries the same selection.
-                let _ = Box::pin(self.forwarder.submit(ControlRequest::Admin(request))).await;
-            }
+            // If this request is lost, the next long poll carries the same selection.
+            let _ = Box::pin(self.forwarder.submit(self.selected_news(None))).await;
         }
     }
 
@@ -141,10 +135,9 @@ impl FeedFiller {
             return sleep(RETRY_INTERVAL).await;
         }
         let request = self.selected_news(Some(copied.position));
-        let request = request.unwrap_or(AdminRequest::ServiceNews(copied.position));
-        let page = match self.forwarder.submit(ControlRequest::Admin(request)).await {
+        let page = match self.forwarder.submit(request).await {
             Ok(AdminResponse::Document(page)) => {
-                zlayer_serde::erased(page).map_err(|error| error.to_string())
+                serde_json::from_value(page).map_err(|error| error.to_string())
             }
             Ok(other) => Err(format!("{other:?}")),
             Err(error) => Err(error.to_string()),

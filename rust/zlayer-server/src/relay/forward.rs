@@ -11,25 +11,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use zlayer_core::command::batch::{BATCH_LEVEL, batches};
+use zlayer_core::command::batch::batches;
 use zlayer_core::command::{Command, Outcome, Refusal};
-use zlayer_core::feature_level::{FeatureLevel, MAX};
-use zlayer_core::job::{JobVerb, KILL_LEVEL};
+use zlayer_core::feature_level::MAX;
 use zlayer_core::record::NodeId;
-use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
 use zlayer_peers::PeerTransport;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
 use zlayer_requests::options::MemberOptions;
 use zlayer_requests::{AdminError, AdminRequest, AdminResponse, Effect, Route};
-use zlayer_scheduler::scheduling::ServiceRequest;
 use zlayer_server_admin::admin::health;
 use zlayer_server_admin::admin::state::Admin;
 use zlayer_server_admin::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_response};
-use zlayer_server_admin::services::{feed_polls, node_replicas};
 use zlayer_server_admin::static_cluster::cluster::StaticCluster;
 
-use super::handle::handle_request;
+use super::handle::{handle_request, is_part_of_migration};
 use super::{job_wait, service_watch, static_requests};
 
 /// Time to wait for a leader: several elections, and less than a user would wait.
@@ -37,14 +33,11 @@ const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// Delay before retrying at a server that no longer leads. The next leader is usually known by
 /// then.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time to wait for a former leader's response once another server leads. After an orderly transfer
 /// the response comes much sooner, even on a busy machine.
 const REPLACED_WAIT: Duration = Duration::from_millis(500);
-
-/// First feature level with services.
-const SERVICES_FROM: FeatureLevel = 2;
 
 /// Submits requests to the leader, here or on another server.
 pub(crate) struct Forwarder {
@@ -96,26 +89,14 @@ impl Forwarder {
         mut request: ControlRequest,
     ) -> Result<AdminResponse, AdminError> {
         let received = Instant::now();
-        if let ControlRequest::Admin(AdminRequest::ChangeApplication(change)) = &mut request {
-            change.downgrade_for_leader(self.admin.common.state.with_state(State::feature_level));
-        }
-        if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request
-            && let Some(refusal) = self.adapt_to_leader(change).await?
-        {
-            return Ok(Outcome::Refused { refusal }.into());
+        if let ControlRequest::Command(command) = &mut request {
+            command.fit_locks_to_level(|| self.admin.common.state.with_state(State::feature_level));
         }
         if let ControlRequest::Admin(request) = &request {
             self.admin.artifacts.prepare(request).await?;
         }
         if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
             return health::fetch_or_assess(&self.admin, Box::pin(self.route(request))).await;
-        }
-        if let ControlRequest::Admin(AdminRequest::NodeReplicas(query)) = &request
-            && !feed_polls::leader_supports_selection(&self.admin.services)
-        {
-            return Ok(Box::pin(node_replicas::from_feed(&self.admin.services, query))
-                .await?
-                .untyped());
         }
         if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = &mut request {
             let ask_leader = |request| self.route(ControlRequest::Admin(request));
@@ -133,42 +114,6 @@ impl Forwarder {
             request = *aged;
         }
         self.route(request).await
-    }
-
-    /// Remove the optional keys that the leader does not know. Returns a refusal if the change
-    /// needs a higher feature level.
-    ///
-    /// A new cluster leaves its first level within a second, so this catches up first. Otherwise a
-    /// version would be adapted to the first level, be stored at the next, and lack those keys
-    /// permanently.
-    async fn adapt_to_leader(
-        &self,
-        change: &mut ServiceRequest,
-    ) -> Result<Option<Refusal>, AdminError> {
-        let active = || self.admin.common.state.with_state(State::feature_level);
-        if active() < SERVICES_FROM {
-            self.route(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
-        }
-        let level = active();
-        // In mode static each node has its own level, so `static_requests` adapts the change to the
-        // node that gets it.
-        if self.static_cluster.is_none() {
-            change.downgrade_for_leader(level);
-        }
-        let needed = if let ServiceVerb::Apply { spec, .. } = &change.verb
-            && level < SERVICES_FROM
-        {
-            spec.min_level()
-        } else if matches!(change.verb, ServiceVerb::Job(JobVerb::Kill { .. }))
-            && level < KILL_LEVEL
-        {
-            KILL_LEVEL
-        } else if let Some(needed) = change.verb.servers_level().filter(|needed| level < *needed) {
-            needed
-        } else {
-            return Ok(None);
-        };
-        Ok(Some(Refusal::FeatureLevelTooLow { command: "change_service".into(), needed, level }))
     }
 
     /// Send a request along its route.
@@ -202,25 +147,18 @@ impl Forwarder {
         }
     }
 
-    /// Submit independent writes of values, and return their responses in order. From
-    /// [`BATCH_LEVEL`] on, they share log entries.
+    /// Submit independent writes of values, and return their responses in order. They share
+    /// log entries.
     pub(crate) async fn submit_writes(
         &self,
         writes: Vec<Command>,
     ) -> Vec<Result<AdminResponse, AdminError>> {
-        if writes.len() == 1 || !self.has_batches() {
+        if writes.len() == 1 || !self.admin.sessions.mode.has_common_log() {
             return self.submit_each(writes).await;
         }
         let responses =
             join_all(batches(writes).into_iter().map(|run| self.submit_batch(run))).await;
         responses.into_iter().flatten().collect()
-    }
-
-    /// Whether the cluster's feature level shows that all servers support batched writes, and can
-    /// read commands that are encoded as `MessagePack`.
-    fn has_batches(&self) -> bool {
-        self.admin.sessions.mode.has_common_log()
-            && self.admin.common.state.with_state(State::feature_level) >= BATCH_LEVEL
     }
 
     async fn submit_each(&self, writes: Vec<Command>) -> Vec<Result<AdminResponse, AdminError>> {
@@ -237,8 +175,7 @@ impl Forwarder {
             (Ok(AdminResponse::Outcome(Outcome::Batch { outcomes })), _) => {
                 outcomes.into_iter().map(|outcome| Ok(outcome.into())).collect()
             }
-            // The batch as a whole was refused, for example by a new leader that has not applied
-            // the feature level yet.
+            // The batch as a whole was refused.
             (
                 Ok(AdminResponse::Outcome(Outcome::Refused { .. })),
                 ControlRequest::Command(Command::Batch { writes }),
@@ -260,7 +197,12 @@ impl Forwarder {
         // Once an attempt may have had an effect, the outcome stays unknown, even if a later
         // attempt finds no leader.
         let mut lost = None;
-        let mut leadership = self.admin.common.log.leadership();
+        let common = &self.admin.common;
+        let mut leadership = if is_part_of_migration(request) {
+            common.log.leadership()
+        } else {
+            common.leadership()
+        };
         let began = Instant::now();
         loop {
             let aged = request.aged_by(began.elapsed());
@@ -309,7 +251,8 @@ impl Forwarder {
     /// Return the refusal for a request that the leader could not read, because it runs an earlier
     /// release.
     fn refuse_if_too_new(&self, request: &ControlRequest, reason: &str) -> Option<Refusal> {
-        if !zlayer_core::events::released_texts::is_unreadable_request(reason) {
+        // These texts come from serde.
+        if !reason.starts_with("unknown variant") && !reason.starts_with("unknown field") {
             return None;
         }
         self.admin.common.state.with_state(|state| match request {
@@ -383,7 +326,7 @@ impl Forwarder {
         else {
             return Forwarded::Undelivered(format!("server {leader} is not a member"));
         };
-        let body = match request.encode(self.has_batches()) {
+        let body = match request.encode() {
             Ok(body) => Bytes::from(body),
             Err(reason) => return Forwarded::Undelivered(reason),
         };
@@ -415,7 +358,7 @@ impl Forwarder {
 }
 
 /// Whether the request had no effect, because the server was not the leader.
-fn is_not_leader(result: &Result<AdminResponse, AdminError>) -> bool {
+pub(super) fn is_not_leader(result: &Result<AdminResponse, AdminError>) -> bool {
     matches!(
         result,
         Err(AdminError::Log(ProposeError::NotLeader { .. } | ProposeError::NoLeader)

@@ -1,16 +1,17 @@
 //! Handles requests on this server, from its embedding program or from another server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zlayer_collections::SortedSet;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome, Refusal};
-use zlayer_raft::{Replicated, SERVERS_MAX};
-use zlayer_requests::{AdminError, AdminResponse};
+use zlayer_raft::{ProposeError, Replicated, SERVERS_MAX};
+use zlayer_requests::{AdminError, AdminRequest, AdminResponse};
 use zlayer_server_admin::admin::handler::Handler;
 use zlayer_server_admin::admin::state::Admin;
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_admin::services::scheduler;
+use zlayer_server_sessions::common::Common;
 
 /// Handle a request on this server, after routing has chosen it.
 pub(crate) async fn handle_request(
@@ -18,6 +19,16 @@ pub(crate) async fn handle_request(
     replicated: Option<Arc<Replicated>>,
     request: ControlRequest,
 ) -> Result<AdminResponse, AdminError> {
+    // During a migration, nothing else may enter the log, and nothing is read.
+    if !admin.common.migration.is_done()
+        && matches!(
+            request,
+            ControlRequest::Command(_) | ControlRequest::Admin(AdminRequest::Barrier {})
+        )
+        && !is_part_of_migration(&request)
+    {
+        return Err(ProposeError::NoLeader.into());
+    }
     match request {
         ControlRequest::Command(mut command) => {
             skip_own_unrecorded_id(&admin, &mut command);
@@ -26,7 +37,14 @@ pub(crate) async fn handle_request(
             if let Some(refusal) = refusal {
                 return Ok(Outcome::Refused { refusal }.into());
             }
-            Ok(admin.common.log.propose(command).await?.into())
+            let Common { state, expiry_clock, log, .. } = &admin.common;
+            if let Some(expiry) =
+                state.with_state(|state| expiry_clock.stamp(state, &mut command))?
+            {
+                // Proposals enter the log in order, so the command need not wait for this one.
+                drop(log.propose(expiry));
+            }
+            Ok(log.propose(command).await?.into())
         }
         ControlRequest::Admin(request) => Handler { admin, replicated }.handle(request).await,
         ControlRequest::WorkerReports(request) => {
@@ -39,6 +57,11 @@ pub(crate) async fn handle_request(
         | ControlRequest::ReadDesired(_)
         | ControlRequest::Leave(_) => Err(AdminError::Alone),
     }
+}
+
+/// Whether a migration needs the request: each server announces the levels that it supports.
+pub(super) fn is_part_of_migration(request: &ControlRequest) -> bool {
+    matches!(request, ControlRequest::Command(Command::NoteServer { .. }))
 }
 
 /// Refuse to remove the node of a Raft member, which would keep voting and running its replicas.
@@ -90,7 +113,7 @@ fn refuse_too_many_servers(
         let uses = state.token(jti).map(|token| &token.uses);
         let is_known = uses.is_some_and(|uses| uses.contains_key(&certificate.key_hash));
         let recorded = state.servers().filter(|server| !server.removed).map(|server| server.id);
-        let servers = recorded.chain(members.into_keys()).collect::<SortedSet<_>>().len();
+        let servers = recorded.chain(members.into_keys()).collect::<BTreeSet<_>>().len();
         (!is_known && servers >= SERVERS_MAX)
             .then(|| Refusal::LimitReached { what: "servers".into(), limit: SERVERS_MAX as u64 })
     })

@@ -12,7 +12,7 @@ use tonic::Status;
 use zlayer_core::liveness::{Ack, SessionId};
 use zlayer_net::refusal::SessionRefusal;
 use zlayer_peers::PeerTransport;
-use zlayer_raft::{ControlLog, Replicated, Target};
+use zlayer_raft::{Replicated, Target};
 use zlayer_server_sessions::session::state::Sessions;
 use zlayer_wire::raft::{RelaySessionsRequest, RelaySessionsResponse};
 
@@ -56,7 +56,7 @@ impl LeaderRelay {
     }
 
     async fn follow_leaders(&self) {
-        let mut leadership = self.replicated.leadership();
+        let mut leadership = self.sessions.common.leadership();
         loop {
             let leader = leadership.borrow_and_update().leader;
             if leader == Some(self.sessions.common.node_id) && leadership.changed().await.is_ok() {

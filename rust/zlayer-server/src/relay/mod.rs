@@ -16,3 +16,4 @@ pub(super) mod software_relay;
 mod static_reports;
 pub(super) mod static_requests;
 pub(super) mod static_rpc;
+pub(super) mod timeouts;

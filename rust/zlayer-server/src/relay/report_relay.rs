@@ -7,16 +7,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{interval, sleep};
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::events::incident::{DAEMON_REPORTS_LEVEL, INCIDENTS_LEVEL};
-use zlayer_core::feature_level::{ANNOUNCED_FROM, FeatureLevel};
-use zlayer_core::job::{HISTORY_LEVEL, RESULTS_LEVEL};
-use zlayer_core::record::network_report::NETWORK_REPORTS_LEVEL;
+use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::{Inventory, NodeId};
-use zlayer_core::service::{REPLACEMENTS_LEVEL, VOLUME_IDENTITY_LEVEL};
-use zlayer_core::state::State;
+use zlayer_core::service::KEPT_PATHS_LEVEL;
 use zlayer_net::task::boxed;
 use zlayer_requests::{AdminResponse, WorkerReportsRequest};
-use zlayer_scheduler::scheduling::{PACKED_LEVEL, ReplicaCause};
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_admin::services::state::Services;
 
@@ -25,7 +20,7 @@ use super::forward::Forwarder;
 /// Delay before a failed request is retried. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Delay before a rejected inventory is proposed again. The feature level may have risen by then.
+/// Delay before a rejected inventory is proposed again.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(2);
 
 /// In mode `static`, the interval at which all reports are sent again, because the leader may have
@@ -57,12 +52,11 @@ impl ReportRelay {
                 Ok(()) = leadership.changed() => reports.reset(),
                 _ = repeat.tick(), if !has_raft => reports.reset(),
                 () = reports.changed() => {}
-                () = sleep(RETRY_INTERVAL), if reports.has_deferred() || stripped_at.is_some() => {}
+                () = sleep(RETRY_INTERVAL), if stripped_at.is_some() => {}
             }
             if stripped_at.take_if(|level| self.level_of_leader() > *level).is_some() {
                 reports.reset();
             }
-            reports.release_deferred(self.services.common.state.with_state(State::feature_level));
             self.send_inventories().await;
             while self.send_reports(&mut stripped_at).await {}
         }
@@ -79,58 +73,11 @@ impl ReportRelay {
             return false;
         }
         let level = self.level_of_leader();
-        let mut is_stripped = false;
-        if level < REPLACEMENTS_LEVEL {
-            for replica in reports.iter_mut().flat_map(|(_, report)| &mut report.replicas) {
-                replica.cause.take_if(|cause| *cause == ReplicaCause::Probe);
-            }
-        }
-        if level < DAEMON_REPORTS_LEVEL {
+        if level < KEPT_PATHS_LEVEL {
             for (_, report) in &mut reports {
-                is_stripped |= std::mem::take(&mut report.daemon_silent);
-                is_stripped |= !std::mem::take(&mut report.deferred_deletions).is_empty();
-            }
-        }
-        if level < NETWORK_REPORTS_LEVEL {
-            for (_, report) in &mut reports {
-                is_stripped |= report.network.take().is_some();
-            }
-        }
-        if level < INCIDENTS_LEVEL {
-            for (_, report) in &mut reports {
-                is_stripped |= std::mem::take(&mut report.guard_silent);
-                is_stripped |= report.guard_death.take().is_some();
-            }
-        }
-        if level < VOLUME_IDENTITY_LEVEL {
-            for (_, report) in &mut reports {
-                is_stripped |= !std::mem::take(&mut report.volumes).is_empty();
-            }
-        }
-        if is_stripped {
-            stripped_at.get_or_insert(level);
-        }
-        if level < PACKED_LEVEL {
-            for (_, report) in &mut reports {
-                report.unpack();
-            }
-        }
-        if level < RESULTS_LEVEL {
-            for (_, report) in &mut reports {
-                report.drop_results();
-            }
-        }
-        if level < HISTORY_LEVEL {
-            for outcome in reports.iter_mut().flat_map(|(_, report)| &mut report.outcomes) {
-                outcome.usage = None;
-            }
-        }
-        if level < ANNOUNCED_FROM {
-            for (_, report) in &mut reports {
-                report.restarting = false;
-            }
-            for replica in reports.iter_mut().flat_map(|(_, report)| &mut report.replicas) {
-                replica.cause = None;
+                if !std::mem::take(&mut report.written).is_empty() {
+                    stripped_at.get_or_insert(level);
+                }
             }
         }
         let request = WorkerReportsRequest { reports };

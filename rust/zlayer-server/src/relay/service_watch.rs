@@ -23,14 +23,14 @@ pub(super) async fn catch_up<Response: Future<Output = Result<AdminResponse, Adm
         // A server that is cut off fails here: its copy may be of any age.
         ask_leader(AdminRequest::Barrier {}).await?;
     }
-    if !(is_new || query.catch_up) || !feed_polls::leader_supports_selection(services) {
+    if !(is_new || query.catch_up) {
         return Ok(());
     }
     let selection = feed_polls::selection(services, query);
     let caught_up = async {
         let request = AdminRequest::SelectedNews(SelectedNewsQuery { after: None, selection });
         let Ok(AdminResponse::Document(end)) = ask_leader(request).await else { return None };
-        services.feed.reach(zlayer_serde::erased(end).ok()?).await;
+        services.feed.reach(serde_json::from_value(end).ok()?).await;
         Some(())
     };
     query.is_behind = !matches!(timeout(CATCH_UP_LIMIT, caught_up).await, Ok(Some(())));

@@ -5,16 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use zlayer_core::command::Command;
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
-use zlayer_core::state::State;
 use zlayer_server_admin::control_request::ControlRequest;
 use zlayer_server_sessions::software::Software;
 
 use super::forward::Forwarder;
-
-/// First feature level at which the log records a worker's software.
-const RECORDED_FROM: FeatureLevel = 5;
 
 /// Interval between checks. Versions are only displayed, so a delay is harmless.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,9 +33,6 @@ impl SoftwareRelay {
         let mut checks = sessions.common.checks.every(CHECK_INTERVAL);
         loop {
             checks.tick().await;
-            if sessions.common.state.with_state(State::feature_level) < RECORDED_FROM {
-                continue;
-            }
             let due = Vec::from_iter(std::mem::take(&mut *sessions.worker_reports.software.lock()));
             for chunk in due.chunks(PROPOSALS_MAX) {
                 join_all(chunk.iter().map(|(node_id, software)| self.record(*node_id, software)))

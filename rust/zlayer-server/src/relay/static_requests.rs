@@ -13,12 +13,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Outcome, Refusal};
-use zlayer_core::desired::ItemKey;
-use zlayer_core::events::incident::INCIDENTS_LEVEL;
-use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
-use zlayer_core::state::desired_key_of;
 use zlayer_raft::ProposeError;
 use zlayer_requests::{
     AdminError, AdminRequest, AdminResponse, Effect, InStaticMode, Route, classify_command,
@@ -45,9 +41,6 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
 /// it, even while the leader is cut off.
 const OBSERVED_LIMIT: Duration = Duration::from_millis(500);
 
-/// Feature level from which nodes copy API tokens and secrets to each other.
-const TOKENS_AND_SECRETS_FROM: FeatureLevel = 4;
-
 /// Maximum number of outputs in the retained runs of a job. Nodes copy the job's whole record, with
 /// their hashes, in one message.
 const OUTPUTS_MAX: u32 = zlayer_scheduler::scheduling::STATIC_OUTPUTS_MAX;
@@ -64,24 +57,17 @@ pub(crate) async fn submit(
             return cluster.ask(node, &request, RESPONSE_LIMIT).await;
         }
         Route::Observer => {
-            // Only the leader knows of stalls. A leader of an earlier release rejects the request.
+            // Only the leader knows of stalls.
             let leader = cluster.leader(&admin.common.state);
-            if leader != cluster.node_id
-                && cluster.probed_feature_level(leader) >= Some(INCIDENTS_LEVEL)
-            {
+            if leader != cluster.node_id && cluster.probed_feature_level(leader).is_some() {
                 return cluster.ask(leader, &request, OBSERVED_LIMIT).await;
             }
         }
         Route::Worker(_) | Route::Server(_) | Route::Local | Route::Leader | Route::RaftLeader => {}
     }
-    if let ControlRequest::Command(command) = &request {
-        if let Command::NoteServerSecret { hash, .. } = command {
-            cluster.secrets.record(cluster.node_id, hash);
-            return Ok(Outcome::Done.into());
-        }
-        if let Some(refusal) = refuse_first_token_or_secret(cluster, admin, command) {
-            return Ok(Outcome::Refused { refusal }.into());
-        }
+    if let ControlRequest::Command(Command::NoteServerSecret { hash, .. }) = &request {
+        cluster.secrets.record(cluster.node_id, hash);
+        return Ok(Outcome::Done.into());
     }
     if let Some(refusal) = refuse(&request)
         .or_else(|| refuse_grants(&request))
@@ -137,17 +123,14 @@ async fn submit_to(
     {
         return Ok(Outcome::Refused { refusal: request.too_new_for(level) }.into());
     }
-    let mut request = request.clone();
-    if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
-        // Wait until the leader's level is known: a wrong guess would remove optional keys from the
-        // version permanently.
-        change.downgrade_for_leader(
-            cluster.probed_feature_level(leader).ok_or(ProposeError::NoLeader)?,
-        );
+    if matches!(request, ControlRequest::Admin(AdminRequest::ChangeService(_))) {
+        // Until the leader has answered a probe, it may be down.
+        cluster.probed_feature_level(leader).ok_or(ProposeError::NoLeader)?;
         let _permit = admin.services.forwarded.enter().await;
-        return cluster.ask(leader, &request, request.limit()).await;
+        return cluster.ask(leader, request, request.limit()).await;
     }
-    cluster.ask(leader, &static_reports::outgoing(&admin.common, request), RESPONSE_LIMIT).await
+    let request = static_reports::outgoing(&admin.common, request.clone());
+    cluster.ask(leader, &request, RESPONSE_LIMIT).await
 }
 
 /// Whether the request had no effect, because the node did not act as the leader.
@@ -217,25 +200,6 @@ fn refuse(request: &ControlRequest) -> Option<Refusal> {
             Some(Refusal::Invalid { field: field.into(), why: reason.into() })
         }
     }
-}
-
-/// Refuse the cluster's first API token or secret until every node is known to support them. An
-/// older node would be unable to read any desired state.
-fn refuse_first_token_or_secret(
-    cluster: &StaticCluster,
-    admin: &Admin,
-    command: &Command,
-) -> Option<Refusal> {
-    let is_new_kind = |key: &ItemKey| matches!(key, ItemKey::ApiToken(_) | ItemKey::Secret(_));
-    desired_key_of(command).filter(is_new_kind)?;
-    if admin.common.state.with_state(|state| state.lineages().keys().any(is_new_kind)) {
-        return None;
-    }
-    let id = cluster.node_below_feature_level(TOKENS_AND_SECRETS_FROM)?;
-    let reason = format!(
-        "node {id} has not answered yet, or is too old for API tokens and secrets: start or upgrade it first"
-    );
-    Some(Refusal::Invalid { field: "mode".into(), why: reason })
 }
 
 /// Refuse a service that grants its replicas a feature that this mode does not have.

@@ -52,7 +52,7 @@ impl RequestHandler for StaticRpc {
                     "the calling server is not in cluster.peers",
                 ));
             }
-            let request: ControlRequest = zlayer_serde::from_json(&request)
+            let request: ControlRequest = serde_json::from_slice(&request)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;
             // Spawned, so that a request runs to completion even if its caller disconnects.
             let handling =
@@ -71,8 +71,8 @@ impl RequestHandler for StaticRpc {
         Err(no_common_log())
     }
 
-    fn health(&self, from: u64) -> Option<Bytes> {
-        let health = HealthDocument::new(&self.cluster, &self.admin.upgrade()?.common, from);
+    fn health(&self) -> Option<Bytes> {
+        let health = HealthDocument::new(&self.cluster, &self.admin.upgrade()?.common);
         serde_json::to_vec(&health).ok().map(Bytes::from)
     }
 }

@@ -1,9 +1,9 @@
 //! The watch of assignments: for a worker that was away, and beside one that reads slowly.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use tonic::Streaming;
-use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
@@ -35,14 +35,14 @@ pub(crate) struct Service<'a> {
     cluster: &'a Cluster,
     revision: u64,
     /// Node and fence of the replica in each slot.
-    slots: SortedMap<u32, (NodeId, u64)>,
+    slots: BTreeMap<u32, (NodeId, u64)>,
     last_fence: u64,
 }
 
 impl<'a> Service<'a> {
     /// Declare the service, with these nodes for its slots.
     pub(crate) fn declare(cluster: &'a Cluster, nodes: &[NodeId]) -> Self {
-        for &node_id in SortedSet::from_iter(nodes) {
+        for &node_id in BTreeSet::from_iter(nodes) {
             let inventory = Some(Inventory {
                 gpu_model: String::new(),
                 network: None,
@@ -67,7 +67,7 @@ impl<'a> Service<'a> {
         let spec = Spec { disconnect, ..Spec::new(Run::Exec(vec!["web".into()])) };
         let replicas = Some(nodes.len() as u32);
         let verb = ServiceVerb::Apply { replicas, spec: Box::new(spec) };
-        let mut service = Self { cluster, revision: 0, slots: SortedMap::new(), last_fence: 0 };
+        let mut service = Self { cluster, revision: 0, slots: BTreeMap::new(), last_fence: 0 };
         service.step(Some(verb), nodes.iter().copied().zip(0..).map(|(node, slot)| (slot, node)));
         service
     }
@@ -94,7 +94,7 @@ impl<'a> Service<'a> {
     }
 
     /// Slots by fence of what a node has to run.
-    fn on(&self, node: NodeId) -> SortedMap<u64, u32> {
+    fn on(&self, node: NodeId) -> BTreeMap<u64, u32> {
         let here = self.slots.iter().filter(|(_, (at, _))| *at == node);
         here.map(|(slot, (_, fence))| (*fence, *slot)).collect()
     }
@@ -105,7 +105,7 @@ impl<'a> Service<'a> {
 struct Known {
     revision: u64,
     /// Slots by fence.
-    replicas: SortedMap<u64, u32>,
+    replicas: BTreeMap<u64, u32>,
 }
 
 impl Known {

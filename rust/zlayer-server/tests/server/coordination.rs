@@ -97,10 +97,10 @@ impl Asker {
     fn ask(&mut self, request: Value) -> Result<AdminResponse, AdminError> {
         let ticket = self.next_ticket();
         if let Some(fields) = request.get("transact") {
-            self.client.write(vec![(ticket, transaction(fields))]);
+            self.client.write(vec![(ticket, transaction(fields))], None);
         } else {
             let request = serde_json::from_value::<ClientRequest>(request).unwrap();
-            self.client.request(ticket, request);
+            self.client.request(ticket, request, None);
         }
         self.answer(ticket)
     }
@@ -122,7 +122,15 @@ impl Asker {
         let (ticket, ended) = (self.next_ticket(), self.next_ticket());
         let holder = format!("{:032x}", u128::from(self.id) << 32 | u128::from(ticket));
         let (name, owner) = (name.to_owned(), format!("client {}", self.id));
-        let request = LockRequest { name, holder, owner, ttl_ms: TTL_MS, wait_ms };
+        let request = LockRequest {
+            name,
+            holder,
+            owner,
+            ttl_ms: TTL_MS,
+            wait_ms,
+            timeout_ms: None,
+            mode: None,
+        };
         self.client.acquire_lock(ticket, ended, request);
         (ticket, ended)
     }
@@ -150,6 +158,7 @@ impl Asker {
 fn transaction(fields: &Value) -> ValueWrite {
     let conditions = fields.get("conditions").cloned().unwrap_or_else(|| json!([]));
     ValueWrite::Transact {
+        locks: Vec::new(),
         conditions: serde_json::from_value(conditions).unwrap(),
         writes: serde_json::from_value(fields["writes"].clone()).unwrap(),
     }
@@ -246,7 +255,7 @@ fn concurrent_transactions_are_applied_once_or_refused_individually() {
             // Send some writes alone, some in groups, and some in groups that are too large for one
             // call.
             if number < 200 || number % 300 == 299 || number % 300 == 50 {
-                client.client.write(std::mem::take(&mut writes));
+                client.client.write(std::mem::take(&mut writes), None);
             }
             (number % 3, key, ticket)
         })
@@ -311,6 +320,8 @@ fn a_dead_client_loses_its_lock_and_its_place_in_the_queue() {
         owner: String::new(),
         ttl_ms: 1_000,
         wait_ms: None,
+        timeout_ms: None,
+        mode: None,
     };
     for holder in [7, 8] {
         let gone = cluster.client(&["lock:"]);

@@ -10,13 +10,12 @@ use zlayer_wire::v1::ReportStatusRequest;
 use crate::assignments::{Service, cluster_with_services};
 use crate::cluster::Cluster;
 use crate::framed::{
-    self, ACK, ASSIGNMENTS, ASSIGNMENTS_PART, CALL_LIMIT, CALLS, CALLS_END, CANCEL, CREDIT,
-    CREDIT_BYTES, LIST_SERVERS, REPORT, REQUEST, REQUEST_PART, RESPONSE, RESPONSE_END, SESSION_END,
-    WATCH, WATCH_END, WATCH_LIMIT, frame, read_frame, status_in,
+    self, ACK, ASSIGNMENTS, ASSIGNMENTS_PART, CALL_LIMIT, CANCEL, CREDIT, CREDIT_BYTES,
+    LIST_SERVERS, REPORT, REQUEST, REQUEST_PART, RESPONSE, RESPONSE_END, SESSION_END, WATCH,
+    WATCH_END, WATCH_LIMIT, frame, read_frame, status_in,
 };
 use crate::limits::Neighbour;
 use crate::pki::Leaf;
-use crate::wire;
 use crate::worker::{refusal, soon};
 
 /// A first report: `seq` 1 and a hello with an incarnation.
@@ -114,8 +113,6 @@ async fn s20_frames_that_break_the_protocol_end_the_connection() {
         WATCH_LIMIT,
     ];
     let calls = [
-        frame(CALLS, &b"GET / HTTP/1.1\r\n\r\n".repeat(4)),
-        vec![CALLS, 0xff, 0, 0, 0],
         vec![REQUEST, 0xff, 0, 0, 0],
         frame(REQUEST, &[0]),
         frame(REQUEST, b"1234no zero byte"),
@@ -134,18 +131,13 @@ async fn s20_floods_close_only_the_flooding_connection() {
     let cluster = waiting_cluster(4 * 1024);
     let (_, leaf) = cluster.enrol();
     let mut neighbour = Neighbour::of(&cluster).await;
-    let settings = wire::frame(wire::SETTINGS, 0, 0, &[]);
-    let preface = frame(CALLS, &[&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &settings].concat());
     let floods = [
         (vec![], frame(0xbe, &[7; 100])),
         (vec![], frame(CREDIT, &[])),
         (vec![], frame(REQUEST_PART, &[1; 100])),
         (vec![], [list_servers(), frame(CANCEL, b"1234")].concat()),
-        (vec![], frame(CALLS_END, &[])),
         (vec![], frame(REPORT, &[0xff])),
         (vec![0xbe, 0xff, 0xff, 0xff, 0xff], vec![0; 100]),
-        (preface.clone(), frame(CALLS, &[])),
-        (preface, frame(CALLS, &wire::frame(wire::PING, 0, 0, &[0; 8]))),
     ];
     for ((first, more), closed) in floods.into_iter().zip(1..) {
         let mut peer = Peer::open(&cluster, &leaf).await;
@@ -162,21 +154,21 @@ async fn s20_floods_close_only_the_flooding_connection() {
 
 /// Without the limit on the byte rate, so that the transport's own limit applies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s20_opening_too_many_watches_or_calls_closes_the_connection() {
+async fn s20_opening_too_many_watches_closes_the_connection() {
     let cluster = waiting_cluster(0);
     let (_, leaf) = cluster.enrol();
-    for opening in [frame(WATCH, &[]), [frame(CALLS, &[]), frame(CALLS_END, &[])].concat()] {
-        let mut peer = Peer::open(&cluster, &leaf).await;
-        peer.send(&opening.repeat(2_000)).await;
-        peer.until_closed().await;
-    }
+    let mut peer = Peer::open(&cluster, &leaf).await;
+    peer.send(&frame(WATCH, &[]).repeat(2_000)).await;
+    peer.until_closed().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s19_peers_without_a_session_or_watch_are_closed() {
     let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 300);
     let (_, leaf) = cluster.enrol();
-    for bytes in [&[][..], &[REPORT, 0, 0], &frame(REPORT, &HELLO)[..8], &frame(CALLS, b"PRI")] {
+    for bytes in
+        [&[][..], &[REPORT, 0, 0], &frame(REPORT, &HELLO)[..8], &frame(REQUEST_PART, b"1234")]
+    {
         let mut peer = Peer::open(&cluster, &leaf).await;
         peer.send(bytes).await;
         peer.until_closed().await;

@@ -36,10 +36,9 @@ pub(crate) const ASSIGNMENTS_PART: u8 = 5;
 pub(crate) const ASSIGNMENTS: u8 = 6;
 pub(crate) const CREDIT: u8 = 7;
 pub(crate) const WATCH_END: u8 = 8;
-pub(crate) const CALLS: u8 = 9;
-pub(crate) const CALLS_END: u8 = 10;
 pub(crate) const REQUEST_PART: u8 = 11;
 pub(crate) const REQUEST: u8 = 12;
+pub(crate) const REQUEST_CREDIT: u8 = 13;
 pub(crate) const RESPONSE: u8 = 14;
 pub(crate) const RESPONSE_END: u8 = 15;
 pub(crate) const CANCEL: u8 = 17;
@@ -73,7 +72,7 @@ pub(crate) fn status_in(payload: &[u8]) -> Status {
 /// Open a TLS connection that has chosen the compact transport.
 pub(crate) async fn socket(cluster: &Cluster, leaf: &Leaf) -> io::Result<TlsStream<TcpStream>> {
     let mut config = config(&cluster.ca.pem, Some(leaf));
-    config.alpn_protocols = vec![b"zlayer-session/1".to_vec()];
+    config.alpn_protocols = vec![b"zlayer-session/2".to_vec()];
     let socket = TcpStream::connect(cluster.address()).await?;
     socket.set_nodelay(true)?;
     let name = ServerName::try_from(server_name()).unwrap();
@@ -121,6 +120,8 @@ struct Routes {
     session_refusal: Option<Status>,
     watch_refusal: Option<Status>,
     echoes: VecDeque<oneshot::Sender<()>>,
+    /// Number of the last call.
+    calls: u32,
     is_closed: bool,
 }
 
@@ -155,15 +156,18 @@ impl Framed {
         (Self { outgoing, routes, acks: Mutex::new(Some(acks)) }, carrier)
     }
 
-    /// Wait until the server has read all frames so far: it answers each `CALLS_END`.
+    /// Wait until the server has read all frames so far: it refuses a call of an unknown method.
     async fn round_trip(&self) -> Result<(), Status> {
         let (echo, echoed) = oneshot::channel();
-        {
+        let number = {
             let mut routes = self.routes.lock().unwrap();
             let echo = (!routes.is_closed).then_some(echo);
             routes.echoes.extend(echo);
-        }
-        let _ = self.outgoing.send(frame(CALLS_END, &[]));
+            routes.calls += 1;
+            routes.calls
+        };
+        let request = [&number.to_be_bytes()[..], b"/unknown\0"].concat();
+        let _ = self.outgoing.send(frame(REQUEST, &request));
         echoed.await.map_err(|_| closed())
     }
 
@@ -230,7 +234,8 @@ async fn route(
             WATCH_END => {
                 routes.watch_refusal = routes.watch.take().unwrap().end(status_in(&payload));
             }
-            CALLS_END => drop(routes.echoes.pop_front().unwrap().send(())),
+            RESPONSE_END => drop(routes.echoes.pop_front().unwrap().send(())),
+            REQUEST_CREDIT | CALL_LIMIT | WATCH_LIMIT => {}
             other => panic!("a frame of kind {other}"),
         }
     }

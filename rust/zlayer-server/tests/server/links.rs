@@ -5,7 +5,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use zlayer_client::session::{H2Client, Link, LinkEvent, Transport, Trust, dial_for_calls};
 use zlayer_core::command::Outcome;
 use zlayer_core::record::TokenRole;
@@ -17,7 +16,6 @@ use zlayer_wire::v1::{
 
 use crate::assignments::{Service, cluster_with_services};
 use crate::cluster::Cluster;
-use crate::framed::{self, CALLS, CALLS_END, LIST_SERVERS, frame, read_frame};
 use crate::pki::{CLUSTER, Leaf};
 use crate::transports::{self, over_both};
 use crate::worker::{hello, soon};
@@ -182,42 +180,4 @@ async fn a_connection_for_calls_has_no_session_and_ends_with_its_last_caller() {
     assert_eq!(cluster.metric("compact_connections_total"), 1);
     assert_eq!(cluster.metric("connected_workers"), 0);
     soon("the end", connection.ended()).await;
-}
-
-/// Makes calls as a worker of release a44bb0f0 does.
-#[tokio::test]
-async fn calls_work_after_their_idle_http2_connection_was_closed() {
-    let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 600_000);
-    let socket = framed::socket(&cluster, &writer(&cluster)).await.unwrap();
-    let (mut from_server, mut to_server) = tokio::io::split(socket);
-    for _ in 0..3 {
-        let (near, far) = tokio::io::duplex(4096);
-        let (mut written, mut to_read) = tokio::io::split(far);
-        let up = async {
-            let mut bytes = vec![0; 4096];
-            while let count @ 1.. = written.read(&mut bytes).await.unwrap() {
-                to_server.write_all(&frame(CALLS, &bytes[..count])).await.unwrap();
-            }
-            to_server.write_all(&frame(CALLS_END, &[])).await.unwrap();
-        };
-        let down = async {
-            while let (CALLS, bytes) = read_frame(&mut from_server).await.unwrap() {
-                drop(to_read.write_all(&bytes).await);
-            }
-        };
-        let call = async {
-            let (mut requests, connection) = h2::client::handshake(near).await.unwrap();
-            let connection = tokio::spawn(connection);
-            let request = http::Request::post(format!("https://a{LIST_SERVERS}"));
-            let request = request.header("content-type", "application/grpc").body(()).unwrap();
-            let (response, mut body) = requests.send_request(request, false).unwrap();
-            body.send_data(vec![0; 5].into(), true).unwrap();
-            let mut response = response.await.unwrap().into_body();
-            while response.data().await.is_some() {}
-            assert_eq!(response.trailers().await.unwrap().unwrap()["grpc-status"], "0");
-            connection.abort();
-        };
-        soon("a call", Box::pin(async { tokio::join!(up, down, call) })).await;
-    }
-    assert_eq!(cluster.metric("connections_opened_total"), 1);
 }

@@ -97,7 +97,7 @@ fn commands_in_flight_at_a_shutdown_get_a_response() {
         cluster.node.submit(ticket, Command::HoldExpiry { due: 1, leases: 1 });
     }
     cluster.node.shutdown(PATIENCE);
-    let mut answered = zlayer_collections::SortedSet::new();
+    let mut answered = std::collections::BTreeSet::new();
     while answered.len() < 200 {
         let answers = cluster.drain(PATIENCE);
         assert!(!answers.is_empty(), "{} are answered", answered.len());

@@ -161,6 +161,7 @@ impl Fleet {
         until("all know the leader", || fleet.up().all(|at| fleet.metric(at, "raft_leader") != 0));
         let has_applied = |at| fleet.metric(at, "log_last_index") > 0;
         until("all know the members", || fleet.up().all(has_applied));
+        until("the first raise", || fleet.up().all(|at| fleet.metric(at, "feature_level") > 1));
         fleet
     }
 

@@ -218,25 +218,3 @@ fn a_cluster_moves_to_another_ca_while_it_runs() {
     let refused = fleet.server(0).set_identity(&worker.cert, &worker.key, &new.pem);
     assert!(refused.is_err(), "no server's certificate");
 }
-
-#[test]
-fn a_server_of_the_first_release_is_told_that_it_cannot_be_mixed_with_later_ones() {
-    let fleet = Fleet::formed(1);
-    let (address, leaf) = (fleet.server(0).raft_addr().unwrap().to_string(), fleet.ca.member(2));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let status = runtime.block_on(async {
-        let trust = Trust::of_servers(CLUSTER, &fleet.ca.pem).unwrap();
-        let identity = trust.client(&leaf.cert, &leaf.key).unwrap();
-        let (requests, carrier) = dial(&address, &trust, &identity, PATIENCE).await.unwrap();
-        let _carrier = carrier.spawn();
-        let mut client = tonic::client::Grpc::with_origin(requests, trust.origin());
-        client.ready().await.unwrap();
-        let path = http::uri::PathAndQuery::from_static("/zlayer.raft.v1.Peers/Call");
-        let request = tonic::Request::new(CallRequest::default());
-        let answer: Result<tonic::Response<CallRequest>, _> =
-            client.unary(request, path, zlayer_wire::codec::SmallCodec::default()).await;
-        answer.unwrap_err()
-    });
-    assert_eq!(status.code(), tonic::Code::Unimplemented);
-    assert!(status.message().contains("stop all servers, upgrade them"), "{status}");
-}

@@ -3,16 +3,13 @@
 
 use serde_json::{Value, json as document};
 use zlayer_core::command::{Command, Outcome};
-use zlayer_core::feature_level::MAX;
+use zlayer_core::feature_level::{MAX, MIN_RUNNING};
 use zlayer_core::record::Value as Bytes;
-use zlayer_core::resources::Affinity;
-use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::EventsQuery;
-use zlayer_requests::{AdminRequest, JobQuery, TokensQuery};
+use zlayer_requests::{AdminRequest, TokensQuery};
 use zlayer_server::ServerNode;
 
 use crate::fleet::{Fleet, json, until};
-use crate::services::{ask, spec};
 
 /// The highest feature level of the previous version.
 const OLD: u32 = MAX - 1;
@@ -119,24 +116,28 @@ fn the_level_rises_automatically_once_the_last_server_is_upgraded() {
 }
 
 #[test]
-fn a_job_keeps_its_optional_keys_at_a_server_that_has_not_seen_the_first_raise() {
+fn held_data_of_an_earlier_level_is_migrated_although_a_server_stays_down() {
     let mut fleet = Fleet::new(3);
-    fleet.kill(2);
-    fleet.options[2].feature_level_max = 1;
-    fleet.start(2);
+    for at in 0..3 {
+        fleet.kill(at);
+        fleet.options[at].feature_level_max = MIN_RUNNING - 1;
+        fleet.start(at);
+    }
     let mut fleet = fleet.form();
-    assert_eq!(fleet.propose(&Command::HoldFeatureLevel { held: true }), Outcome::Done);
-    replace(&mut fleet, 2, MAX);
-    fleet.kill(2);
+    // These servers do not serve, so write to the leader's log.
+    let hold = fleet.server(fleet.leader()).log().propose(Command::HoldFeatureLevel { held: true });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    assert_eq!(runtime.block_on(hold), Ok(Outcome::Done));
+    (0..3).for_each(|at| fleet.kill(at));
+    for options in &mut fleet.options[..3] {
+        options.feature_level_max = MAX;
+    }
+    (0..2).for_each(|at| fleet.start(at));
+    write(&mut fleet);
+    let migrated = levels(&fleet, fleet.leader());
+    assert_eq!((&migrated["level"], &migrated["held"]), (&MIN_RUNNING.into(), &true.into()));
     assert_eq!(fleet.propose(&Command::HoldFeatureLevel { held: false }), Outcome::Done);
-    until("the level rises", || (0..2).all(|at| levels(&fleet, at)["level"] == MAX));
-    let mut job = spec("train");
-    job.job = Some(Box::default());
-    job.place.affinity = Affinity::Auto;
     fleet.start(2);
-    let apply = ask(ServiceVerb::Apply { replicas: None, spec: Box::new(job) });
-    until("the job is taken", || fleet.admin_document(2, apply.clone()).is_ok());
-    let query = AdminRequest::Job(JobQuery { name: "web".into(), ..JobQuery::default() });
-    let stored = fleet.admin_document(2, query).unwrap();
-    assert_eq!(stored["spec"]["place"]["affinity"], "auto");
+    until("the level rises everywhere", || (0..3).all(|at| levels(&fleet, at)["level"] == MAX));
+    assert_equal_states(&mut fleet);
 }

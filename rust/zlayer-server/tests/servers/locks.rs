@@ -16,6 +16,8 @@ fn lock_request(name: &str, holder: u64, wait_ms: Option<u64>) -> LockRequest {
         owner: format!("holder {holder}"),
         ttl_ms: TTL_MS,
         wait_ms,
+        timeout_ms: None,
+        mode: None,
     }
 }
 

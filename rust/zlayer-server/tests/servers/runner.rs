@@ -1,8 +1,9 @@
 //! A worker that carries out its assignments in memory: a replica is a number in a set.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 use zlayer_client::session::{Running, WorkerSession};
-use zlayer_collections::SortedMap;
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
 use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
@@ -15,7 +16,7 @@ pub(crate) struct Runner {
     pub(crate) leaf: Leaf,
     pub(crate) session: WorkerSession,
     /// The replicas by fence, with what they were started with.
-    pub(crate) replicas: SortedMap<u64, Value>,
+    pub(crate) replicas: BTreeMap<u64, Value>,
     /// The worker's last report.
     reported: Option<NodeReport>,
     /// Replicas of this version never become healthy.
@@ -51,7 +52,7 @@ impl Runner {
     pub(crate) fn with(fleet: &Fleet, node: NodeId, leaf: Leaf, at: usize) -> Self {
         let servers = fleet.addresses_from(at);
         let session = fleet.worker_with(node, &leaf, servers, Some(inventory()));
-        let (replicas, reported) = (SortedMap::new(), None);
+        let (replicas, reported) = (BTreeMap::new(), None);
         Self { node, leaf, session, replicas, reported, fails: None, draining: false }
     }
 

@@ -66,7 +66,7 @@ fn a_client_configured_with_one_server_fails_over_to_the_others() {
     });
     let client = client.unwrap();
     let read = || ClientRequest::GetValue { key: "a".into(), stale: true };
-    client.request(1, read());
+    client.request(1, read(), None);
     let (mut ticket, mut known) = (1, Vec::new());
     // A newly formed cluster may announce its servers one by one.
     while known != listed {
@@ -76,7 +76,7 @@ fn a_client_configured_with_one_server_fails_over_to_the_others() {
         known = serde_json::from_value(told).unwrap();
     }
     fleet.kill(0);
-    client.request(0, read());
+    client.request(0, read(), None);
     // Any response proves that the client has reached another server. This one reports a missing
     // grant.
     assert!(matches!(answer(&client, 0), AdminResponse::Outcome(_)));

@@ -1,7 +1,8 @@
 //! Services over several servers: placed, moved, updated and never doubled, with real sessions.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
-use zlayer_collections::SortedSet;
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::resources::Demand;
 use zlayer_core::rollout::UpdatePolicy;
@@ -91,9 +92,9 @@ pub(crate) fn settle(fleet: &mut Fleet, runners: &mut [Runner], ready: u64, phas
     seen
 }
 
-pub(crate) fn running(runners: &[Runner]) -> SortedSet<u64> {
+pub(crate) fn running(runners: &[Runner]) -> BTreeSet<u64> {
     let all: Vec<u64> = runners.iter().flat_map(Runner::fences).collect();
-    let distinct: SortedSet<u64> = all.iter().copied().collect();
+    let distinct: BTreeSet<u64> = all.iter().copied().collect();
     assert_eq!(all.len(), distinct.len(), "one replica on two workers");
     distinct
 }

@@ -1,6 +1,7 @@
 //! A rolling upgrade of servers and workers under a running deployment.
 
-use zlayer_collections::SortedSet;
+use std::collections::BTreeSet;
+
 use zlayer_core::feature_level::MAX;
 use zlayer_core::service::{Disconnect, ServiceVerb, Spec};
 
@@ -9,15 +10,11 @@ use crate::levels::{levels, replace};
 use crate::runner::Runner;
 use crate::services::{apply, ask, running, settle, spec, with_workers};
 
-/// The first level with services.
-const SERVICES: u32 = 2;
-
-/// The previous version's highest feature level, or the current level if the previous version has
-/// no services.
-const OLD: u32 = if MAX > SERVICES { MAX - 1 } else { MAX };
+/// The previous version's highest feature level.
+const OLD: u32 = MAX - 1;
 
 /// Let the workers work until the condition holds; every replica must run all the time.
-fn work(runners: &mut [Runner], wanted: &SortedSet<u64>, what: &str, is_so: impl Fn() -> bool) {
+fn work(runners: &mut [Runner], wanted: &BTreeSet<u64>, what: &str, is_so: impl Fn() -> bool) {
     until(what, || {
         runners.iter_mut().for_each(Runner::step);
         assert_eq!(&running(runners), wanted, "{what}");

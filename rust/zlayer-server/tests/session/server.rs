@@ -1,6 +1,5 @@
 //! A control plane that a test controls, on a thread of its own.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,19 +20,16 @@ use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 use tokio_rustls::TlsAcceptor;
-use tonic::body::Body;
-use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 use zlayer_net::refusal::SessionRefusal;
-use zlayer_wire::codec::SmallCodec;
 use zlayer_wire::v1::control_plane_service_server::{
     ControlPlaneService, ControlPlaneServiceServer,
 };
 use zlayer_wire::v1::{
     AssignmentSnapshot, ReportStatusRequest, ReportStatusResponse, SendLogsRequest,
-    SendLogsResponse, TransactRequest, TransactResponse, WatchAssignmentsRequest,
-    WatchAssignmentsResponse, watch_assignments_response::Kind,
+    SendLogsResponse, WatchAssignmentsRequest, WatchAssignmentsResponse,
+    watch_assignments_response::Kind,
 };
 
 use crate::pki::{Ca, Leaf};
@@ -93,10 +89,6 @@ pub(crate) struct Seen {
     /// Client certificates of finished handshakes.
     pub(crate) clients: Vec<Vec<u8>>,
     pub(crate) handshakes_failed: usize,
-    /// Calls of `Transact`.
-    pub(crate) transactions: usize,
-    /// Calls of `TransactBatch`, which are refused.
-    pub(crate) batches: usize,
     pub(crate) connections_closed: usize,
 }
 
@@ -215,32 +207,15 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, state: Arc<State>)
             };
             let client = socket.get_ref().1.peer_certificates().unwrap()[0].to_vec();
             of_connection.note(|seen| seen.clients.push(client));
-            let service = service_fn(move |request| route(Arc::clone(&of_connection), request));
+            let service = service_fn(move |request: http::Request<Incoming>| {
+                ControlPlaneServiceServer::new(Service(Arc::clone(&of_connection))).oneshot(request)
+            });
             let _ = http2::Builder::new(TokioExecutor::new())
                 .serve_connection(TokioIo::new(socket), service)
                 .await;
         });
         state.connections.lock().unwrap().push(connection.abort_handle());
     }
-}
-
-/// Answer as a server of a version that has `Transact` and no batches.
-async fn route(
-    state: Arc<State>,
-    request: http::Request<Incoming>,
-) -> Result<http::Response<Body>, Infallible> {
-    match request.uri().path().rsplit('/').next() {
-        Some("Transact") => {
-            let transact = tower::service_fn(|_: Request<TransactRequest>| {
-                state.note(|seen| seen.transactions += 1);
-                std::future::ready(Ok(Response::new(TransactResponse { revision: 1 })))
-            });
-            return Ok(Grpc::new(SmallCodec::default()).unary(transact, request).await);
-        }
-        Some("TransactBatch") => state.note(|seen| seen.batches += 1),
-        _ => {}
-    }
-    ControlPlaneServiceServer::new(Service(state)).oneshot(request).await
 }
 
 struct Closing(Arc<State>);

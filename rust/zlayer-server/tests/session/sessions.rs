@@ -70,36 +70,6 @@ fn a_suspend_expires_the_lease_and_heartbeats_resume_promptly() {
 }
 
 #[test]
-fn a_server_without_batches_gets_each_transaction_once_and_no_further_batches() {
-    const AT_ONCE: u64 = 100;
-    let (_, server, mut worker) = start();
-    worker.wait_connected();
-    let client = zlayer_client::client::ClusterClient::of_worker(&worker.session).unwrap();
-    let value = zlayer_core::record::Value::default();
-    let put = zlayer_requests::ValueWrite::Put { key: "k".into(), value, if_revision: None };
-    let mut rounds = 0;
-    let mut round = || {
-        // Send half of the writes individually, and half as one group.
-        for ticket in 0..AT_ONCE / 2 {
-            client.write(vec![(ticket, put.clone())]);
-        }
-        client.write((AT_ONCE / 2..AT_ONCE).map(|ticket| (ticket, put.clone())).collect());
-        let (until, mut answers) = (Instant::now() + PATIENCE, Vec::new());
-        while answers.len() < AT_ONCE as usize {
-            assert!(Instant::now() < until, "{answers:?}");
-            std::thread::yield_now();
-            answers.extend(client.drain(usize::MAX));
-        }
-        assert!(answers.iter().all(|answer| answer.result.is_ok()), "{answers:?}");
-        rounds += 1;
-        assert_eq!(server.state.seen().transactions as u64, rounds * AT_ONCE);
-        server.state.seen().batches
-    };
-    let refused = (0..100).map(|_| round()).find(|batches| *batches > 0).expect("no batch came");
-    assert_eq!(round(), refused);
-}
-
-#[test]
 fn resources_are_sent_with_heartbeats() {
     let (_, server, mut worker) = start();
     worker.wait_connected();

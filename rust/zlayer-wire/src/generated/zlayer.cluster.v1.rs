@@ -74,6 +74,35 @@ pub struct ReplicaReport {
     /// The state of the node's private networks; absent while the worker follows no network map. From feature level 8.
     #[prost(message, optional, tag = "84")]
     pub network: ::core::option::Option<NetworkReport>,
+    /// The files that replicas of services have written into their own folders. Optional. A server reads the first 32 KiB, so
+    /// list the databases of running replicas first. From feature level 10.
+    #[prost(message, repeated, tag = "100")]
+    pub written: ::prost::alloc::vec::Vec<WrittenFiles>,
+}
+/// The files that one replica has created or changed in its copy of the artifact. Sent by the worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WrittenFiles {
+    /// Name of the service, as in its ServiceVersion.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Number of the replica's slot.
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    /// Fence of the replica.
+    #[prost(uint64, tag = "3")]
+    pub fence: u64,
+    /// Number of files.
+    #[prost(uint32, tag = "4")]
+    pub files: u32,
+    /// Relative paths of the largest files. A path with a control character is ignored.
+    #[prost(string, repeated, tag = "5")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Relative paths of the SQLite databases. The servers refuse to replace a running replica that has one.
+    #[prost(string, repeated, tag = "6")]
+    pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The folder on the node in which the files are set aside; empty while the replica has them.
+    #[prost(string, tag = "7")]
+    pub folder: ::prost::alloc::string::String,
 }
 /// The network map that a node has loaded, and the tunnels of that map that do not work. Sent by the worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -709,6 +738,12 @@ pub struct ServiceVersion {
     /// The declaration, as JSON: docs/reference/services.md.
     #[prost(string, tag = "4")]
     pub spec: ::prost::alloc::string::String,
+    /// The uid and gid that replicas without a `user` run as, which belong to the service's project; 0 below feature level 10.
+    #[prost(uint32, tag = "5")]
+    pub project_uid: u32,
+    /// A worker that can't switch accounts may run the replicas under its own. Meaningful only with `project_uid`.
+    #[prost(bool, tag = "6")]
+    pub project_trusted: bool,
 }
 /// Where workers reach the servers of the cluster. Set by the server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1474,7 +1509,7 @@ pub mod control_plane_service_server {
 /// A lock that is held or waited for.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldLock {
-    /// Name of the lock: 1 to 256 bytes of printable ASCII without spaces. Names of elections start with `elect/`.
+    /// Name of the lock, in the format of a key. Names of elections start with `elect/`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Fencing token; increases with each new holder. The protected resource should reject a token lower than one it has seen.
@@ -1512,6 +1547,43 @@ pub struct AcquireLockResponse {
     /// Number of waiters ahead of the caller.
     #[prost(uint64, tag = "3")]
     pub ahead: u64,
+}
+/// A lock to acquire together with other holders.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireInModeRequest {
+    /// The lock, and who requests it.
+    #[prost(message, optional, tag = "1")]
+    pub lock: ::core::option::Option<AcquireLockRequest>,
+    /// One is set.
+    #[prost(oneof = "acquire_in_mode_request::Mode", tags = "2, 3, 4")]
+    pub mode: ::core::option::Option<acquire_in_mode_request::Mode>,
+}
+/// Nested message and enum types in `AcquireInModeRequest`.
+pub mod acquire_in_mode_request {
+    /// One is set.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Mode {
+        /// If true, allow any number of holders; otherwise only one.
+        #[prost(bool, tag = "2")]
+        Shared(bool),
+        /// Allow this number of holders, including the caller: 1 to 10,000.
+        #[prost(uint32, tag = "3")]
+        Permits(u32),
+        /// Claim an item of the work queue NAME, whose lock is `claims of NAME/` and needs the grant `kv:rw:NAME/`. The item
+        /// is set aside if the claim ends without Complete, and the item has had this number of attempts: 1 to 1,000.
+        ///
+        /// The item is the value whose key starts with `NAME/taken:`, the fence in 20 digits, and a dot; the rest of the key
+        /// is its number of attempts. A claim that had to wait repeats its request first, to accept the item.
+        #[prost(uint32, tag = "4")]
+        ClaimAttempts(u32),
+    }
+}
+/// Whether the lock is held.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireInModeResponse {
+    /// As for AcquireLock.
+    #[prost(message, optional, tag = "1")]
+    pub lock: ::core::option::Option<AcquireLockResponse>,
 }
 /// Leases to renew.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1586,14 +1658,17 @@ pub struct LockHolder {
     /// Number of waiters in the queue.
     #[prost(uint64, tag = "4")]
     pub waiters: u64,
+    /// Number of later holders, if the lock is not exclusive.
+    #[prost(uint64, tag = "5")]
+    pub other_holders: u64,
 }
 /// A key and its value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Value {
-    /// 1 to 256 bytes of printable ASCII without spaces.
+    /// 1 to 256 bytes of UTF-8 without control characters; below feature level 10, printable ASCII without spaces.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// At most 64 KiB.
+    /// At most 512 KiB; below feature level 10, 64 KiB.
     #[prost(bytes = "vec", tag = "2")]
     pub value: ::prost::alloc::vec::Vec<u8>,
     /// Revision of the key's last write. Revisions increase with every write in the cluster.
@@ -1605,6 +1680,9 @@ pub struct Value {
     /// The lease or lock that the value is bound to; not set for a permanent value.
     #[prost(message, optional, tag = "5")]
     pub binding: ::core::option::Option<Binding>,
+    /// When the key expires, in Unix milliseconds of the cluster's time; 0 if it does not.
+    #[prost(uint64, tag = "6")]
+    pub expires_ms: u64,
 }
 /// A lease or lock that a value is bound to. The value is deleted when the lease or lock ends.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1775,6 +1853,9 @@ pub struct TransactIfHeldRequest {
     /// What to write.
     #[prost(message, optional, tag = "2")]
     pub transaction: ::core::option::Option<TransactRequest>,
+    /// Further locks that must be held. Ignored below feature level 10.
+    #[prost(message, repeated, tag = "3")]
+    pub also_held: ::prost::alloc::vec::Vec<HeldLock>,
 }
 /// The result of a successful transaction under a lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1784,14 +1865,17 @@ pub struct TransactIfHeldResponse {
     pub revision: u64,
 }
 /// Which keys to delete.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeletePrefixRequest {
-    /// 1 to 256 bytes of printable ASCII without spaces.
+    /// In the format of a key, and so not empty.
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
     /// If set, the lock that must be held with this fence.
     #[prost(message, optional, tag = "2")]
     pub if_held: ::core::option::Option<HeldLock>,
+    /// Further locks that must be held. Ignored below feature level 10.
+    #[prost(message, repeated, tag = "3")]
+    pub also_held: ::prost::alloc::vec::Vec<HeldLock>,
 }
 /// The result of deleting a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1799,6 +1883,193 @@ pub struct DeletePrefixResponse {
     /// Number of keys that were deleted.
     #[prost(uint64, tag = "1")]
     pub count: u64,
+}
+/// Independent writes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateValuesRequest {
+    /// At most 128.
+    #[prost(message, repeated, tag = "1")]
+    pub updates: ::prost::alloc::vec::Vec<ValueUpdate>,
+}
+/// A write that involves expiry, a counter or a work queue. A TTL is 1 ms to 100 years.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ValueUpdate {
+    /// Locks that must be held with these fences. Each needs the grant of AcquireLock.
+    #[prost(message, repeated, tag = "1")]
+    pub if_held: ::prost::alloc::vec::Vec<HeldLock>,
+    /// One is set.
+    #[prost(oneof = "value_update::Kind", tags = "2, 3, 4, 5, 6, 7")]
+    pub kind: ::core::option::Option<value_update::Kind>,
+}
+/// Nested message and enum types in `ValueUpdate`.
+pub mod value_update {
+    /// One is set.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        /// Write keys that expire.
+        #[prost(message, tag = "2")]
+        Transact(super::ExpiringTransaction),
+        /// Add to a counter.
+        #[prost(message, tag = "3")]
+        Increment(super::Increment),
+        /// Change when a key expires.
+        #[prost(message, tag = "4")]
+        Expire(super::Expire),
+        /// Add an item to a work queue.
+        #[prost(message, tag = "5")]
+        Enqueue(super::Enqueue),
+        /// Finish a claimed item.
+        #[prost(message, tag = "6")]
+        Complete(super::Complete),
+        /// Deliver an item that was set aside.
+        #[prost(message, tag = "7")]
+        PutBack(super::PutBack),
+    }
+}
+/// A transaction whose keys expire.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExpiringTransaction {
+    /// What to write.
+    #[prost(message, optional, tag = "1")]
+    pub transaction: ::core::option::Option<TransactRequest>,
+    /// TTLs in milliseconds, by key. Each key must get a value in the transaction; the other keys don't expire.
+    #[prost(map = "string, uint64", tag = "2")]
+    pub ttls_ms: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
+}
+/// Adds to a counter: a value that is a decimal integer of 64 bits. A missing key counts as 0.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Increment {
+    /// The key.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The amount; may be negative.
+    #[prost(sint64, tag = "2")]
+    pub by: i64,
+    /// TTL in milliseconds, if this write creates the key. An existing key keeps its expiry.
+    #[prost(uint64, optional, tag = "3")]
+    pub ttl_ms: ::core::option::Option<u64>,
+}
+/// Gives a key a new TTL and a new revision, and keeps its value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Expire {
+    /// The key.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// TTL in milliseconds, from now on. If not set, the key no longer expires.
+    #[prost(uint64, optional, tag = "2")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    /// If set, the revision that the key must have.
+    #[prost(uint64, optional, tag = "3")]
+    pub if_revision: ::core::option::Option<u64>,
+}
+/// Adds an item to a work queue. The revision of the write is the item's id.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Enqueue {
+    /// Name of the queue, of at most 200 bytes, and a slash.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The item; at most 512 KiB.
+    #[prost(bytes = "vec", tag = "2")]
+    pub value: ::prost::alloc::vec::Vec<u8>,
+}
+/// Deletes a claimed item, and releases its claim. Fails with `lock_not_held` if the claim has ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Complete {
+    /// As in Enqueue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Fence of the claim.
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+}
+/// Delivers an item that was set aside again, with all its attempts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutBack {
+    /// As in Enqueue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Id of the item. Its key starts with `NAME/aside:`, and the id is its `created_revision`.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+}
+/// The results of independent writes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateValuesResponse {
+    /// One for each write, in request order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<UpdateResult>,
+}
+/// The result of one write.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateResult {
+    /// The revision of the write, or why it failed. The revision is 0 if Expire or PutBack found nothing.
+    #[prost(message, optional, tag = "1")]
+    pub result: ::core::option::Option<TransactResult>,
+    /// After Increment: the counter's new value.
+    #[prost(sint64, tag = "2")]
+    pub counter: i64,
+    /// After Increment and Expire: as in Value.
+    #[prost(uint64, tag = "3")]
+    pub expires_ms: u64,
+}
+/// What to read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadValuesRequest {
+    /// As in GetValueRequest.
+    #[prost(bool, tag = "1")]
+    pub stale: bool,
+    /// One is set.
+    #[prost(oneof = "read_values_request::Kind", tags = "2, 3, 4, 5")]
+    pub kind: ::core::option::Option<read_values_request::Kind>,
+}
+/// Nested message and enum types in `ReadValuesRequest`.
+pub mod read_values_request {
+    /// One is set.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        /// The values of those of these keys that exist.
+        #[prost(message, tag = "2")]
+        Get(super::Keys),
+        /// The values in a range of keys.
+        #[prost(message, tag = "3")]
+        List(super::KeyRange),
+        /// The number of keys with this prefix.
+        #[prost(string, tag = "4")]
+        Count(::prost::alloc::string::String),
+        /// The cluster's time in Unix milliseconds; the value is ignored. Needs no grant.
+        #[prost(bool, tag = "5")]
+        Time(bool),
+    }
+}
+/// Several keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Keys {
+    /// At most 10,000.
+    #[prost(string, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A range of keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyRange {
+    /// Only keys with this prefix.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Only keys after this one.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// If set, only the first keys up to this number.
+    #[prost(uint64, optional, tag = "3")]
+    pub limit: ::core::option::Option<u64>,
+}
+/// A part of the result of a read.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadValuesResponse {
+    /// For `get` and `list`: the values.
+    #[prost(message, optional, tag = "1")]
+    pub part: ::core::option::Option<SnapshotValuesResponse>,
+    /// For `count` and `time`, which have a single response: the number.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
 }
 /// Which values to watch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2289,6 +2560,40 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// As AcquireLock, for a shared lock, a permit of a semaphore, or a claim of a work queue's item. The requests at the
+        /// head of a lock's queue hold it together, as many as each of them allows.
+        ///
+        /// Errors: those of AcquireLock, FAILED_PRECONDITION `feature_level_too_low`, and UNIMPLEMENTED from a server before
+        /// 0.7.0.
+        pub async fn acquire_in_mode(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcquireInModeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcquireInModeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/AcquireInMode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "AcquireInMode",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Renews the leases of locks that are held or waited for. A lease lasts for the lock's TTL, counted from when the
         /// request was sent.
         pub async fn renew_locks(
@@ -2627,6 +2932,71 @@ pub mod coordination_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Runs writes that involve expiry, counters or work queues. Each succeeds or fails independently, in no defined order.
+        ///
+        /// Errors: as for TransactBatch, with UNIMPLEMENTED from a server before 0.7.0. A write can fail with the errors of
+        /// TransactIfHeld, INVALID_ARGUMENT `invalid_ttl`, and FAILED_PRECONDITION `not_a_counter` or `counter_overflow`.
+        pub async fn update_values(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateValuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateValuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/UpdateValues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "UpdateValues",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads several keys, a range of keys, their number or the cluster's time, at one revision.
+        ///
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server before 0.7.0.
+        pub async fn read_values(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadValuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadValuesResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zlayer.cluster.v1.CoordinationService/ReadValues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zlayer.cluster.v1.CoordinationService",
+                        "ReadValues",
+                    ),
+                );
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Streams changes to values after a revision, in order. Starts with all current values if `after_revision` is 0, if
         /// the changes since then were compacted, or if the revision belongs to another history, as after a restore.
         pub async fn watch_values(
@@ -2866,6 +3236,18 @@ pub mod coordination_service_server {
             tonic::Response<super::AcquireLockResponse>,
             tonic::Status,
         >;
+        /// As AcquireLock, for a shared lock, a permit of a semaphore, or a claim of a work queue's item. The requests at the
+        /// head of a lock's queue hold it together, as many as each of them allows.
+        ///
+        /// Errors: those of AcquireLock, FAILED_PRECONDITION `feature_level_too_low`, and UNIMPLEMENTED from a server before
+        /// 0.7.0.
+        async fn acquire_in_mode(
+            &self,
+            request: tonic::Request<super::AcquireInModeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcquireInModeResponse>,
+            tonic::Status,
+        >;
         /// Renews the leases of locks that are held or waited for. A lease lasts for the lock's TTL, counted from when the
         /// request was sent.
         async fn renew_locks(
@@ -2974,6 +3356,30 @@ pub mod coordination_service_server {
             tonic::Response<super::DeletePrefixResponse>,
             tonic::Status,
         >;
+        /// Runs writes that involve expiry, counters or work queues. Each succeeds or fails independently, in no defined order.
+        ///
+        /// Errors: as for TransactBatch, with UNIMPLEMENTED from a server before 0.7.0. A write can fail with the errors of
+        /// TransactIfHeld, INVALID_ARGUMENT `invalid_ttl`, and FAILED_PRECONDITION `not_a_counter` or `counter_overflow`.
+        async fn update_values(
+            &self,
+            request: tonic::Request<super::UpdateValuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateValuesResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ReadValues method.
+        type ReadValuesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadValuesResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Reads several keys, a range of keys, their number or the cluster's time, at one revision.
+        ///
+        /// Errors: those common to all calls, and UNIMPLEMENTED from a server before 0.7.0.
+        async fn read_values(
+            &self,
+            request: tonic::Request<super::ReadValuesRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReadValuesStream>, tonic::Status>;
         /// Server streaming response type for the WatchValues method.
         type WatchValuesStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchValuesResponse, tonic::Status>,
@@ -3161,6 +3567,52 @@ pub mod coordination_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AcquireLockSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/AcquireInMode" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcquireInModeSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::UnaryService<super::AcquireInModeRequest>
+                    for AcquireInModeSvc<T> {
+                        type Response = super::AcquireInModeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcquireInModeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::acquire_in_mode(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcquireInModeSvc(inner);
                         let codec = crate::codec::SmallCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3679,6 +4131,99 @@ pub mod coordination_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/UpdateValues" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateValuesSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::UnaryService<super::UpdateValuesRequest>
+                    for UpdateValuesSvc<T> {
+                        type Response = super::UpdateValuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateValuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::update_values(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateValuesSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zlayer.cluster.v1.CoordinationService/ReadValues" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadValuesSvc<T: CoordinationService>(pub Arc<T>);
+                    impl<
+                        T: CoordinationService,
+                    > tonic::server::ServerStreamingService<super::ReadValuesRequest>
+                    for ReadValuesSvc<T> {
+                        type Response = super::ReadValuesResponse;
+                        type ResponseStream = T::ReadValuesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadValuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinationService>::read_values(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadValuesSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4905,6 +5450,12 @@ pub enum Reason {
     NotAssigned = 85,
     /// The lock that a write requires is not held with that fence.
     LockNotHeld = 86,
+    /// The TTL of a key is out of range.
+    InvalidTtl = 87,
+    /// The key's value is not a decimal integer of 64 bits.
+    NotACounter = 88,
+    /// The counter would leave the range of 64 bits.
+    CounterOverflow = 89,
 }
 impl Reason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4959,6 +5510,9 @@ impl Reason {
             Self::FeatureLevelTooLow => "REASON_FEATURE_LEVEL_TOO_LOW",
             Self::NotAssigned => "REASON_NOT_ASSIGNED",
             Self::LockNotHeld => "REASON_LOCK_NOT_HELD",
+            Self::InvalidTtl => "REASON_INVALID_TTL",
+            Self::NotACounter => "REASON_NOT_A_COUNTER",
+            Self::CounterOverflow => "REASON_COUNTER_OVERFLOW",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5010,6 +5564,9 @@ impl Reason {
             "REASON_FEATURE_LEVEL_TOO_LOW" => Some(Self::FeatureLevelTooLow),
             "REASON_NOT_ASSIGNED" => Some(Self::NotAssigned),
             "REASON_LOCK_NOT_HELD" => Some(Self::LockNotHeld),
+            "REASON_INVALID_TTL" => Some(Self::InvalidTtl),
+            "REASON_NOT_A_COUNTER" => Some(Self::NotACounter),
+            "REASON_COUNTER_OVERFLOW" => Some(Self::CounterOverflow),
             _ => None,
         }
     }

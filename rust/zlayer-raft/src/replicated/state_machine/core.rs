@@ -122,6 +122,7 @@ impl StateMachineCore {
 
     pub(super) fn apply(&self, entry: &LogEntry) -> Result<Outcome, String> {
         let index = entry.log_id.index;
+        let mut migrates = false;
         let outcome = match &entry.payload {
             Payload::Blank => Outcome::Done,
             Payload::Normal(command) => {
@@ -134,6 +135,7 @@ impl StateMachineCore {
                         check_command_is_supported(levels, state, &command.command)
                     })?;
                 }
+                migrates = self.view.is_migrated_by(&command.command);
                 let (outcome, revision) = self.view.apply(index, &command);
                 self.publish_revision(revision);
                 outcome
@@ -155,7 +157,7 @@ impl StateMachineCore {
         self.last_index.store(index, Ordering::Release);
         let bytes = (payload_len(entry) + ENTRY_HEADER) as u64;
         let unsaved = self.unsaved_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if unsaved >= self.threshold() || self.has_shrunk() {
+        if migrates || unsaved >= self.threshold() || self.has_shrunk() {
             self.begin_snapshot();
         }
         Ok(outcome)

@@ -9,6 +9,7 @@ pub(crate) mod buggy;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::replicated::byte_codec::{ENTRY_HEADER, payload_len};
 use crate::replicated::commit_trace::{CommitTrace, Mark};
 use crate::replicated::storage::log_record;
 use crate::replicated::storage::memory_log::MemoryLog;
-use crate::replicated::types::{LogEntry, LogId, Types, Vote};
+use crate::replicated::types::{LogEntry, LogId, Payload, Types, Vote};
 
 /// Target size of a record of entries: well below the log's batch limit, and above the size of most appends.
 const RECORD_BYTES: usize = 256 << 10;
@@ -45,6 +46,7 @@ struct Shared {
     /// The first disk error.
     failed: OnceLock<String>,
     trace: Arc<CommitTrace>,
+    membership_changes: AtomicU64,
     state: Mutex<StoreState>,
 }
 
@@ -78,10 +80,9 @@ fn io_error(error: &impl ToString) -> io::Error {
 impl LogStore {
     pub(crate) fn new(wal: Arc<Wal>, log: MemoryLog, message_bytes: usize) -> Self {
         let state = Mutex::new(StoreState { log, next_record: wal.first_index() });
-        let failed = OnceLock::new();
-        Self {
-            shared: Arc::new(Shared { wal, message_bytes, failed, trace: Arc::default(), state }),
-        }
+        let (failed, trace, membership_changes) = Default::default();
+        let shared = Shared { wal, message_bytes, failed, trace, membership_changes, state };
+        Self { shared: Arc::new(shared) }
     }
 
     /// Returns the first disk error, if any.
@@ -92,6 +93,11 @@ impl LogStore {
     /// Returns the timings of the commits that this server proposed.
     pub(crate) fn trace(&self) -> &Arc<CommitTrace> {
         &self.shared.trace
+    }
+
+    /// Returns a counter that grows before an entry with a new membership can reach another server.
+    pub(crate) fn membership_changes(&self) -> u64 {
+        self.shared.membership_changes.load(Ordering::Acquire)
     }
 
     fn state(&self) -> MutexGuard<'_, StoreState> {
@@ -133,6 +139,9 @@ impl LogStore {
 
     /// Appends entries; calls `done` when the last of them is durable.
     async fn append_entries(&self, entries: Vec<LogEntry>, done: Callback) -> io::Result<()> {
+        if entries.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
+            self.shared.membership_changes.fetch_add(1, Ordering::AcqRel);
+        }
         let mut records = {
             let mut state = self.state();
             let committed = state.log.committed;

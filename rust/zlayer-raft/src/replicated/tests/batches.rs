@@ -3,8 +3,8 @@
 use std::sync::{Arc, mpsc};
 
 use futures_util::future::join_all;
-use zlayer_core::command::batch::BATCH_LEVEL;
 use zlayer_core::command::{Command, Outcome, Refusal};
+use zlayer_core::feature_level::MIN_RUNNING;
 use zlayer_core::record::Value;
 use zlayer_core::state::State;
 
@@ -48,15 +48,13 @@ async fn write_while_busy(leader: &Arc<Replicated>, round: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_share_entries_from_the_batch_level_on_and_keep_their_revisions_over_snapshots() {
+async fn writes_share_entries_and_keep_their_revisions_over_snapshots() {
     let mut cluster = Cluster::empty();
     cluster.snapshot_bytes = 4 << 10;
     cluster.timers.propose = super::rig::PATIENCE;
     let mut cluster = cluster.formed(1).await;
-    cluster.write(&Command::RaiseFeatureLevel { to: BATCH_LEVEL - 1 }).await;
+    cluster.write(&Command::RaiseFeatureLevel { to: MIN_RUNNING }).await;
     let (_, leader) = cluster.leader().await;
-    assert_eq!(write_while_busy(&leader, 1).await, WRITES);
-    cluster.write(&Command::RaiseFeatureLevel { to: BATCH_LEVEL }).await;
     for round in 2..5 {
         // The first write is sent alone, and the others fill one and a half entries.
         assert_eq!(write_while_busy(&leader, round).await, 3);

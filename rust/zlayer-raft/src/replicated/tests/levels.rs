@@ -3,6 +3,7 @@
 
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::LevelRange;
+use zlayer_core::project::ProjectRecord;
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
 
@@ -81,8 +82,12 @@ async fn a_command_above_the_level_does_not_enter_the_log() {
     cluster.token().await;
     let before = (hash(&leader), leader.health().log_index);
     let refusal =
-        Refusal::FeatureLevelTooLow { command: "correct_clock".into(), needed: 2, level: 1 };
-    assert_eq!(leader.propose(correct()).await, Ok(Outcome::Refused { refusal }));
+        Refusal::FeatureLevelTooLow { command: "put_project".into(), needed: 10, level: 1 };
+    let put = Command::PutProject {
+        project: Box::new(ProjectRecord { trusted: true, ..ProjectRecord::new("lab") }),
+        if_revision: None,
+    };
+    assert_eq!(leader.propose(put).await, Ok(Outcome::Refused { refusal }));
     let level = LevelRange::OWN.max + 1;
     let refusal = Refusal::FeatureLevelNotSpoken { id: 1, levels: LevelRange::OWN, level };
     let raise = Command::RaiseFeatureLevel { to: level };

@@ -58,6 +58,28 @@ async fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_needs_no_barrier_only_while_its_server_is_the_only_voter() {
+    let mut cluster = Cluster::steady().formed(1).await;
+    let first = cluster.server(1);
+    let is_alone = async {
+        while !(first.read_barrier().await.is_ok() && first.is_always_current()) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(PATIENCE, is_alone).await.unwrap();
+    for id in [2, 3] {
+        cluster.add(id).await.unwrap();
+        assert!(!first.is_always_current());
+    }
+    cluster.promote(&[2, 3]).await.unwrap();
+    cluster.converge().await;
+    for (id, server) in cluster.running() {
+        drop(server.read_barrier().await);
+        assert!(!server.is_always_current(), "server {id}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_id_that_was_removed_does_not_come_back() {
     let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;

@@ -5,7 +5,7 @@ use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_wal::sim::{Fault, Survive};
 
 use super::{Rig, create_token, enrol, hash, propose, redeem, uses};
-use crate::ControlLog;
+use crate::{ControlLog, SyncInCaller};
 
 #[tokio::test]
 async fn a_restart_gives_the_same_state_in_a_new_term() {
@@ -46,8 +46,12 @@ async fn run_script(rig: &Rig) -> (Vec<Outcome>, Vec<u64>) {
     let mut answers = Vec::new();
     let Ok(log) = rig.open() else { return (answers, Vec::new()) };
     let mut hashes = vec![hash(&log)];
-    for command in script() {
-        match log.propose(command).await {
+    for (number, command) in script().into_iter().enumerate() {
+        // Two of three commands may be synced by this thread.
+        let permission = (number % 3 != 0).then(SyncInCaller::allow);
+        let proposal = log.propose(command);
+        drop(permission);
+        match proposal.await {
             Ok(outcome) => answers.push(outcome),
             Err(error) => {
                 // The error is final, and stays the same.

@@ -28,6 +28,18 @@ async fn a_failed_sync_stops_the_log_permanently_with_a_reason() {
 }
 
 #[tokio::test]
+async fn a_log_that_stopped_on_a_full_disk_opens_again_once_it_is_closed() {
+    let rig = Rig::new();
+    let log = rig.open().unwrap();
+    propose(&log, create_token(1, 1)).await;
+    rig.fs.set_fault(rig.fs.operations(), Fault::Full);
+    stopped(log.propose(redeem(1, 1)).await);
+    assert!(matches!(rig.open(), Err(OpenError::Log(WalError::Locked { .. }))));
+    drop(log);
+    enrol(&rig.open().unwrap(), 1, 1).await;
+}
+
+#[tokio::test]
 async fn every_pending_proposal_gets_a_result_when_the_log_fails() {
     let rig = Rig::new();
     let log = rig.open().unwrap();

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::LevelRange;
+use zlayer_core::project::ProjectRecord;
 use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_core::state::State;
-use zlayer_core::time::UnixMs;
 
 use super::{Rig, create_token, enrol, hash, jti, propose, redeem, uses};
 use crate::{ControlLog, ProposeError};
@@ -131,20 +131,23 @@ async fn proposals_beyond_the_queue_limit_are_refused_and_change_nothing() {
 async fn a_log_of_a_later_feature_level_is_refused_by_name() {
     let mut rig = Rig::new();
     let log = rig.open().unwrap();
-    let correct = Command::CorrectClock { to_ms: UnixMs(1) };
+    let put = Command::PutProject {
+        project: Box::new(ProjectRecord { trusted: true, ..ProjectRecord::new("lab") }),
+        if_revision: None,
+    };
     let refusal =
-        Refusal::FeatureLevelTooLow { command: "correct_clock".into(), needed: 2, level: 1 };
+        Refusal::FeatureLevelTooLow { command: "put_project".into(), needed: 10, level: 1 };
     let before = log.health().last_index;
-    assert_eq!(propose(&log, correct.clone()).await, Outcome::Refused { refusal });
+    assert_eq!(propose(&log, put.clone()).await, Outcome::Refused { refusal });
     assert_eq!(log.health().last_index, before, "it did not enter the log");
-    assert_eq!(propose(&log, Command::RaiseFeatureLevel { to: 2 }).await, Outcome::Done);
-    assert_eq!(propose(&log, correct).await, Outcome::Done);
+    assert_eq!(propose(&log, Command::RaiseFeatureLevel { to: 10 }).await, Outcome::Done);
+    assert!(!matches!(propose(&log, put).await, Outcome::Refused { .. }));
     let state = hash(&log);
     drop(log);
-    rig.levels = LevelRange { min: 1, max: 1 };
+    rig.levels = LevelRange { min: 1, max: 9 };
     let error = rig.open().err().map_or_default(|error| error.to_string());
-    assert!(error.contains("feature level 2") && error.contains("supports level 1"), "{error}");
+    assert!(error.contains("feature level 10") && error.contains("levels 1 to 9"), "{error}");
     rig.levels = LevelRange::OWN;
     let log = rig.open().unwrap();
-    assert_eq!((hash(&log), log.state().with_state(State::feature_level)), (state, 2));
+    assert_eq!((hash(&log), log.state().with_state(State::feature_level)), (state, 10));
 }

@@ -6,7 +6,7 @@ use super::*;
 #[derive(Default)]
 struct Reader {
     position: TablePosition,
-    items: SortedMap<ItemKey, Arc<Item>>,
+    items: BTreeMap<ItemKey, Arc<Item>>,
     resets: usize,
 }
 
@@ -39,7 +39,7 @@ fn replica(slot: u32, state: &str) -> Item {
         state: state.into(),
         restarts: 0,
         detail: String::new(),
-        ports: SortedMap::new(),
+        ports: BTreeMap::new(),
         address: String::new(),
         is_endpoint: false,
         stop_cause: None,
@@ -54,7 +54,7 @@ fn service(first: u64, states: &[&str]) -> ServiceItems {
     replicas.chain([(0, Item::Service(summary))]).collect()
 }
 
-fn present_items(table: &ServiceTable) -> SortedMap<ItemKey, Arc<Item>> {
+fn present_items(table: &ServiceTable) -> BTreeMap<ItemKey, Arc<Item>> {
     let items = table.items.iter();
     items.filter_map(|(key, (_, item))| Some((key.clone(), item.clone()?))).collect()
 }

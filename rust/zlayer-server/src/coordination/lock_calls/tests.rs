@@ -64,12 +64,14 @@ impl Locks {
         let name = name.to_owned();
         let owner = String::new();
         let ttl_ms = TTL.as_millis() as u64;
-        let request = LockRequest { name, holder, owner, ttl_ms, wait_ms };
+        let request =
+            LockRequest { name, holder, owner, ttl_ms, wait_ms, timeout_ms: None, mode: None };
         tokio::spawn(self.client.hold(&self.completions, ticket, ticket + 1, request).unwrap());
     }
 
     async fn raise_level(&self) {
-        let raise = zlayer_core::command::Command::RaiseFeatureLevel { to: 3 };
+        let to = zlayer_core::feature_level::MIN_RUNNING;
+        let raise = zlayer_core::command::Command::RaiseFeatureLevel { to };
         assert_eq!(self.shared.common.log.propose(raise).await, Ok(Outcome::Done));
     }
 

@@ -36,7 +36,7 @@ fn goodbye(fixture: &Fixture) -> (ReportStream, SessionId, Arc<Connection>) {
         CallSource { connection: Arc::clone(&connection), usage: Arc::<NodeUsage>::default() };
     let session = SessionId(fixture.shared.sessions.registry.next_id());
     let sessions = Arc::clone(&fixture.shared.sessions);
-    (ReportStream::new(sessions, caller, session, inbound, None, None), session, connection)
+    (ReportStream::new(sessions, caller, session, inbound, None), session, connection)
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! Unary and streaming calls over the compact transport. They reach the same services as calls over
 //! HTTP/2.
 
+use std::collections::HashMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use zlayer_net::frames::{
 };
 use zlayer_requests::options::ServerLimits;
 
-use super::watch_waker::WatchWaker;
+use super::watch_waker::{DueWatches, WatchWaker};
 use crate::coordination::service::request_bytes_max;
 use crate::port::connection_service::{Answer, ConnectionService};
 
@@ -33,7 +34,11 @@ const WATCH_PATH: &[u8] = b"/zlayer.cluster.v1.CoordinationService/Watch";
 /// The unfinished calls of a connection, and its flow control.
 #[derive(Default)]
 pub(super) struct FramedCalls {
+    /// The calls that the next round polls.
     calls: Vec<Call>,
+    /// The watches that wait for a change, by number. They cost a round nothing.
+    idle_watches: HashMap<u32, Box<Call>>,
+    due_watches: DueWatches,
     /// Bytes of requests that were read since the last credit.
     uncredited: u32,
     has_sent_limit: bool,
@@ -65,6 +70,7 @@ impl FramedCalls {
         out: &mut FrameWriter,
     ) -> io::Result<()> {
         let (number, part) = frame.numbered().map_err(io::Error::other)?;
+        self.resume(number);
         let index = self.calls.iter().position(|call| call.number == number);
         // Only a whole request counts as a watch, so that watches buffer no requests.
         let is_watch =
@@ -99,25 +105,45 @@ impl FramedCalls {
         request.extend_from_slice(&part[..part.len().min(capacity)]);
         let stage = match frame.kind {
             FrameKind::RequestPart => Stage::Receiving(request),
-            _ => Stage::Waiting(service.answer(parse(&request.into())?)),
+            _ => {
+                Stage::Waiting(match service.answer_frequent(&request, request_bytes_max(limits)) {
+                    Some(answer) => answer,
+                    None => service.answer(parse(&request.into())?),
+                })
+            }
         };
-        let watch =
-            is_watch.then(|| WatchWaker::new(Waker::from(Arc::clone(&service.caller.connection))));
+        let watch = is_watch.then(|| {
+            let connection = Waker::from(Arc::clone(&service.caller.connection));
+            WatchWaker::new(number, self.due_watches.clone(), connection)
+        });
         self.calls.reserve_exact(1);
         self.calls.push(Call { number, stage, watch });
         Ok(())
+    }
+
+    /// Return an idle watch to the calls that are polled.
+    fn resume(&mut self, number: u32) {
+        self.calls.extend(self.idle_watches.remove(&number).map(|call| *call));
     }
 
     /// Whether another call may begin. A watch may also take the place of a call.
     fn has_room(&self, is_watch: bool, limits: &ServerLimits) -> bool {
         let calls_max = limits.streams_max as usize;
         let others = || self.calls.iter().filter(|call| call.watch.is_none()).count();
-        self.calls.len() < calls_max + WATCHES_MAX && (is_watch || others() < calls_max)
+        let open = self.calls.len() + self.idle_watches.len();
+        open < calls_max + WATCHES_MAX && (is_watch || others() < calls_max)
+    }
+
+    /// Whether a call other than a watch was begun, and lacks the end of its response.
+    pub(super) fn has_unanswered(&self) -> bool {
+        let is_begun = |call: &Call| !matches!(call.stage, Stage::Receiving(_));
+        self.calls.iter().any(|call| call.watch.is_none() && is_begun(call))
     }
 
     /// Poll every watch in the next round, so that each learns that the connection is ending.
     pub(super) fn poll_all_watches_next(&self) {
-        for watch in self.calls.iter().filter_map(|call| call.watch.as_ref()) {
+        let calls = self.calls.iter().chain(self.idle_watches.values().map(Box::as_ref));
+        for watch in calls.filter_map(|call| call.watch.as_ref()) {
             watch.mark_due();
         }
     }
@@ -138,6 +164,9 @@ impl FramedCalls {
     /// Drive the calls, and queue about one part of their responses if `accepts_bulk`.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter, accepts_bulk: bool) {
         let full = if accepts_bulk { out.queued_bytes() + PART_BYTES } else { 0 };
+        for number in self.due_watches.take() {
+            self.resume(number);
+        }
         let mut served = 0;
         self.calls.retain_mut(|call| {
             let has_turn = out.queued_bytes() < full;
@@ -149,6 +178,10 @@ impl FramedCalls {
             false
         });
         self.calls.rotate_left(served);
+        let is_idle = |call: &mut Call| call.watch.as_ref().is_some_and(|watch| !watch.is_due());
+        for call in self.calls.extract_if(.., is_idle) {
+            self.idle_watches.insert(call.number, Box::new(call));
+        }
         self.calls.shrink_to(2 * self.calls.len());
     }
 }

@@ -48,7 +48,7 @@ impl FramedSession {
         caller: CallSource,
         out: &mut FrameWriter,
     ) -> Self {
-        let opened = open_session(sessions, caller, Inbox::default(), None, None);
+        let opened = open_session(sessions, caller, Inbox::default(), None);
         Self(
             opened.map_err(|status| out.bytes(FrameKind::SessionEnd, &encode_status(&status))).ok(),
         )

@@ -44,7 +44,7 @@ impl FramedWatch {
         let opened = frame
             .message::<WatchAssignmentsRequest>()
             .map_err(|status| call::unreadable(&status).map_or(status, Refused::status))
-            .and_then(|request| open_watch(sessions, caller, request.last_revision, None, None));
+            .and_then(|request| open_watch(sessions, caller, request.last_revision, None));
         self.rest = None;
         match opened {
             Ok(stream) => self.stream = Some(Box::new(stream)),

@@ -3,7 +3,9 @@
 mod framed_calls;
 mod framed_session;
 mod framed_watch;
+mod guest;
 mod socket;
 mod watch_waker;
 
+pub(super) use guest::{GuestConnection, Served};
 pub(super) use socket::Compact;

@@ -1,6 +1,6 @@
 //! Invariants of the protocol under random networks, servers and owners.
 
-use zlayer_collections::SortedMap;
+use std::collections::BTreeMap;
 
 use super::*;
 
@@ -14,7 +14,7 @@ enum LinkState {
 struct World {
     harness: Harness,
     random: Jitter,
-    links: SortedMap<LinkId, LinkState>,
+    links: BTreeMap<LinkId, LinkState>,
     announced: bool,
     last_beat: Option<MonoMs>,
 }
@@ -25,7 +25,7 @@ impl World {
         let servers = 1 + random.upto(2) as usize;
         let harness = Harness::new(servers, seed);
         let mut world =
-            Self { harness, random, links: SortedMap::new(), announced: false, last_beat: None };
+            Self { harness, random, links: BTreeMap::new(), announced: false, last_beat: None };
         world.execute();
         world
     }
