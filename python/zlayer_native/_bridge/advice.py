@@ -1,14 +1,9 @@
 """The suggested commands in error messages. Wraps `rust/zlayer-py/src/advice.rs`."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 from zlayer_native import _native
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.services import Advice
+lazy from zlayer_native.model.generated.services import Advice
 
 
 def advice_in(message: str) -> list[Advice]:

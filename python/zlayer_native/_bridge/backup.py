@@ -1,7 +1,5 @@
 """Backup files of the control state, without a running server."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import cast

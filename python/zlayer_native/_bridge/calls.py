@@ -1,11 +1,9 @@
 """Protocols for code that proposes commands or sends admin requests."""
 
-from __future__ import annotations
-
 from typing import Protocol, overload
 
-from zlayer_native.model.generated import commands
 from zlayer_native.model.generated.overloads import AdminOverloads
+lazy from zlayer_native.model.generated import commands
 
 
 class Proposes(Protocol):

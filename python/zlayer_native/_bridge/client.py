@@ -1,12 +1,10 @@
 """The Rust client for asyncio: locks, values, nodes and watches on remote servers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, cast
 
-from zlayer_native._bridge.requests import Requests
+from zlayer_native._bridge.requests import Requests, encode_request
 from zlayer_native._bridge.settling import once_settled
 from zlayer_native._native import ClusterClient
 from zlayer_native.errors import (
@@ -17,41 +15,39 @@ from zlayer_native.errors import (
     WorkerRemoved,
 )
 from zlayer_native.model.values import (
+    NEW_READS,
+    NEW_WRITES,
     KeyCondition,
     KeyValue,
     KeyWrite,
     LockCondition,
     StoredSnapshot,
+    Transaction,
+    Updated,
     ValueWrite,
     WatchPart,
 )
 from zlayer_native.model.views.locks import LockHolder
-
-if TYPE_CHECKING:
-    from zlayer_native.model.coordination import LockLease
-    from zlayer_native.model.generated.client import (
-        ClientOptions,
-        ClientRequest,
-        ClientRequestListNodesFields,
-        EventsNews,
-        LockLookup,
-        NodeDocuments,
-        UnlistedLanes,
-        WantedMaterial,
-        Watched,
-    )
-    from zlayer_native.model.generated.coordination import LockRequest
-    from zlayer_native.model.generated.services import ServicesNews
+lazy from zlayer_native.model.coordination import LockLease
+lazy from zlayer_native.model.generated.client import (
+    ClientOptions,
+    ClientRequest,
+    ClientRequestListNodesFields,
+    EventsNews,
+    LockLookup,
+    NodeDocuments,
+    UnlistedLanes,
+    WantedMaterial,
+    Watched,
+)
+lazy from zlayer_native.model.generated.coordination import LockRequest, ValueRead, ValueUpdate
+lazy from zlayer_native.model.generated.services import ServicesNews
 
 #: In a client's calls, `NodeNotFound` can only mean the caller's own node.
 _REMOVED = (
-    "the cluster has removed this worker or client: delete its identity folder, and enrol it again"
-    " with a new token"
+    "the cluster has removed this worker or client: start it with a new token, after deleting a"
+    " worker's identity folder"
 )
-#: Requests are built here and have no cycles. Checking for them would double the encoding time.
-_encode = json.JSONEncoder(check_circular=False).encode
-
-_T = TypeVar("_T")
 
 
 class Client(Requests):
@@ -94,15 +90,16 @@ class Client(Requests):
         return None if lookup["holder"] is None else LockHolder(**lookup["holder"])
 
     async def _request(self, request: ClientRequest) -> object:
-        self._wakeup.check()
-        payload = _encode(request).encode()
+        payload = encode_request(request)
         try:
-            return await self._call(lambda ticket: self._client.request(ticket, payload))
+            return await self._call(
+                lambda ticket: self._client.request(ticket, payload, self._timeout_ms)
+            )
         except NoLeader as error:
             self._explain(error)
             raise
 
-    async def _await_write(self, writing: Awaitable[_T]) -> _T:
+    async def _await_write[T](self, writing: Awaitable[T]) -> T:
         try:
             return await writing
         except NodeNotFound:
@@ -112,44 +109,56 @@ class Client(Requests):
             raise
 
     def _explain(self, error: NoLeader) -> None:
+        if self.timeout is not None:
+            error.add_note(f"the timeout of the request was {self.timeout:g} s")
         if reason := self._client.last_error():
             error.add_note(f"the last try: {reason}")
 
     async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
         """Return a value; see `Coordination.read_value`."""
-        values = await self._request({"get_value": {"key": key, "stale": stale}})
-        return next(iter(cast("list[KeyValue]", values)), None)
-
-    async def read_values(self, prefix: str, after: str, *, stale: bool) -> list[KeyValue]:
-        """Return a page of values; see `PagedValues.read_values`."""
-        page = await self._request(
-            {"list_values": {"prefix": prefix, "after": after, "stale": stale}}
-        )
-        return cast("list[KeyValue]", page)
+        try:
+            values: list[KeyValue] = await self._call(
+                lambda ticket: self._client.get_value(ticket, key, stale, self._timeout_ms)
+            )
+        except NoLeader as error:
+            self._explain(error)
+            raise
+        return values[0] if values else None
 
     async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
         """Return all values of a prefix; see `Coordination.snapshot_values`."""
         snapshot = await self._request({"snapshot_values": {"prefix": prefix, "stale": stale}})
         return cast("StoredSnapshot", _supported(snapshot, "`snapshot`"))
 
+    async def read(self, read: ValueRead, *, stale: bool) -> Any:
+        """Carry out any read; see `Values.read`."""
+        response = await self._request({"read_values": {"read": read, "stale": stale}})
+        return _supported(response, NEW_READS, "0.7.0")
+
+    async def update(
+        self, update: ValueUpdate | Transaction, if_held: Sequence[LockCondition] = ()
+    ) -> Updated:
+        """Carry out a write that involves expiry or a counter; see `Values.update`."""
+        updated = await self._await_write(super().update(update, if_held))
+        return _supported(updated, NEW_WRITES, "0.7.0")
+
     def put_value(self, key: str, value: bytes, if_revision: int | None) -> Awaitable[int]:
         """Write a value; see `Coordination.put_value`."""
-        return self._await_write(self._writes.write((key, value, if_revision)))
+        return self._write((key, value, if_revision))
 
     async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
         """Write several values; see `Coordination.put_values`."""
-        writes = [(key, value, None) for key, value in values]
-        return await self._await_write(self._writes.write_many(writes))
+        return await self._await_write(super().put_values(values))
 
     async def delete_value(
-        self, key: str, if_revision: int | None, if_held: LockCondition | None = None
+        self, key: str, if_revision: int | None, if_held: Sequence[LockCondition] = ()
     ) -> int:
         """Delete a key; see `Coordination.delete_value`."""
         while True:
             current = await self.read_value(key, stale=False)
             revision = 0 if current is None else current.revision
             expected = revision if if_revision is None else if_revision
-            if current is None and not expected and if_held is None:
+            if current is None and not expected and not if_held:
                 return 0
             try:
                 await self.transact([(key, None, None)], [(key, expected)], if_held)
@@ -159,7 +168,7 @@ class Client(Requests):
             else:
                 return expected
 
-    async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
+    async def delete_prefix(self, prefix: str, if_held: Sequence[LockCondition] = ()) -> int:
         """Delete all keys of a prefix; see `Coordination.delete_prefix`."""
         return await self._write_if_supported((prefix, if_held), "`delete_prefix`")
 
@@ -167,19 +176,21 @@ class Client(Requests):
         self,
         writes: Sequence[KeyWrite],
         conditions: Sequence[KeyCondition],
-        if_held: LockCondition | None = None,
+        if_held: Sequence[LockCondition] = (),
     ) -> int:
         """Write several keys; see `Coordination.transact`."""
-        write = ((writes, conditions), if_held)
-        if if_held is None:
-            return await self._await_write(self._writes.write(write))
-        return await self._write_if_supported(write, "`if_held`")
+        write = ((writes, conditions, ()), if_held)
+        if not if_held:
+            return await self._write(write)
+        return await self._write_if_supported(write, "a write under a lock")
 
     async def _write_if_supported(self, write: ValueWrite, feature: str) -> int:
-        written = await once_settled(
-            lambda: self._await_write(self._writes.write(write)), self._sleep
-        )
-        return _supported(written, feature)
+        return _supported(await self._write(write), feature)
+
+    def _write(self, write: ValueWrite) -> Awaitable[int]:
+        # To a server, even a client's plain put is a transaction, which a new cluster refuses.
+        written = once_settled(lambda: self._writes.write(write, self._timeout_ms), self._sleep)
+        return self._await_write(written)
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
         """Wait for changes; see `Coordination.next_changes`."""
@@ -248,7 +259,7 @@ class Client(Requests):
 
     def set_servers(self, servers: Sequence[str]) -> None:
         """Replace the configured servers, starting with the next connection."""
-        self._client.set_servers(_encode(list(servers)).encode())
+        self._client.set_servers(encode_request(list(servers)))
 
     @property
     def is_inherited(self) -> bool:
@@ -262,7 +273,7 @@ class Client(Requests):
         """
         if self._completions.is_closed or self.is_inherited:
             return
-        if self._has_used_locks:
+        if self._claims.were_made:
             self._client.close_locks()
         self._completions.close()
         self._detach()
@@ -270,8 +281,8 @@ class Client(Requests):
         self._completions.fail_pending()
 
 
-def _supported(response: _T, feature: str) -> _T:
+def _supported[T](response: T, feature: str, release: str = "0.6.0") -> T:
     """Return a response, unless the core reports that the server does not know the call."""
     if response is NotImplemented:
-        raise NotSupported(f"the server is too old for {feature}: upgrade the servers to 0.6.0")
+        raise NotSupported(f"the server is too old for {feature}: upgrade the servers to {release}")
     return response

@@ -1,7 +1,5 @@
 """Pending calls of the core, matched with their responses by ticket."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json
@@ -10,7 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from zlayer_native._bridge.errors import error_of
-from zlayer_native.errors import Closed, CoreStopped, ZLayerError
+from zlayer_native.errors import Closed, CoreStopped, NoLeader, OutcomeUnknown, ZLayerError
 from zlayer_native.system.process_bound import check_process
 
 #: `json.loads` detects the encoding of bytes first, which is needless: the core writes UTF-8.
@@ -35,7 +33,11 @@ class Completions:
         self._process = os.getpid()
         self._tickets = itertools.count(1)
         self._pending: dict[int, asyncio.Future[Any]] = {}
+        #: For each lock that is held or waited for, by the ticket that reports its end.
+        self._lock_ends: dict[int, asyncio.Future[str | None]] = {}
         self._closed = False
+        #: Names the server, for the errors of calls that it did not answer.
+        self.describe_server: Callable[[], str] | None = None
         #: Whether responses that are still missing will never arrive.
         self.has_failed_pending = False
 
@@ -86,6 +88,24 @@ class Completions:
             self.check_open()
         return next(self._tickets)
 
+    def open_lock_end(self) -> tuple[int, asyncio.Future[str | None]]:
+        """Create the ticket that reports the end of a lock, in any thread; raises as `new_ticket`.
+
+        Its future gets the reason why the lock was lost, or None after a release.
+        """
+        ticket = self.new_ticket()
+        ended = self._lock_ends[ticket] = self._loop.create_future()
+        return ticket, ended
+
+    @property
+    def has_locks(self) -> bool:
+        """Whether a lock is held or waited for."""
+        return bool(self._lock_ends)
+
+    def discard_lock_end(self, ticket: int) -> None:
+        """Forget the end of a lock, in any thread; its future never completes."""
+        self._lock_ends.pop(ticket, None)
+
     def check_open(self) -> None:
         """Raise `Closed` after `close`, and `ForkedProcess` in a forked child."""
         check_process(self._process)
@@ -112,12 +132,21 @@ class Completions:
         """Complete the futures with their outcomes or errors."""
         for completion in completions:
             future = self._pending.get(completion[0])
-            if future is None or future.done():
-                continue
+            if future is None:
+                self._end_lock(completion)
+            elif not future.done():
+                try:
+                    future.set_result(self.result(completion))
+                except ZLayerError as error:
+                    _fail(future, error.with_traceback(None))
+
+    def _end_lock(self, completion: Completion) -> None:
+        ended = self._lock_ends.pop(completion[0], None)
+        if ended is not None and not ended.done():
             try:
-                future.set_result(self.result(completion))
-            except ZLayerError as error:
-                _fail(future, error.with_traceback(None))
+                ended.set_result(self.result(completion)["lost"])
+            except CoreStopped as error:
+                ended.set_result(str(error))
 
     def result(self, completion: Completion) -> Any:
         """Return a completion's outcome, or raise its error."""
@@ -125,6 +154,8 @@ class Completions:
         if outcome is not None:
             return _decode(outcome.decode()) if type(outcome) is bytes else outcome
         failure = error_of(json.loads(error or "{}"))
+        if self.describe_server and isinstance(failure, NoLeader | OutcomeUnknown):
+            failure.args = (f"{failure}; {self.describe_server()}",)
         raise self._stopped(failure) if isinstance(failure, CoreStopped) else failure
 
     def _stopped(self, error: CoreStopped) -> CoreStopped:
@@ -149,6 +180,10 @@ class Completions:
         for future in self._pending.values():
             if not future.done():
                 _fail(future, Closed(is_meanwhile=True))
+        lock_ends, self._lock_ends = self._lock_ends, {}
+        for ended in [*lock_ends.values()]:
+            if not ended.done():
+                ended.set_result(str(Closed(is_meanwhile=True)))
 
 
 def _fail(future: asyncio.Future[Any], error: Exception) -> None:

@@ -1,7 +1,5 @@
 """Errors of commands and admin requests. The counterpart of `rust/zlayer-py/src/errors.rs`."""
 
-from __future__ import annotations
-
 from typing import NotRequired, TypedDict
 
 from zlayer_native._bridge.advice import advice_in
@@ -19,6 +17,7 @@ from zlayer_native.errors import (
     OutcomeUnknown,
     Overloaded,
     Refused,
+    StoreFull,
 )
 
 
@@ -33,6 +32,8 @@ class ErrorDocument(TypedDict, total=False):
     revision: NotRequired[int]
     #: With `invalid`: the key or field.
     field: NotRequired[str]
+    #: With `limit_reached`: what is limited.
+    what: NotRequired[str]
     #: With `lock_held`: the holder, and the fence of its grant.
     owner: NotRequired[str]
     fence: NotRequired[int]
@@ -42,7 +43,9 @@ def error_of(document: ErrorDocument) -> Exception:
     """Convert an error document to an exception."""
     code, message = str(document.get("code", "")), str(document.get("message", "unknown error"))
     if code in REFUSALS:
-        refusal = REFUSALS[code](message, code=code, **_refusal_fields(code, document))
+        is_full = document.get("what") in ("keys", "bytes of values")
+        kind = StoreFull if is_full else REFUSALS[code]
+        refusal = kind(message, code=code, **_refusal_fields(code, document))
         if field := document.get("field"):
             refusal.field = field
         if "`" in message and (advice := advice_in(message)):

@@ -1,7 +1,5 @@
 """Cleans up in a forked child, which inherits the parent's sockets but none of its threads."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 

@@ -1,4 +1,4 @@
-"""The feature levels that this version supports. Wraps a part of `rust/zlayer-py/src/lib.rs`."""
+"""The feature levels at which this version serves. Wraps a part of `rust/zlayer-py/src/lib.rs`."""
 
 from zlayer_native._native import feature_levels
 

@@ -1,7 +1,5 @@
 """The core's load generators, and a server that generates its own load."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, cast
 

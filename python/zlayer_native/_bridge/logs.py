@@ -4,8 +4,6 @@ A thread drains the core's bounded queue, so that a busy event loop delays no li
 lines are written when the process exits.
 """
 
-from __future__ import annotations
-
 import atexit
 import logging
 import os

@@ -1,7 +1,5 @@
 """Recovery of a stopped server whose cluster has permanently lost its quorum."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

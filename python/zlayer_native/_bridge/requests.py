@@ -1,25 +1,26 @@
 """What the server's core and the client's have in common: requests by ticket, and locks."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
-import copy
 import functools
 import json
+import math
 import threading
+import time
 import weakref
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol, Self
+from dataclasses import dataclass
+from typing import Any, Protocol, Self, cast
 
 from zlayer_native._bridge.blocking_calls import BlockingCalls, BlockingCore
 from zlayer_native._bridge.completions import Completion, Completions
+from zlayer_native._bridge.settling import all_once_settled, once_settled
 from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._bridge.write_queue import WriteQueue
-from zlayer_native.errors import CoreStopped
-from zlayer_native.model.coordination import LockLease
-from zlayer_native.model.generated.coordination import LockRequest
-from zlayer_native.system.supervision import start
+from zlayer_native.errors import NoLeader, ZLayerError
+from zlayer_native.model.coordination import Caller, LockLease
+from zlayer_native.model.generated.coordination import LockRequest, ValueUpdate
+from zlayer_native.model.values import LockCondition, Transaction, Updated, ValueWrite
 from zlayer_native.system.threads import in_thread
 
 #: Maximum number of completions drained at one wake-up, before other tasks get a turn.
@@ -27,6 +28,13 @@ DRAIN_MAX = 1024
 #: Seconds that a cancelled acquisition waits for the servers to confirm that it has left the queue.
 #: After that, the core continues in the background.
 _WITHDRAW_SECS = 0.5
+#: Requests are built here and have no cycles. Checking for them would double the encoding time.
+_encode = json.JSONEncoder(check_circular=False).encode
+
+
+def encode_request(request: object) -> bytes:
+    """Return a request as JSON."""
+    return _encode(request).encode()
 
 
 class CoreCalls(BlockingCore, Protocol):
@@ -37,25 +45,40 @@ class CoreCalls(BlockingCore, Protocol):
     def acquire_lock(self, ticket: int, ended: int, wanted_json: bytes) -> None: ...
     def cancel_acquire(self, ticket: int) -> None: ...
     def release(self, ticket: int, name: str, fence: int) -> None: ...
+    def forget_lock(self, name: str, fence: int) -> None: ...
     def holds_lock(self, name: str, fence: int) -> bool: ...
     def close_locks(self) -> bool: ...
     def is_closing(self) -> bool: ...
 
 
+@dataclass
+class _Claims:
+    """Whether a core was ever asked for a lock; all its views share this."""
+
+    were_made: bool = False
+
+
 class Requests:
-    """Calls a core, and matches its responses by ticket."""
+    """Calls a core, and matches its responses by ticket.
+
+    Attributes:
+        caller: the object that the program makes these calls through.
+        timeout: limit of each request in seconds; None for the core's defaults.
+    """
 
     def __init__(self, core: CoreCalls, subject: str) -> None:
         self._core = core
+        self.caller = Caller()
+        self.timeout: float | None = None
+        self._timeout_ms: int | None = None
         self._completions = Completions(subject, core.is_closing)
         self._queue = WriteQueue(core.write, self._completions)
         #: Set only in the copies that `in_calling_thread` returns.
         self._blocking: BlockingCalls | None = None
+        self._calling_thread_view: Self | None = None
         self._writes: WriteQueue | BlockingCalls = self._queue
         self._sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
-        #: For each lock that is held or waited for, the ticket that reports its end.
-        self._claims: set[int] = set()
-        self._has_used_locks = False
+        self._claims = _Claims()
         #: Whether `close_locks` got no response, so that the rest of closing should expect none.
         self.is_unanswered = False
         self._wakeup = Wakeup(core.wake_fd(), self._drain)
@@ -93,9 +116,22 @@ class Requests:
 
         They block their thread instead, so any thread can run them without an event loop.
         """
-        view = copy.copy(self)
-        view._blocking = view._writes = BlockingCalls(self._core, self._completions)
-        view._sleep = BlockingCalls.sleep
+        if (view := self._calling_thread_view) is None:
+            view = self._copy()
+            view._blocking = view._writes = BlockingCalls(self._core, self._completions)
+            view._sleep = BlockingCalls.sleep
+            self._calling_thread_view = view
+        return view
+
+    def with_timeout(self, seconds: float) -> Self:
+        """Return a view of this core; see `Coordination.with_timeout`."""
+        view = self._copy()
+        view.timeout, view._timeout_ms = seconds, math.ceil(seconds * 1000)
+        return view
+
+    def _copy(self) -> Self:
+        view = object.__new__(type(self))  # `copy.copy` would cost a tenth of a call.
+        view.__dict__ = vars(self) | {"_calling_thread_view": None}
         return view
 
     def _drain(self) -> None:
@@ -110,7 +146,7 @@ class Requests:
     async def _call(self, send: Callable[[int], None]) -> Any:
         """Send under a new ticket, and wait for its completion."""
         if self._blocking is not None:
-            return await self._blocking.call(send)
+            return self._blocking.call(send, self._timeout_ms)
         ticket, future = self._completions.open()
         self._queue.flush()  # Requests reach the core in the order in which they were made.
         try:
@@ -119,49 +155,119 @@ class Requests:
         finally:
             self._completions.discard(ticket)
 
+    async def update(
+        self, update: ValueUpdate | Transaction, if_held: Sequence[LockCondition] = ()
+    ) -> Updated:
+        """Carry out a write that involves expiry or a counter; see `Values.update`."""
+        write = (update if isinstance(update, tuple) else encode_request(update), if_held)
+        written = once_settled(lambda: self._writes.write(write, self._timeout_ms), self._sleep)
+        return cast("Updated", await written)
+
+    async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
+        """Write several values; see `Coordination.put_values`."""
+        puts: list[ValueWrite] = [(key, value, None) for key, value in values]
+        return await all_once_settled(
+            puts, lambda writes: self._writes.write_many(writes, self._timeout_ms), self._sleep
+        )
+
     async def acquire_lock(self, wanted: LockRequest) -> LockLease:
         """Acquire a lock; see `Coordination.acquire_lock`."""
-        payload = json.dumps(wanted).encode()
-        ended_ticket, ended = self._completions.open()
+        return await once_settled(lambda: self._acquire_lock(wanted))
+
+    async def _acquire_lock(self, wanted: LockRequest) -> LockLease:
         ticket, acquired = self._completions.open()
+        end_ticket, ended = self._completions.open_lock_end()
         self._queue.flush()
-        self._has_used_locks = True
-        self._claims.add(ended_ticket)
         try:
-            self._core.acquire_lock(ticket, ended_ticket, payload)
-            fence = int((await acquired)["fence"])
+            self._request_lock(ticket, end_ticket, wanted)
+            return self._lease(wanted["name"], (await acquired)["fence"], end_ticket, ended)
         except asyncio.CancelledError:
             self._core.cancel_acquire(ticket)
-            ended.add_done_callback(lambda _: self._forget_claim(ended_ticket))
             await asyncio.wait([ended], timeout=_WITHDRAW_SECS)
             raise
         except BaseException:
-            self._forget_claim(ended_ticket)
+            self._completions.discard_lock_end(end_ticket)
             raise
         finally:
             self._completions.discard(ticket)
-        is_held = functools.partial(self._core.holds_lock, wanted["name"], fence)
-        return LockLease(fence, start(self._wait_end(ended_ticket, ended)), is_held)
 
-    def _forget_claim(self, ticket: int) -> None:
-        self._claims.discard(ticket)
-        self._completions.discard(ticket)
+    async def acquire_in_caller(
+        self, wanted: LockRequest, accept: Callable[[LockLease], bool]
+    ) -> None:
+        """Acquire a lock in the calling thread; see `Coordination.acquire_in_caller`."""
+        await once_settled(lambda: self._acquire_in_caller(wanted, accept), BlockingCalls.sleep)
 
-    async def _wait_end(self, ticket: int, ended: asyncio.Future[Any]) -> str | None:
+    async def _acquire_in_caller(
+        self, wanted: LockRequest, accept: Callable[[LockLease], bool]
+    ) -> None:
+        end_ticket, ended = self._completions.open_lock_end()
+        ticket = 0
+
+        def send(new_ticket: int) -> None:
+            nonlocal ticket
+            ticket = new_ticket
+            self._request_lock(ticket, end_ticket, wanted)
+
         try:
-            reason: str | None = (await ended)["lost"]
-            return reason
-        except CoreStopped as error:
-            return str(error)
+            fence = (await self.in_calling_thread()._call(send))["fence"]
+            if accept(self._lease(wanted["name"], fence, end_ticket, ended)):
+                return
+        except ZLayerError:
+            self._completions.discard_lock_end(end_ticket)
+            self._withdraw(ticket)  # A signal handler may have raised the error.
+            raise
+        except BaseException:
+            self._withdraw(ticket, ended)
+            raise
+        self._withdraw(ticket, ended)
+
+    def _withdraw(self, ticket: int, ended: asyncio.Future[str | None] | None = None) -> None:
+        """Leave a lock's queue, or release the lock; block for a moment until it has `ended`."""
+        if self._wakeup.is_inherited:
+            return
+        self._core.cancel_acquire(ticket)
+        deadline = time.monotonic() + _WITHDRAW_SECS
+        # Only the event loop could wait for the future without polling.
+        while ended is not None and not ended.done() and time.monotonic() < deadline:
+            time.sleep(_WITHDRAW_SECS / 100)
+
+    def _request_lock(self, ticket: int, end_ticket: int, wanted: LockRequest) -> None:
+        payload = encode_request({**wanted, "timeout_ms": self._timeout_ms})
+        self._claims.were_made = True
+        self._core.acquire_lock(ticket, end_ticket, payload)
+
+    def _lease(
+        self, name: str, fence: int, end_ticket: int, ended: asyncio.Future[str | None]
+    ) -> LockLease:
+        is_held = functools.partial(self._core.holds_lock, name, fence)
+        return LockLease(fence, ended, is_held, end_ticket)
+
+    async def release_in_caller(self, name: str, lease: LockLease) -> None:
+        """Release a lock in the calling thread; see `Coordination.release_in_caller`."""
+        self._completions.discard_lock_end(lease.end_ticket)
+        try:
+            # Nobody reads this response, and so it wakes no event loop.
+            self._core.expect_response(lease.end_ticket)
+            BlockingCalls(self._core, self._completions).call(
+                lambda ticket: self._core.release(ticket, name, lease.fence),
+                self._timeout_ms,
+                gives_up=True,
+            )
         finally:
-            # When `asyncio.run` exits, it cancels this task without releasing the lock. In that
-            # case the claim stays, so that the exit handler releases it.
-            if not ended.cancelled():
-                self._forget_claim(ticket)
+            self._core.forget_response(lease.end_ticket)
 
     async def release(self, name: str, fence: int) -> None:
         """Release a lock; see `Coordination.release`."""
-        await self._call(lambda ticket: self._core.release(ticket, name, fence))
+        try:
+            # The core goes on after the timeout: others should not wait for the TTL.
+            async with asyncio.timeout(self.timeout):
+                await self._call(lambda ticket: self._core.release(ticket, name, fence))
+        except TimeoutError:
+            raise NoLeader(f"no leader has confirmed the release of lock {name} in time") from None
+
+    def forget_lock(self, name: str, fence: int) -> None:
+        """Stop renewing a lock; see `Coordination.forget_lock`."""
+        self._core.forget_lock(name, fence)
 
     async def close_locks(self) -> None:
         """Release every lock and leave every queue, as the first step of closing.
@@ -169,7 +275,7 @@ class Requests:
         Holders lose their locks, and waiters get `Closed`. This returns when the servers have
         confirmed everything, or when none has responded for 1.5 s.
         """
-        if not self._has_used_locks or self.is_stopped:
+        if not self._claims.were_made or self.is_stopped:
             return
         try:
             if threading.main_thread().is_alive():  # Otherwise no thread can start.
@@ -183,7 +289,7 @@ class Requests:
 
         A loop that still runs, in another thread, may be in the body of a lock: it keeps them.
         """
-        if self._claims and not (
+        if self._completions.has_locks and not (
             self.is_stopped or self._wakeup.is_inherited or self._loop.is_running()
         ):
             self._core.close_locks()

@@ -1,32 +1,42 @@
 """The server's core for asyncio: commands are awaited, changes wake the loop, reads are JSON."""
 
-from __future__ import annotations
-
 import asyncio
-import copy
 import functools
 import itertools
 import json
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
-from typing import cast, overload
+from typing import Any, cast, overload
 
 from zlayer_native._bridge.calls import Administers
-from zlayer_native._bridge.documents import Document, Metrics, T, parse
-from zlayer_native._bridge.requests import DRAIN_MAX, Requests
+from zlayer_native._bridge.documents import Document, Metrics, parse
+from zlayer_native._bridge.levels import feature_levels
+from zlayer_native._bridge.requests import DRAIN_MAX, Requests, encode_request
 from zlayer_native._bridge.settling import once_settled
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._native import ServerNode
-from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster, ServerCopied
-from zlayer_native.model.generated import admin, commands, views
+from zlayer_native.errors import CoreStopped, RemovedFromCluster, ServerCopied
 from zlayer_native.model.generated.coordination import (
     Claim,
+    HeldLock,
     LockTurn,
+    ValueDocument,
+    ValueRead,
     ValueUpdates,
 )
-from zlayer_native.model.generated.server_options import ServerOptions
-from zlayer_native.model.generated.spec import Spec
-from zlayer_native.model.generated.views import (
+from zlayer_native.model.values import (
+    KeyCondition,
+    KeyValue,
+    KeyWrite,
+    LockCondition,
+    StoredSnapshot,
+    WatchPart,
+)
+from zlayer_native.model.views.locks import LockHolder
+lazy from zlayer_native.model.generated import admin, commands, views
+lazy from zlayer_native.model.generated.server_options import ServerOptions
+lazy from zlayer_native.model.generated.spec import Spec
+lazy from zlayer_native.model.generated.views import (
     ApiTokensPage,
     CaView,
     CaWaiting,
@@ -45,26 +55,16 @@ from zlayer_native.model.generated.views import (
     TokenNodesPage,
     TokensPage,
     TokensQuery,
-    Value,
     ValuesPage,
 )
-from zlayer_native.model.limits import TRANSACTION_BYTES_MAX
-from zlayer_native.model.values import (
-    KeyCondition,
-    KeyValue,
-    KeyWrite,
-    LockCondition,
-    StoredSnapshot,
-    WatchPart,
-)
-from zlayer_native.model.views.locks import LockHolder
-from zlayer_native.system.time_limits import time_limit_at
 
 #: Maximum number of values on a page: a few milliseconds to read. The core also limits its size.
 _VALUES_PAGE = 500
 
 #: Seconds to wait for a leadership transfer before stopping: about ten times the usual time.
 _HAND_OVER_SECS = 2.0
+#: Seconds to wait for the core's threads when it stops.
+_STOP_SECS = 5.0
 #: A single voter's reads need no wait. One in this many yields to the event loop all the same, so
 #: that a task which polls a value does not starve the task that will write it.
 _READS_PER_YIELD = 64
@@ -99,6 +99,7 @@ class Server(Requests, Administers):
         self._progress = _Progress()
         self._watches: set[int] = set()
         self._current_reads = itertools.count(1)
+        self._prepare_request: Callable[[], Awaitable[None]] | None = None
         #: Completes if the core stops without being asked to.
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
 
@@ -110,7 +111,7 @@ class Server(Requests, Administers):
             CoreError: the address, the data directory, a certificate or an option can't be used.
         """
         payload = json.dumps(options).encode()
-        node = await asyncio.to_thread(ServerNode.start, payload)
+        node = await in_thread(ServerNode.start, payload)
         return cls(node, options["node_id"], options["cluster_id"])
 
     def within(self, project: str | None) -> Server:
@@ -121,9 +122,15 @@ class Server(Requests, Administers):
         """
         if project == self.scope:
             return self
-        scoped = copy.copy(self)
+        scoped = self._copy()
         scoped.scope = project
         return scoped
+
+    def after(self, prepare: Callable[[], Awaitable[None]]) -> Server:
+        """Return the same server, whose commands, admin requests and barriers await `prepare`."""
+        view = self._copy()
+        view._prepare_request = prepare
+        return view
 
     @property
     def project(self) -> str:
@@ -140,9 +147,14 @@ class Server(Requests, Administers):
         """`host:port` of the Raft port; None on a single server."""
         return self._node.raft_addr()
 
+    def admit_guests(self, socket: str) -> None:
+        """Accept the folder's guests on a new Unix socket; raises `OSError`."""
+        self._node.admit_guests(socket)
+
     def has_leader(self) -> bool:
-        """Whether this server is the leader, or is in contact with it."""
-        return bool(self.metrics()["raft_leader"])
+        """Whether this server is the leader, or is in contact with it, and may serve."""
+        metrics = self.metrics()
+        return bool(metrics["raft_leader"]) and metrics["feature_level"] >= feature_levels()[0]
 
     @overload
     async def propose(
@@ -166,9 +178,8 @@ class Server(Requests, Administers):
     async def propose(self, command: commands.Command) -> commands.Outcome: ...
     async def propose(self, command: commands.Command) -> commands.Outcome:
         """Commit a command and return its outcome; see `calls.Proposes`."""
-        return cast(
-            "commands.Outcome", await self._send_with_level_retries(self._node.submit, command)
-        )
+        send = functools.partial(self._node.submit, timeout_ms=self._timeout_ms)
+        return cast("commands.Outcome", await self._send_with_level_retries(send, command))
 
     async def _send_admin_request(self, request: admin.AdminRequest) -> object:
         send = functools.partial(self._node.admin_request, project=self.scope)
@@ -178,6 +189,8 @@ class Server(Requests, Administers):
         self, send: Callable[[int, bytes], None], document: object
     ) -> object:
         """Send a document and return the response, retrying while the feature level rises."""
+        if self._prepare_request is not None:
+            await self._prepare_request()
         payload = json.dumps(document).encode()
         return await once_settled(
             lambda: self._call(lambda ticket: send(ticket, payload)), self._sleep
@@ -190,7 +203,9 @@ class Server(Requests, Administers):
             NoLeader: no server leads.
             CoreStopped: the core ended.
         """
-        await self.admin_request({"barrier": {}})
+        if self._prepare_request is not None:
+            await self._prepare_request()
+        await self._call(lambda ticket: self._node.read_barrier(ticket, self._timeout_ms))
 
     async def _catch_up(self, *, stale: bool) -> None:
         if stale:
@@ -202,72 +217,89 @@ class Server(Requests, Administers):
         else:
             await self.read_barrier()
 
+    async def _expire_due(self, read_json: bytes) -> None:
+        """Commit the expiry of the keys that are due, if a read may find one."""
+        if self._node.must_expire_before(read_json):
+            await self.propose({"type": "expire_values"})
+            await self._catch_up(stale=False)
+
+    async def _prepare(self, read: ValueRead, *, stale: bool) -> bytes:
+        """Make a read linearizable, unless it is `stale`; return it as JSON."""
+        read_json = encode_request(read)
+        await self._catch_up(stale=stale)
+        if not stale:
+            await self._expire_due(read_json)
+        return read_json
+
     async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
         """Return a value; see `Coordination.read_value`."""
         await self._catch_up(stale=stale)
+        entry = self._node.read_value(key)
+        if entry is None or entry.expires_at is None or stale or not self._node.has_due_values():
+            return entry
+        await self._expire_due(encode_request({"get": {"keys": [key]}}))
         return self._node.read_value(key)
+
+    async def read(self, read: ValueRead, *, stale: bool) -> Any:
+        """Carry out any read; see `Values.read`."""
+        return self._node.read_values(await self._prepare(read, stale=stale))
 
     async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
         """Return all values of a prefix; see `Coordination.snapshot_values`."""
-        await self._catch_up(stale=stale)
-        return self._node.snapshot_values(prefix)
+        return cast("StoredSnapshot", await self.read({"list": {"prefix": prefix}}, stale=stale))
 
-    async def snapshot_document(self, prefix: str) -> Document[ValuesPage]:
-        """As `snapshot_values`, in the format of the HTTP API."""
-        await self.read_barrier()
-        return Document(await in_thread(self._node.values_snapshot, prefix))
+    async def read_document(self, read: ValueRead) -> Document[ValuesPage]:
+        """Carry out a read that returns values, in the format of the HTTP API."""
+        read_json = await self._prepare(read, stale=False)
+        return Document(await in_thread(self._node.values_document, read_json))
 
-    async def get_value(self, key: str, *, stale: bool) -> Value | None:
+    async def get_value(self, key: str, *, stale: bool) -> ValueDocument | None:
         """As `read_value`, in the format of the HTTP API."""
-        await self._catch_up(stale=stale)
+        await self._prepare({"get": {"keys": [key]}}, stale=stale)
         content = self.value(key)
         return None if content is None else parse(content)
 
-    async def list_values(self, prefix: str, after: str, *, stale: bool) -> list[Value]:
+    async def list_values(self, prefix: str, after: str, *, stale: bool) -> list[ValueDocument]:
         """Return a page of the values with a prefix, in the format of the HTTP API."""
-        await self._catch_up(stale=stale)
+        await self._prepare({"list": {"prefix": prefix}}, stale=stale)
         return parse(self.values(prefix, after, _VALUES_PAGE))["items"]
 
     def put_value(self, key: str, value: bytes, if_revision: int | None) -> Awaitable[int]:
         """Write a value; see `Coordination.put_value`."""
-        return self._writes.write((key, value, if_revision))
-
-    async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
-        """Write several values; see `Coordination.put_values`."""
-        return await self._writes.write_many([(key, value, None) for key, value in values])
+        return self._writes.write((key, value, if_revision), self._timeout_ms)
 
     async def delete_value(
-        self, key: str, if_revision: int | None, if_held: LockCondition | None = None
+        self, key: str, if_revision: int | None, if_held: Sequence[LockCondition] = ()
     ) -> int:
         """Delete a key; see `Coordination.delete_value`."""
         delete: commands.Delete = {"type": "delete", "key": key, "if_revision": if_revision}
-        if if_held is None:
+        if not if_held:
             return (await self.propose(delete))["revision"]
-        name, fence = if_held
+        locks: list[HeldLock] = [{"name": name, "fence": fence} for name, fence in if_held]
         fenced: commands.IfHeld = {
             "type": "if_held",
-            "lock": {"name": name, "fence": fence},
+            "lock": locks[0],
+            "also_held": locks[1:],
             "write": delete,
         }
         return cast("commands.Written", await self.propose(fenced))["revision"]
 
-    async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
+    async def delete_prefix(self, prefix: str, if_held: Sequence[LockCondition] = ()) -> int:
         """Delete all keys of a prefix; see `Coordination.delete_prefix`."""
-        return await once_settled(lambda: self._writes.write((prefix, if_held)), self._sleep)
+        return await once_settled(
+            lambda: self._writes.write((prefix, if_held), self._timeout_ms), self._sleep
+        )
 
     async def transact(
         self,
         writes: Sequence[KeyWrite],
         conditions: Sequence[KeyCondition],
-        if_held: LockCondition | None = None,
+        if_held: Sequence[LockCondition] = (),
     ) -> int:
         """Write several keys; see `Coordination.transact`."""
-        size = sum(len(value or b"") for _, value, _ in writes)
-        if size > TRANSACTION_BYTES_MAX:
-            reason = f"writes: {size} bytes of values are too many for one transaction: split it"
-            raise InvalidRequest(reason, code="invalid")
         return await once_settled(
-            lambda: self._writes.write(((writes, conditions), if_held)), self._sleep
+            lambda: self._writes.write(((writes, conditions, ()), if_held), self._timeout_ms),
+            self._sleep,
         )
 
     async def await_lock(self, name: str, fence: int, timeout: float) -> Claim:
@@ -282,17 +314,18 @@ class Server(Requests, Administers):
         if (record := self._node.lock(name)) is None:
             return None
         lock: LockView = json.loads(record)
-        waiters = len(lock.get("waiters", ()))
-        return LockHolder(lock["owner"], lock["fence"], lock["since_ms"], waiters)
+        waiters, holders = len(lock.get("waiters", ())), lock.get("holders", 1)
+        return LockHolder(lock["owner"], lock["fence"], lock["since_ms"], waiters, holders)
 
     def locks(self) -> Document[LocksPage]:
         """All held locks, with their waiters."""
         return Document(self._node.locks())
 
-    async def _begin_watch(self, watch: int, seen: int) -> None:
+    async def _begin_watch(self, watch: int, prefix: str, seen: int) -> None:
         if watch not in self._watches:
             if not 0 < seen <= self._applied_index():
                 await self.read_barrier()  # This server may be behind the one that returned `seen`.
+                await self._expire_due(encode_request({"list": {"prefix": prefix}}))
             self._watches.add(watch)
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
@@ -301,7 +334,7 @@ class Server(Requests, Administers):
         If a call is cancelled, the changes that it would have returned are lost, so the caller must
         close the watch.
         """
-        await self._begin_watch(watch, seen)
+        await self._begin_watch(watch, prefix, seen)
         part = await self._call(lambda ticket: self._node.next_changes(ticket, watch, prefix, seen))
         return WatchPart._make(part)
 
@@ -311,7 +344,7 @@ class Server(Requests, Administers):
         `seen` is the last revision that the client received. `mark` came with that revision and
         identifies its history, so that a restored cluster that reuses revisions is detected.
         """
-        await self._begin_watch(watch, seen)
+        await self._begin_watch(watch, prefix, seen)
         news = await self._call(
             lambda ticket: self._node.next_values(ticket, watch, prefix, seen, mark)
         )
@@ -359,7 +392,7 @@ class Server(Requests, Administers):
             if self._progress.awaited_revision is None:
                 self._progress.awaited_revision = revision
             try:
-                async with time_limit_at(deadline):
+                async with asyncio.timeout_at(deadline):
                     await changed.wait()
             except TimeoutError:
                 return self._node.revision()
@@ -467,14 +500,6 @@ class Server(Requests, Administers):
         """A page of the node ids that a token admitted; None if there is no such token."""
         return _document(self._node.token_nodes(jti, after, limit))
 
-    def token_origin(self, jti: str) -> tuple[bool, bool]:
-        """Return two flags that help to validate a join token.
-
-        The first is whether release 2d6d296 wrote the token's record. The second is whether the
-        cluster has ever begun a CA rotation.
-        """
-        return self._node.token_origin(jti)
-
     def node_count(self) -> int:
         """The number of nodes in the control state."""
         return self._node.node_count()
@@ -483,7 +508,7 @@ class Server(Requests, Administers):
         """The id that a token gave to the machine with this key; None if it admitted none."""
         return self._node.token_node(jti, key_hash)
 
-    def value(self, key: str) -> Document[Value] | None:
+    def value(self, key: str) -> Document[ValueDocument] | None:
         """The value of this key, or None."""
         return _document(self._node.value(key))
 
@@ -535,7 +560,14 @@ class Server(Requests, Administers):
         """Replace the server certificate for new connections; open ones are not affected."""
         self._node.set_identity(certificate_pem, key_pem, ca_pem)
 
-    async def stop(self, timeout: float = 5.0) -> None:
+    def _release_at_exit(self) -> None:
+        """Also stop the core of a program that has not closed it, so that no guest's call fails."""
+        super()._release_at_exit()
+        if not (self.is_stopped or self._wakeup.is_inherited or self._loop.is_running()):
+            self._node.hand_over(_HAND_OVER_SECS)
+            self._node.shutdown(_STOP_SECS)
+
+    async def stop(self, timeout: float = _STOP_SECS) -> None:
         """Transfer the leadership, close port and sessions, flush the log and end the threads.
 
         Every call in flight is answered by then.
@@ -567,5 +599,5 @@ class Server(Requests, Administers):
             self._completions.fail_pending()
 
 
-def _document(content: bytes | None) -> Document[T] | None:
+def _document[T](content: bytes | None) -> Document[T] | None:
     return None if content is None else Document[T](content)

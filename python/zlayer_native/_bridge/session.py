@@ -1,19 +1,19 @@
 """The worker's session for asyncio. Its heartbeats need neither the event loop nor the GIL."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import weakref
 from collections import deque
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, cast
+from typing import cast
+lazy from pathlib import Path
 
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._bridge.wakeup import Wakeup
 from zlayer_native._native import ArtifactFetch, WorkerSession
 from zlayer_native.errors import ArtifactError, CoreStopped
+from zlayer_native.model.coordination import Caller
 from zlayer_native.model.generated.session import (
     LogsAnswer,
     NodeReport,
@@ -23,12 +23,8 @@ from zlayer_native.model.generated.session import (
     SessionState,
     StreamAsked,
 )
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from zlayer_native._bridge.client import Client
-    from zlayer_native.model.generated.inventory import ContainerSupport
+lazy from zlayer_native._bridge.client import Client
+lazy from zlayer_native.model.generated.inventory import ContainerSupport
 
 #: The capacity of the session's queue, so that one drain empties it.
 _EVENTS_MAX = 1024
@@ -69,6 +65,7 @@ class Session:
     ) -> None:
         self._session = session
         self._cluster_id = cluster_id
+        self._caller = Caller()
         #: The CAs that the session currently trusts.
         self.ca_pem = ca_pem
         #: The servers that the session was started with.
@@ -168,15 +165,13 @@ class Session:
 
     def client(self) -> Client:
         """Return a client for the running loop. It shares the session's connection and lifetime."""
-        from zlayer_native._bridge.client import Client  # Imported late: few workers use it.
-
-        return Client(self._session.client(), self._cluster_id)
+        client = Client(self._session.client(), self._cluster_id)
+        client.caller = self._caller  # A lock of one loop or thread fences the writes of another.
+        return client
 
     async def thread_answers(self) -> None:
         """Wait until the session's thread responds. No server is contacted."""
         if self._echo is None:
-            from zlayer_native._bridge.client import Client
-
             client = self._session.client()
             # The thread itself rejects each request of a stopped client, which shows that it runs.
             client.stop()

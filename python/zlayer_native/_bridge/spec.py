@@ -1,7 +1,5 @@
 """Values that the core derives from declarations. Wraps `rust/zlayer-py/src/spec.rs`."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, NamedTuple
 

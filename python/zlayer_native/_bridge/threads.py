@@ -1,22 +1,19 @@
 """Runs blocking calls of the core from coroutines."""
 
-from __future__ import annotations
-
 import asyncio
-import threading
+import functools
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 
-async def in_thread(function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+async def in_thread[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a blocking function in another thread or, at interpreter shutdown, in this one.
 
     No new thread can start during shutdown, and an event loop that still runs has nothing else to
     do.
     """
-    if threading.main_thread().is_alive():
-        return await asyncio.to_thread(function, *args, **kwargs)
-    return function(*args, **kwargs)
+    call = functools.partial(function, *args, **kwargs)
+    try:
+        result = asyncio.get_running_loop().run_in_executor(None, call)
+    except RuntimeError:
+        return call()
+    return await result

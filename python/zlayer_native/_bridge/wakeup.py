@@ -4,8 +4,6 @@ Rust never calls a Python function. It fills a bounded queue and makes a file de
 the loop then drains the queue in one go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

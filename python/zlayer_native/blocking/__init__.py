@@ -2,38 +2,72 @@
 
 A `zlayer_native.Cluster` runs on an event loop in a background thread, and calls block until it
 responds; reads and writes of values wait directly in the core.
-A `with` block can't be cancelled from another thread, so check the lock's `lost` event;
-leaving the block raises `LockLost` if the lock was lost.
+A `with` block can't be cancelled from another thread. If its lock is lost, its writes of values are
+refused, the lock's `lost` event is set, and leaving the block raises `LockLost`.
 """
 
-from typing import TYPE_CHECKING
+import sys
 
-from zlayer_native._lazy_exports import export_lazily
+lazy from zlayer_native.blocking.generated.api_tokens import ClusterApiTokens
+lazy from zlayer_native.blocking.generated.apps import ClusterApps
+lazy from zlayer_native.blocking.generated.ca import ClusterCa
+lazy from zlayer_native.blocking.generated.clients import ClusterClients
+lazy from zlayer_native.blocking.generated.connection import Connection
+lazy from zlayer_native.blocking.generated.jobs import ClusterJobs
+lazy from zlayer_native.blocking.generated.projects import ClusterProjects
+lazy from zlayer_native.blocking.generated.raft import ClusterRaft
+lazy from zlayer_native.blocking.generated.routes import ClusterRoutes
+lazy from zlayer_native.blocking.generated.secrets import ClusterSecrets
+lazy from zlayer_native.blocking.generated.services import ClusterServices
+lazy from zlayer_native.blocking.generated.tokens import ClusterTokens
+lazy from zlayer_native.blocking.generated.volumes import ClusterVolumes
+lazy from zlayer_native.blocking.remote import RemoteConnection, connect
+lazy from zlayer_native.library.blocking.elections import Leadership
+lazy from zlayer_native.library.blocking.iterators import ClosableIterator
+lazy from zlayer_native.library.blocking.locks import Lock
+lazy from zlayer_native.library.blocking.mirror import Mirror
+lazy from zlayer_native.library.blocking.replicated import Replicated
+lazy from zlayer_native.library.blocking.values import KV
+lazy from zlayer_native.library.blocking.work_queue import WorkQueue
 
-if TYPE_CHECKING:  # After a change here, run `make exports`.
-    from zlayer_native.blocking.access import Client as Client
-    from zlayer_native.blocking.access import ClusterAccess as ClusterAccess
-    from zlayer_native.blocking.cluster import Cluster as Cluster
-    from zlayer_native.blocking.compat import Values as Values
-    from zlayer_native.blocking.generated.api_tokens import ClusterApiTokens as ClusterApiTokens
-    from zlayer_native.blocking.generated.apps import ClusterApps as ClusterApps
-    from zlayer_native.blocking.generated.ca import ClusterCa as ClusterCa
-    from zlayer_native.blocking.generated.clients import ClusterClients as ClusterClients
-    from zlayer_native.blocking.generated.connection import Connection as Connection
-    from zlayer_native.blocking.generated.jobs import ClusterJobs as ClusterJobs
-    from zlayer_native.blocking.generated.projects import ClusterProjects as ClusterProjects
-    from zlayer_native.blocking.generated.raft import ClusterRaft as ClusterRaft
-    from zlayer_native.blocking.generated.routes import ClusterRoutes as ClusterRoutes
-    from zlayer_native.blocking.generated.secrets import ClusterSecrets as ClusterSecrets
-    from zlayer_native.blocking.generated.services import ClusterServices as ClusterServices
-    from zlayer_native.blocking.generated.tokens import ClusterTokens as ClusterTokens
-    from zlayer_native.blocking.generated.values import KV as KV
-    from zlayer_native.blocking.generated.volumes import ClusterVolumes as ClusterVolumes
-    from zlayer_native.blocking.iterators import ClosableIterator as ClosableIterator
-    from zlayer_native.blocking.locks import Lock as Lock
-    from zlayer_native.blocking.mirror import Mirror as Mirror
-    from zlayer_native.blocking.remote import RemoteConnection as RemoteConnection
-    from zlayer_native.blocking.remote import connect as connect
-    from zlayer_native.blocking.replicated import Replicated as Replicated
+if sys.platform == "linux":
+    lazy from zlayer_native.blocking.cluster import Cluster
+    lazy from zlayer_native.library.blocking.access import Client, ClusterAccess
+else:
+    lazy from zlayer_native.model import optional_core
 
-export_lazily(globals())
+    def __getattr__(name: str) -> object:
+        raise optional_core.missing_name(__name__, name, __all__)
+
+
+__all__ = [
+    "KV",
+    "Client",
+    "ClosableIterator",
+    "Cluster",
+    "ClusterAccess",
+    "ClusterApiTokens",
+    "ClusterApps",
+    "ClusterCa",
+    "ClusterClients",
+    "ClusterJobs",
+    "ClusterProjects",
+    "ClusterRaft",
+    "ClusterRoutes",
+    "ClusterSecrets",
+    "ClusterServices",
+    "ClusterTokens",
+    "ClusterVolumes",
+    "Connection",
+    "Leadership",
+    "Lock",
+    "Mirror",
+    "RemoteConnection",
+    "Replicated",
+    "WorkQueue",
+    "connect",
+]
+
+
+def __dir__() -> list[str]:
+    return __all__

@@ -1,15 +1,14 @@
 """`connect`, without asyncio."""
 
-from __future__ import annotations
-
 import os
 from typing import Self
 
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.administration import Administration
-from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS
 from zlayer_native.client.remote import connection
+from zlayer_native.library.blocking.loop import EventLoopThread
+from zlayer_native.model.scalars.arguments import Duration
 
 
 @public_blocking
@@ -50,7 +49,7 @@ def connect(
     token: str | None = None,
     token_file: str | os.PathLike[str] | None = None,
     ca: str | os.PathLike[str] | None = None,
-    timeout: float = SERVICE_CHANGE_SECS,
+    timeout: Duration = SERVICE_CHANGE_SECS,
 ) -> RemoteConnection:
     """Connect to a cluster's HTTP API; arguments and errors are those of `zlayer_native.connect`.
 

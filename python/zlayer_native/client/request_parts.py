@@ -1,7 +1,5 @@
 """What the generated client is built on: path segments, query parameters and JSON requests."""
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
@@ -38,7 +36,7 @@ class JsonRequests(ABC):
 
 
 def query_of(values: Mapping[str, Any]) -> Query:
-    """Return the parameters that are set, because an older server rejects unknown ones.
+    """Return the parameters that are set, because a server of 0.6.0 rejects unknown ones.
 
     None, False, an empty string and an empty list count as not set; 0 is a value.
     """

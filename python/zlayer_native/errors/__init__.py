@@ -26,8 +26,12 @@
     │   ├── FeatureLevelHeld
     │   ├── RevisionMismatch              .revision: revision of the key
     │   ├── LockHeld                      .owner .fence: the holder
-    │   ├── LockNotHeld (LockLost)        .fence: the lock in `if_held` has ended
+    │   ├── LockNotHeld (LockLost)        .fence: a lock that the write needs has ended
     │   ├── LimitReached
+    │   │   └── StoreFull
+    │   ├── InvalidTtl (ValueError)
+    │   ├── NotACounter
+    │   ├── CounterOverflow
     │   ├── NotGranted
     │   ├── BindingEnded
     │   ├── ProjectNotFound
@@ -53,10 +57,11 @@
     ├── WatchCompacted                    the changes that a watch needs are no longer kept
     ├── LockLost                          a lock was lost, and its block was cancelled
     ├── LockTimeout (TimeoutError)        .owner .fence: another process held the lock
+    │   ├── NestedLock                    this thread or task already holds the lock
+    │   └── QueueEmpty                    a work queue had no item in time
     ├── ReplicationError                  of replicated objects
-    │   ├── CopyDiverged                  a copy differs from a snapshot, and has stopped
-    │   ├── ClassMismatch                 a copy's class does not fit the stored object
-    │   └── ResultLost                    a command was applied, but its result is not JSON
+    │   ├── CopyDiverged                  a copy was changed outside a command
+    │   └── ClassMismatch                 a copy's class does not fit the stored object
     ├── RolloutFailed                     .phase: an update was rolled back, or is held
     ├── RolloutTimeout (TimeoutError)     a rollout is not done yet, and continues
     ├── JobFailed                         .run .state: a run failed or was cancelled
@@ -101,11 +106,13 @@ from zlayer_native.errors.cluster import (
     LockLost,
     LockTimeout,
     MembershipChangeRefused,
+    NestedLock,
     NoLeader,
     NoQuorum,
     NotLeader,
     OutcomeUnknown,
     Overloaded,
+    QueueEmpty,
     WatchCompacted,
 )
 from zlayer_native.errors.core import (
@@ -142,10 +149,12 @@ from zlayer_native.errors.refusals import (
     REFUSALS,
     ApplicationNotFound,
     BindingEnded,
+    CounterOverflow,
     FeatureLevelHeld,
     FeatureLevelNotSpoken,
     FeatureLevelTooLow,
     InvalidRequest,
+    InvalidTtl,
     JobNotFound,
     KeyInUse,
     KeyUnknown,
@@ -154,6 +163,7 @@ from zlayer_native.errors.refusals import (
     LockHeld,
     LockNotHeld,
     NodeNotFound,
+    NotACounter,
     NotAssigned,
     NotGranted,
     NotOwner,
@@ -168,6 +178,7 @@ from zlayer_native.errors.refusals import (
     ServerRemoved,
     ServiceBusy,
     ServiceNotFound,
+    StoreFull,
     Superseded,
     TokenExists,
     TokenInvalid,
@@ -181,7 +192,6 @@ from zlayer_native.errors.replicated import (
     ClassMismatch,
     CopyDiverged,
     ReplicationError,
-    ResultLost,
 )
 from zlayer_native.errors.workloads import (
     ArtifactError,
@@ -207,6 +217,7 @@ __all__ = [
     "CopyDiverged",
     "CoreError",
     "CoreStopped",
+    "CounterOverflow",
     "DrainTimeout",
     "EnrollmentError",
     "EntryTooLarge",
@@ -220,6 +231,7 @@ __all__ = [
     "IdentityError",
     "IdentityInUse",
     "InvalidRequest",
+    "InvalidTtl",
     "JobFailed",
     "JobNotFound",
     "JobTimeout",
@@ -235,9 +247,11 @@ __all__ = [
     "LockNotHeld",
     "LockTimeout",
     "MembershipChangeRefused",
+    "NestedLock",
     "NoLeader",
     "NoQuorum",
     "NodeNotFound",
+    "NotACounter",
     "NotARaftLog",
     "NotAssigned",
     "NotGranted",
@@ -249,6 +263,7 @@ __all__ = [
     "ProjectInUse",
     "ProjectNotFound",
     "ProofRefused",
+    "QueueEmpty",
     "RaftLogDamaged",
     "RaftLogError",
     "RaftLogFailed",
@@ -259,7 +274,6 @@ __all__ = [
     "Refused",
     "RemovedFromCluster",
     "ReplicationError",
-    "ResultLost",
     "RevisionMismatch",
     "RolloutFailed",
     "RolloutTimeout",
@@ -273,6 +287,7 @@ __all__ = [
     "ServiceBusy",
     "ServiceNotFound",
     "StaleLease",
+    "StoreFull",
     "Superseded",
     "TokenExists",
     "TokenInvalid",

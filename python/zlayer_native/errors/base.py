@@ -1,12 +1,8 @@
 """The base class, and the errors of configuration and unsupported operations."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from zlayer_native.advice import Advice
+lazy from zlayer_native.advice import Advice
 
 
 class ZLayerError(Exception):

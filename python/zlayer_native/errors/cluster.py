@@ -1,7 +1,5 @@
 """Errors of leadership, membership, watches and locks."""
 
-from __future__ import annotations
-
 from zlayer_native.errors.base import ZLayerError
 
 
@@ -42,7 +40,7 @@ class WatchCompacted(ZLayerError):
 
 
 class LockLost(ZLayerError):
-    """A lock was lost; its block was cancelled before another process could acquire it."""
+    """A lock was lost while it was held; another process may have acquired it since."""
 
 
 class LockTimeout(ZLayerError, TimeoutError):
@@ -52,6 +50,14 @@ class LockTimeout(ZLayerError, TimeoutError):
         super().__init__(message)
         self.owner = owner
         self.fence = fence
+
+
+class NestedLock(LockTimeout):
+    """A thread or task has asked for a lock that it already holds. Locks are not re-entrant."""
+
+
+class QueueEmpty(LockTimeout):
+    """The wait for an item of a work queue timed out."""
 
 
 #: Transient errors, as during an election or a restart: the same call may succeed later.

@@ -1,7 +1,5 @@
 """Errors of the Rust core and its handles."""
 
-from __future__ import annotations
-
 from zlayer_native.errors.base import ZLayerError
 
 
@@ -10,7 +8,12 @@ class CoreError(ZLayerError):
 
 
 class CoreStopped(CoreError):
-    """The Rust core has stopped permanently and completely. The process should exit."""
+    """The core has stopped, for example on a full disk, and every later call raises this too.
+
+    Close the `Cluster`, remove the cause, and open it again; no acknowledged write is lost. A write
+    that was in flight may have been stored. After any disk error other than a full disk, only a new
+    process can open the data folder.
+    """
 
 
 class RemovedFromCluster(CoreStopped):

@@ -1,7 +1,5 @@
 """Errors of `LeaseTable`."""
 
-from __future__ import annotations
-
 from zlayer_native.errors.base import ZLayerError
 
 

@@ -1,7 +1,5 @@
 """Errors of `RaftLog`."""
 
-from __future__ import annotations
-
 from zlayer_native.errors.base import ZLayerError
 
 

@@ -1,7 +1,5 @@
 """Errors for commands that the control state refused, and the class of each refusal code."""
 
-from __future__ import annotations
-
 from zlayer_native.errors.base import ZLayerError
 from zlayer_native.errors.cluster import LockLost
 
@@ -53,6 +51,12 @@ class LimitReached(Refused):
     """The request would exceed a limit on what the servers store; the message says which."""
 
 
+class StoreFull(LimitReached):
+    """The store of values has no room for a write. Keys can still be deleted, and expire."""
+
+    field = "values"
+
+
 class ServerIdTaken(Refused):
     """The id was already assigned to another server; ids are never reused."""
 
@@ -87,16 +91,28 @@ class RevisionMismatch(Refused):
         self.revision = revision
 
 
+class InvalidTtl(Refused, ValueError):
+    """The `ttl` of a key is not a duration from 1 ms to 100 years."""
+
+
+class NotACounter(Refused):
+    """The value that was to be incremented is not a decimal integer of 64 bits."""
+
+
+class CounterOverflow(Refused):
+    """The counter would leave the range of a signed 64-bit integer."""
+
+
 class NotGranted(Refused):
     """This worker or client lacks a required grant; the message names it."""
 
 
 class BindingEnded(Refused):
-    """The lease or lock that a value was to be bound to has ended."""
+    """The lease or lock in `bound` has ended, or an outage has cost the key its bound value."""
 
 
 class LockNotHeld(Refused, LockLost):
-    """The lock or term in `if_held` has ended, or was never acquired; nothing was written.
+    """A lock or term that a write depends on has ended, or was never acquired; nothing was written.
 
     `fence` is the fencing token that the write came with, or None if the lock had none.
     """
@@ -199,6 +215,9 @@ REFUSALS: dict[str, type[Refused]] = {
     "server_not_found": ServerNotFound,
     "server_removed": ServerRemoved,
     "revision_mismatch": RevisionMismatch,
+    "invalid_ttl": InvalidTtl,
+    "not_a_counter": NotACounter,
+    "counter_overflow": CounterOverflow,
     "not_granted": NotGranted,
     "binding_ended": BindingEnded,
     "lock_not_held": LockNotHeld,

@@ -1,7 +1,5 @@
 """Errors of replicated objects."""
 
-from __future__ import annotations
-
 from zlayer_native.errors.base import ZLayerError
 
 
@@ -10,12 +8,8 @@ class ReplicationError(ZLayerError):
 
 
 class CopyDiverged(ReplicationError):
-    """A copy has stopped, because its state differs from a snapshot of the same revision."""
+    """A process has changed its copy outside a command. The change is undone, and not stored."""
 
 
 class ClassMismatch(ReplicationError):
-    """A copy has stopped, because its class can't read a stored command, or hold the state."""
-
-
-class ResultLost(ReplicationError):
-    """A command was applied, but its result or exception can't be passed to its caller."""
+    """A copy has stopped, because its class can't read the stored state."""

@@ -1,7 +1,5 @@
 """Errors of artifacts, rollouts, jobs, commands in replicas, and drains."""
 
-from __future__ import annotations
-
 from zlayer_native.errors.base import ZLayerError
 
 

@@ -1,23 +1,22 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
+from functools import cached_property
 from typing import Any
 
-import zlayer_native.client.remote.administration as original
-from zlayer_native.blocking.generated.api_tokens import ClusterApiTokens
-from zlayer_native.blocking.generated.ca import ClusterCa
-from zlayer_native.blocking.generated.clients import ClusterClients
 from zlayer_native.blocking.generated.connection import Connection
-from zlayer_native.blocking.generated.projects import ClusterProjects
-from zlayer_native.blocking.generated.raft import ClusterRaft
-from zlayer_native.blocking.generated.routes import ClusterRoutes
-from zlayer_native.blocking.generated.tokens import ClusterTokens
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.coordination.lock import Duration
-from zlayer_native.client.remote.administration import ServerClock
-from zlayer_native.model.views.nodes import Node
+from zlayer_native.library.blocking.loop import EventLoopThread
+lazy import zlayer_native.client.remote.administration as original
+lazy from zlayer_native.blocking.generated.api_tokens import ClusterApiTokens
+lazy from zlayer_native.blocking.generated.ca import ClusterCa
+lazy from zlayer_native.blocking.generated.clients import ClusterClients
+lazy from zlayer_native.blocking.generated.projects import ClusterProjects
+lazy from zlayer_native.blocking.generated.raft import ClusterRaft
+lazy from zlayer_native.blocking.generated.routes import ClusterRoutes
+lazy from zlayer_native.blocking.generated.tokens import ClusterTokens
+lazy from zlayer_native.client.remote.administration import ServerClock
+lazy from zlayer_native.model.scalars.arguments import Duration
+lazy from zlayer_native.model.views.nodes import Node
 
 
 class Administration(Connection):
@@ -27,16 +26,44 @@ class Administration(Connection):
         self._inner: original.Administration = cluster
         self._loop = loop
         super().__init__(cluster, loop)
-        self.projects = ClusterProjects(cluster, loop)
-        self.api_tokens = ClusterApiTokens(cluster, loop)
-        self.tokens = ClusterTokens(cluster, loop)
-        self.clients = ClusterClients(cluster, loop)
-        self.raft = ClusterRaft(cluster, loop)
-        self.ca = ClusterCa(cluster, loop)
-        self.routes = ClusterRoutes(cluster, loop)
 
     def _describe(self) -> str:
         return self._inner._describe()
+
+    @cached_property
+    def projects(self) -> ClusterProjects:
+        """The projects."""
+        return ClusterProjects(self._inner, self._loop)
+
+    @cached_property
+    def api_tokens(self) -> ClusterApiTokens:
+        """The tokens of the HTTP API."""
+        return ClusterApiTokens(self._inner, self._loop)
+
+    @cached_property
+    def tokens(self) -> ClusterTokens:
+        """The join tokens."""
+        return ClusterTokens(self._inner, self._loop)
+
+    @cached_property
+    def clients(self) -> ClusterClients:
+        """The programs that have enrolled as clients."""
+        return ClusterClients(self._inner, self._loop)
+
+    @cached_property
+    def raft(self) -> ClusterRaft:
+        """The servers, and backups."""
+        return ClusterRaft(self._inner, self._loop)
+
+    @cached_property
+    def ca(self) -> ClusterCa:
+        """The CA, and certificates."""
+        return ClusterCa(self._inner, self._loop)
+
+    @cached_property
+    def routes(self) -> ClusterRoutes:
+        """The routes of services."""
+        return ClusterRoutes(self._inner, self._loop)
 
     def remove_node(self, node_id: int | str, *, force: bool = False) -> None:
         """Remove a node permanently. Its machine can join again only as a new node."""

@@ -1,15 +1,13 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Literal
 
 import zlayer_native.client.remote.api_tokens as original
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.remote.api_tokens import ApiToken, NewApiToken
+from zlayer_native.library.blocking.loop import EventLoopThread
+from zlayer_native.model.scalars.arguments import Duration
 from zlayer_native.system.process_bound import ProcessBound
 
 

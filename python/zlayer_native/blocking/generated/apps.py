@@ -1,16 +1,14 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 
-import zlayer_native.client.library.applications as original
+import zlayer_native.client.connection.applications as original
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.iterators import ClosableIterator
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.coordination.lock import Duration
-from zlayer_native.client.library.service_output import OutputLine
+from zlayer_native.client.connection.service_output import OutputLine
+from zlayer_native.library.blocking.iterators import ClosableIterator
+from zlayer_native.library.blocking.loop import EventLoopThread
+from zlayer_native.model.scalars.arguments import Duration
 from zlayer_native.model.views.applications import ApplicationSummary, ApplicationView, Release
 from zlayer_native.system.process_bound import ProcessBound
 
@@ -45,7 +43,9 @@ class ClusterApps(ProcessBound):
         """Yield the output of its services, and of the newest run of each of its jobs."""
         return self._loop.each(self._inner.logs(name, follow=follow, since=since, tail=tail))
 
-    def wait(self, name: str, release: int | None = None, timeout: float | None = None) -> Release:
+    def wait(
+        self, name: str, release: int | None = None, timeout: Duration | None = None
+    ) -> Release:
         """Wait until a release, by default the newest, has succeeded and has pruned."""
         return self._loop.run(self._inner.wait(name, release, timeout))
 
@@ -55,7 +55,7 @@ class ClusterApps(ProcessBound):
         to: int | None = None,
         *,
         wait: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         force: bool = False,
     ) -> int:
         """Make a release with the declarations of an earlier one, and return its number."""
@@ -64,7 +64,7 @@ class ClusterApps(ProcessBound):
         )
 
     def remove(
-        self, name: str, *, wait: bool = False, timeout: float | None = None, force: bool = False
+        self, name: str, *, wait: bool = False, timeout: Duration | None = None, force: bool = False
     ) -> Sequence[str]:
         """Remove an application with its services and jobs, and return their names."""
         return self._loop.run(self._inner.remove(name, wait=wait, timeout=timeout, force=force))

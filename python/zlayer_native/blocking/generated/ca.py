@@ -1,15 +1,13 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 
 import zlayer_native.client.remote.ca as original
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.remote.ca import CaStatus, Certificate
+from zlayer_native.library.blocking.loop import EventLoopThread
+from zlayer_native.model.scalars.arguments import Duration
 from zlayer_native.system.process_bound import ProcessBound
 
 
@@ -32,7 +30,7 @@ class ClusterCa(ProcessBound):
         """Start replacing the CA."""
         return self._loop.run(self._inner.rotate(spread=spread))
 
-    def wait(self, timeout: float | None = None) -> CaStatus:
+    def wait(self, timeout: Duration | None = None) -> CaStatus:
         """Wait until no rotation is under way. If one was cancelled, `signing` is the old CA."""
         return self._loop.run(self._inner.wait(timeout))
 

@@ -1,14 +1,12 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 
 import zlayer_native.client.remote.clients as original
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.client.remote.clients import ClientInfo
+from zlayer_native.library.blocking.loop import EventLoopThread
 from zlayer_native.system.process_bound import ProcessBound
 
 

@@ -1,28 +1,28 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 from typing import Any, Literal
 
-import zlayer_native.client.library.connection as original
-from zlayer_native._public import public_blocking, undocumented
-from zlayer_native.blocking.generated.apps import ClusterApps
-from zlayer_native.blocking.generated.jobs import ClusterJobs
-from zlayer_native.blocking.generated.secrets import ClusterSecrets
-from zlayer_native.blocking.generated.services import ClusterServices
-from zlayer_native.blocking.generated.values import KV
-from zlayer_native.blocking.generated.volumes import ClusterVolumes
-from zlayer_native.blocking.iterators import ClosableIterator
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.inside.ports import PortForward
-from zlayer_native.client.library.events import Event, EventsCompacted, NodeEvent
-from zlayer_native.model.views.applied import Applied
-from zlayer_native.model.views.health import ClusterHealth
-from zlayer_native.model.views.nodes import ExecResult, Node, StrandedReplica, Usage
-from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
+from zlayer_native._public import public_blocking
+from zlayer_native.library.blocking.iterators import ClosableIterator
+from zlayer_native.library.blocking.loop import EventLoopThread
+from zlayer_native.library.blocking.values import KV
 from zlayer_native.system.process_bound import ProcessBound
+lazy import zlayer_native.client.connection.connection as original
+lazy from zlayer_native.blocking.generated.apps import ClusterApps
+lazy from zlayer_native.blocking.generated.jobs import ClusterJobs
+lazy from zlayer_native.blocking.generated.secrets import ClusterSecrets
+lazy from zlayer_native.blocking.generated.services import ClusterServices
+lazy from zlayer_native.blocking.generated.volumes import ClusterVolumes
+lazy from zlayer_native.client.inside.ports import PortForward
+lazy from zlayer_native.library.discovery.events import Event, EventsCompacted, NodeEvent
+lazy from zlayer_native.model.scalars.arguments import Duration
+lazy from zlayer_native.model.views.applied import Applied
+lazy from zlayer_native.model.views.health import ClusterHealth
+lazy from zlayer_native.model.views.nodes import ExecResult, Node, StrandedReplica, Usage
+lazy from zlayer_native.model.views.queue import OwnerUsage, QueueEntry
 
 
 @public_blocking
@@ -33,14 +33,34 @@ class Connection(ProcessBound):
         self._inner: original.Connection = cluster
         self._loop = loop
         self.values = KV(cluster, loop)
-        self.services = ClusterServices(cluster, loop)
-        self.jobs = ClusterJobs(cluster, loop)
-        self.apps = ClusterApps(cluster, loop)
-        self.secrets = ClusterSecrets(cluster, loop)
-        self.volumes = ClusterVolumes(cluster, loop)
 
     def _describe(self) -> str:
         return self._inner._describe()
+
+    @cached_property
+    def services(self) -> ClusterServices:
+        """The cluster's services."""
+        return ClusterServices(self._inner, self._loop)
+
+    @cached_property
+    def jobs(self) -> ClusterJobs:
+        """The cluster's jobs."""
+        return ClusterJobs(self._inner, self._loop)
+
+    @cached_property
+    def apps(self) -> ClusterApps:
+        """The applications."""
+        return ClusterApps(self._inner, self._loop)
+
+    @cached_property
+    def secrets(self) -> ClusterSecrets:
+        """The secrets of services and jobs."""
+        return ClusterSecrets(self._inner, self._loop)
+
+    @cached_property
+    def volumes(self) -> ClusterVolumes:
+        """The named volumes of services."""
+        return ClusterVolumes(self._inner, self._loop)
 
     def apply(
         self,
@@ -50,12 +70,13 @@ class Connection(ProcessBound):
         message: str = "",
         dry_run: bool = False,
         wait: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         force: bool = False,
         pull: bool = False,
         app: str | None = None,
         prune: bool = False,
         build: bool = False,
+        accept_volumes: Sequence[str] = (),
     ) -> list[Applied]:
         """Apply services and jobs as `zlayerd apply` does; return them in order of needs."""
         return self._loop.run(
@@ -72,6 +93,7 @@ class Connection(ProcessBound):
                 app=app,
                 prune=prune,
                 build=build,
+                accept_volumes=accept_volumes,
             )
         )
 
@@ -115,9 +137,9 @@ class Connection(ProcessBound):
         force: bool = False,
         reason: str = "",
         detach: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         move_volumes: bool = False,
-        keep_serving: bool = False,
+        keep_serving: bool = True,
     ) -> None:
         """Move a node's replicas to other nodes, and wait until none is left."""
         self._loop.run(
@@ -133,7 +155,7 @@ class Connection(ProcessBound):
         )
 
     def preview_drain(
-        self, *nodes: int | str, force: bool = False, keep_serving: bool = False
+        self, *nodes: int | str, force: bool = False, keep_serving: bool = True
     ) -> Sequence[StrandedReplica]:
         """Return the replicas that a drain could not move to another node. Nothing is changed."""
         return self._loop.run(
@@ -168,7 +190,7 @@ class Connection(ProcessBound):
         command: Sequence[str],
         *,
         input: bytes | str = b"",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         user: str | None = None,
     ) -> ExecResult:
         """Run a command in a replica, with its account, folder and variables."""
@@ -200,7 +222,7 @@ class Connection(ProcessBound):
         )
 
     def usage_report(
-        self, since: float = 7 * 86400, *, all_projects: bool = False
+        self, since: Duration = 7 * 86400, *, all_projects: bool = False
     ) -> list[OwnerUsage]:
         """Return the CPU, memory and device time that was reserved, as `zlayerd usage` does."""
         return self._loop.run(self._inner.usage_report(since, all_projects=all_projects))
@@ -208,15 +230,3 @@ class Connection(ProcessBound):
     def top(self, *names: str, all_projects: bool = False) -> list[Usage]:
         """Return what replicas and tasks use now, as `zlayerd top` does."""
         return self._loop.run(self._inner.top(*names, all_projects=all_projects))
-
-    @undocumented
-    def accounting(
-        self, since: float = 7 * 86400, *, all_projects: bool = False
-    ) -> list[OwnerUsage]:
-        """Former name of `usage_report`."""
-        return self._loop.run(self._inner.accounting(since, all_projects=all_projects))
-
-    @undocumented
-    def usage(self, *names: str, all_projects: bool = False) -> list[Usage]:
-        """Former name of `top`."""
-        return self._loop.run(self._inner.usage(*names, all_projects=all_projects))

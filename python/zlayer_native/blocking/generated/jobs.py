@@ -1,17 +1,16 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-import zlayer_native.client.library.jobs as original
+import zlayer_native.client.connection.jobs as original
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.iterators import ClosableIterator
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.library.service_output import OutputLine
+from zlayer_native.client.connection.service_output import OutputLine
+from zlayer_native.library.blocking.iterators import ClosableIterator
+from zlayer_native.library.blocking.loop import EventLoopThread
 from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.scalars.arguments import Duration
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.jobs import JobChange, JobSummary, JobView
 from zlayer_native.model.views.services import PlacementReason
@@ -38,11 +37,18 @@ class ClusterJobs(ProcessBound):
         force: bool = False,
         only: str | Iterable[int] | None = None,
         pull: bool = False,
+        accept_volumes: Sequence[str] = (),
     ) -> JobChange:
         """Create or update a job, and start a run unless it has a schedule."""
         return self._loop.run(
             self._inner.apply(
-                job, dry_run=dry_run, if_revision=if_revision, force=force, only=only, pull=pull
+                job,
+                dry_run=dry_run,
+                if_revision=if_revision,
+                force=force,
+                only=only,
+                pull=pull,
+                accept_volumes=accept_volumes,
             )
         )
 
@@ -105,7 +111,7 @@ class ClusterJobs(ProcessBound):
         return self._loop.run(self._inner.explain(name, run))
 
     def wait(
-        self, job: str | JobChange | Applied, timeout: float | None = None, *, check: bool = True
+        self, job: str | JobChange | Applied, timeout: Duration | None = None, *, check: bool = True
     ) -> JobView:
         """Wait until a run has ended; return the job. Survives a change of leader."""
         return self._loop.run(self._inner.wait(job, timeout, check=check))
@@ -130,6 +136,9 @@ class ClusterJobs(ProcessBound):
         *,
         run: int | None = None,
         checkpoint: bool = False,
+        partial: bool = False,
     ) -> Sequence[int]:
         """Download the `outputs` of a run into `to/INDEX/`; return the tasks that have some."""
-        return self._loop.run(self._inner.fetch(name, to, task, run=run, checkpoint=checkpoint))
+        return self._loop.run(
+            self._inner.fetch(name, to, task, run=run, checkpoint=checkpoint, partial=partial)
+        )

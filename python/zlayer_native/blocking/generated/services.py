@@ -1,19 +1,17 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import zlayer_native.client.library.services as original
+import zlayer_native.client.connection.services as original
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.iterators import ClosableIterator
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.coordination.lock import Duration
-from zlayer_native.client.library.endpoints import Endpoint
-from zlayer_native.client.library.service_output import OutputLine
-from zlayer_native.client.library.service_watch import ServiceState
+from zlayer_native.client.connection.service_output import OutputLine
+from zlayer_native.library.blocking.iterators import ClosableIterator
+from zlayer_native.library.blocking.loop import EventLoopThread
+from zlayer_native.library.discovery.endpoints import Endpoint
+from zlayer_native.library.discovery.service_watch import ServiceState
+from zlayer_native.model.scalars.arguments import Duration
 from zlayer_native.model.services import Service
 from zlayer_native.model.views.applied import Applied
 from zlayer_native.model.views.services import (
@@ -43,10 +41,17 @@ class ClusterServices(ProcessBound):
         dry_run: bool = False,
         if_revision: int | None = None,
         pull: bool = False,
+        accept_volumes: Sequence[str] = (),
     ) -> ServiceChange:
         """Create a service, or roll out changes to it. Use `wait` to wait for the rollout."""
         return self._loop.run(
-            self._inner.apply(service, dry_run=dry_run, if_revision=if_revision, pull=pull)
+            self._inner.apply(
+                service,
+                dry_run=dry_run,
+                if_revision=if_revision,
+                pull=pull,
+                accept_volumes=accept_volumes,
+            )
         )
 
     def diff(self, service: Service | Mapping[str, Any] | str | os.PathLike[str]) -> str:
@@ -104,7 +109,7 @@ class ClusterServices(ProcessBound):
         return self._loop.run(self._inner.explain(name))
 
     def wait(
-        self, service: str | ServiceChange | Applied, timeout: float | None = None
+        self, service: str | ServiceChange | Applied, timeout: Duration | None = None
     ) -> ServiceView:
         """Wait until every wanted replica is ready in the new version; return the service."""
         return self._loop.run(self._inner.wait(service, timeout))

@@ -1,15 +1,14 @@
 """Written by tools/gen_blocking.py from the asynchronous classes. Do not edit."""
 
-from __future__ import annotations
-
+import builtins
 import os
 from collections.abc import Callable
 from typing import Any, BinaryIO
 
-import zlayer_native.client.library.volumes as original
+import zlayer_native.client.connection.volumes as original
 from zlayer_native._public import public_blocking
-from zlayer_native.blocking.loop import EventLoopThread
-from zlayer_native.client.library.volumes import Volume, VolumeAdoption, VolumeCopy
+from zlayer_native.client.connection.volumes import Volume, VolumeAdoption, VolumeCopy
+from zlayer_native.library.blocking.loop import EventLoopThread
 from zlayer_native.system.process_bound import ProcessBound
 
 
@@ -24,7 +23,7 @@ class ClusterVolumes(ProcessBound):
     def _describe(self) -> str:
         return self._inner._describe()
 
-    def list(self, *, sizes: bool = False, all_projects: bool = False) -> list[Volume]:
+    def list(self, *, sizes: bool = False, all_projects: bool = False) -> builtins.list[Volume]:
         """List the volumes, followed by data on the workers' disks that no volume refers to."""
         return self._loop.run(self._inner.list(sizes=sizes, all_projects=all_projects))
 
@@ -38,10 +37,13 @@ class ClusterVolumes(ProcessBound):
         to: str | os.PathLike[str] | BinaryIO,
         *,
         stop: bool = False,
+        live: bool = False,
         on_progress: Callable[[int, int | None], None] | None = None,
     ) -> VolumeCopy:
         """Write a volume as a tar archive to an open file, or atomically to a path."""
-        return self._loop.run(self._inner.export(name, to, stop=stop, on_progress=on_progress))
+        return self._loop.run(
+            self._inner.export(name, to, stop=stop, live=live, on_progress=on_progress)
+        )
 
     def import_(
         self,

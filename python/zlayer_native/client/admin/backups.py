@@ -1,11 +1,9 @@
 """Downloads a backup, and its artifacts into a directory where each is named by its SHA-256."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.generated.paths import RAFT_SNAPSHOT, artifact_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ConfigError, ZLayerError

@@ -1,15 +1,10 @@
 """Compares the servers' wall clocks with the cluster's time."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, TypedDict, cast
+from typing import TypedDict, cast
 
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ClusterTime, Member, ServerClock
+lazy from zlayer_native.client.generated.documents import ClusterTime, Member, ServerClock
 
 #: Skew in milliseconds above which a clock counts as wrong. The servers use the same limit.
 SKEW_MS = 5000
@@ -36,9 +31,7 @@ class Clocks(TypedDict):
 
 def read_clocks(api: Api) -> Clocks:
     """Return the cluster's time, with the clock of each of its `servers`, and `advice`."""
-    measured = api.overview_status().get("clock")
-    if measured is None:
-        raise OlderServer("the clocks of the servers")
+    measured = api.overview_status()["clock"]
     members = api.servers_index()["items"]
     servers = _servers(measured, members)
     do_disagree = not measured["agreed"] and not lacks_measurements(measured, members)

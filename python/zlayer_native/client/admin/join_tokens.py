@@ -1,20 +1,13 @@
 """Lookup of join tokens."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
 from zlayer_native.client.generated.paths import TOKENS, token_nodes_path
-from zlayer_native.client.http import compat
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.http.paging import read_list
 from zlayer_native.errors import ApiError, TokenNotFound
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import TokensPage
-
+lazy from zlayer_native.client.generated.documents import TokensPage
 
 _ID_DIGITS = 32
 ID_PREFIX = re.compile(rf"[0-9a-f]{{1,{_ID_DIGITS}}}")
@@ -28,18 +21,14 @@ def list_tokens(api: Api, prefix: str = "", *, fresh: bool = False) -> TokensPag
     With `fresh`, the read is linearizable: it sees all acknowledged writes, and needs a leader.
     """
     consistency = consistency_for(fresh)
-    try:
-        return read_list(
-            TOKENS,
-            lambda after, size: api.tokens_index(
-                after=after, limit=size, prefix=prefix, consistency=consistency
-            ),
-            first="",
-            last_id=lambda page: page["items"][-1]["jti"],
-        )
-    except compat.OlderServer:  # Older servers do not paginate.
-        page = api.tokens_index(consistency=consistency)
-        return {**page, "items": [item for item in page["items"] if item["jti"].startswith(prefix)]}
+    return read_list(
+        TOKENS,
+        lambda after, size: api.tokens_index(
+            after=after, limit=size, prefix=prefix, consistency=consistency
+        ),
+        first="",
+        last_id=lambda page: page["items"][-1]["jti"],
+    )
 
 
 def list_admitted(
@@ -47,18 +36,13 @@ def list_admitted(
 ) -> list[int]:
     """List the ids of the nodes or servers that a token admitted, or the first `limit` of them."""
     consistency = consistency_for(fresh)
-    try:
-        return read_list(
-            token_nodes_path(jti),
-            lambda after, size: api.tokens_nodes(
-                jti, after=after, limit=size, consistency=consistency
-            ),
-            first=0,
-            last_id=lambda page: page["items"][-1],
-            limit=limit,
-        )["items"]
-    except compat.OlderServer:
-        return sorted(set(api.tokens_show(jti, consistency=consistency)["uses"].values()))[:limit]
+    return read_list(
+        token_nodes_path(jti),
+        lambda after, size: api.tokens_nodes(jti, after=after, limit=size, consistency=consistency),
+        first=0,
+        last_id=lambda page: page["items"][-1],
+        limit=limit,
+    )["items"]
 
 
 def find_token(api: Api, prefix: str, *, fresh: bool = False) -> str:

@@ -1,17 +1,11 @@
 """Decides which nodes may be pruned."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import State, cluster_time_ms
-from zlayer_native.errors import ApiError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import FoundVolume, Node, VolumeSummary
-
+lazy from zlayer_native.client.generated.documents import FoundVolume, Node, VolumeSummary
 
 #: States of nodes that are offline.
 GONE = (State.LEFT.value, State.UNREACHABLE.value)
@@ -20,13 +14,13 @@ GONE = (State.LEFT.value, State.UNREACHABLE.value)
 class Prunable(NamedTuple):
     """The workers that have been offline for long enough, grouped by what happens to them."""
 
-    removable: list[Node]
+    removable: "list[Node]"
     #: Kept, because their replicas may still run.
-    with_replicas: list[Node]
+    with_replicas: "list[Node]"
     #: Kept, because they have named volumes. Each node is paired with the names of those.
-    with_volumes: list[tuple[Node, str]]
+    with_volumes: "list[tuple[Node, str]]"
     #: Kept, because they have not reported since a restore, and may have volumes.
-    unreported: list[Node]
+    unreported: "list[Node]"
 
 
 def prunable(api: Api, gone: Sequence[Node], age_secs: float) -> Prunable:
@@ -46,12 +40,7 @@ def nodes_with_data(api: Api, nodes: Sequence[Node]) -> tuple[list[tuple[Node, s
 
     Each of the former comes with the names of its volumes.
     """
-    try:
-        listed = api.everywhere().volumes_index()
-    except ApiError as error:
-        if error.code != "not_found":  # An earlier release has no volumes.
-            raise
-        return [], []
+    listed = api.everywhere().volumes_index()
     names: dict[int, list[str]] = {}
     volumes: list[VolumeSummary | FoundVolume] = [*listed["items"], *listed.get("found", ())]
     for volume in volumes:

@@ -1,16 +1,11 @@
 """Changes several secrets atomically, and finds the services and jobs that use them."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Collection, Iterable, Mapping
-from typing import TYPE_CHECKING
 
-from zlayer_native.errors import ApiError, InvalidRequest
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import SecretsStored, SecretSummary, ServiceShown
-    from zlayer_native.client.http.client import Api
+from zlayer_native.errors import InvalidRequest
+lazy from zlayer_native.client.generated.documents import SecretsStored, SecretSummary, ServiceShown
+lazy from zlayer_native.client.http.client import Api
 
 #: Maximum number and total size of the secrets in one change. The core has the same limits.
 AT_ONCE_MAX, AT_ONCE_BYTES_MAX = 64, 256 * 1024
@@ -31,15 +26,7 @@ def put_together(api: Api, values: Mapping[str, bytes]) -> SecretsStored:
     """Store all of these secrets or none, and return the server's answer."""
     check_amount(values)
     encoded = {name: base64.b64encode(value).decode() for name, value in values.items()}
-    try:
-        return api.secrets_put_many({"values": encoded})
-    except ApiError as error:
-        if error.status != 405:
-            raise
-        message = (
-            "the server is older than 0.3.0, and can't change several secrets at once: upgrade it"
-        )
-        raise ApiError(message, code="older_server") from None
+    return api.secrets_put_many({"values": encoded})
 
 
 def users_of(

@@ -1,13 +1,9 @@
 """Links that sign a browser in to the dashboard."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, TypedDict
+from typing import TypedDict
 
 from zlayer_native.client.http.client import Api
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import NewSignInCode
+lazy from zlayer_native.client.generated.documents import NewSignInCode
 
 
 class DashboardLink(TypedDict):

@@ -3,25 +3,22 @@
 The client only sends them in dependency order. The cluster waits for each one's `needs`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from zlayer_native.client.apply import checks, only_option
-from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.apply_backend import ApplyBackend
 from zlayer_native.client.apply.diff import diff_lines
+from zlayer_native.client.apply.image_volumes import check_image_takeovers
 from zlayer_native.client.apply.parts import ApplyOptions, Part
 from zlayer_native.client.apply.shipping import Shipper, local_folder
-from zlayer_native.client.apply.unused_volumes import warn_of_dropped_shared
+from zlayer_native.client.apply.volume_changes import accept_volumes, warn_of_dropped_shared
 from zlayer_native.client.apply.warnings import add_warnings
-from zlayer_native.client.following.backend import Changed, find
+from zlayer_native.client.following.read_backend import Changed, find
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.views.applied import Action, Applied
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, ServiceShown
+lazy from zlayer_native.client.generated.documents import JobShown, ServiceShown
 
 #: The most services and jobs that one message lists.
 _NAMED_MAX = 10
@@ -76,10 +73,11 @@ async def apply_one(backend: ApplyBackend, part: Part, how: ApplyOptions) -> Cha
     """
     part.only = how.only
     own = part.workload
-    has_named_volume = any(not volume.host for volume in own.volumes.values())
-    if local_folder(part) or has_named_volume or (part.kind == "services" and own.image):
+    if local_folder(part) or (part.kind == "services" and own.image):
         part.current = await find(backend, part.kind, part.name)
     await Shipper(backend).prepare(part)
+    accept_volumes([part], how.accept_volumes)
+    await check_image_takeovers(backend, [part], how.accept_volumes)
     if part.if_changed is not None:
         await checks.dry_run(backend, part, how, {})
     await add_warnings(backend, [part])
@@ -111,6 +109,8 @@ async def prepare_parts(
         parts = only_option.limit_to_tasks(parts, how.only)
     for part in parts:
         await shipper.prepare(part)
+    accept_volumes(parts, how.accept_volumes)
+    await check_image_takeovers(backend, parts, how.accept_volumes)
     await checks.plan_all(backend, parts, how)
     await checks.check_shared_volumes(backend, parts)
     await add_warnings(backend, parts)

@@ -1,8 +1,7 @@
 """Runs the user's Podman or Docker, with its own cache and logins. All calls block."""
 
-from __future__ import annotations
-
 import collections
+import functools
 import os
 import re
 import shutil
@@ -33,6 +32,15 @@ class BuildInputs(NamedTuple):
     platform: str | None
 
 
+class Built(NamedTuple):
+    """An image in the builder's storage."""
+
+    #: Unlike a tag, its id can't be moved to another image by a build that runs at the same time.
+    id: str
+    #: Such as `amd64`.
+    arch: str
+
+
 class Builder:
     """The installed builder. `show` gets each line of its output.
 
@@ -58,8 +66,8 @@ class Builder:
         self._name = Path(program).stem
         self._is_podman = "podman" in Path(program).resolve().name
 
-    def build(self, inputs: BuildInputs, images: Sequence[str]) -> str:
-        """Build one image under all of these names, and return its architecture, such as `amd64`.
+    def build(self, inputs: BuildInputs, images: Sequence[str]) -> Built:
+        """Build one image under all of these names.
 
         Raises:
             ZLayerError: the build has failed.
@@ -70,27 +78,54 @@ class Builder:
         options += [f"--{name}={value}" for name, value in named.items() if value]
         if self._is_podman:  # Its own format has no place for HEALTHCHECK and SHELL.
             options.append("--format=docker")
-        self._run(f"building {images[0]}", "build", *options, inputs.context)
-        inspect = ("image", "inspect", "--format=arch={{.Architecture}}", images[0])
-        lines = self._run(f"inspecting {images[0]}", *inspect, is_shown=False)
-        return self._find(r"(?m)^arch=(\w+)$", lines, f"architecture of {images[0]}")
+        elif self._has_buildx:  # A builder in a container would keep the result to itself.
+            options.append("--load")
+        activity = f"building {images[0]}"
+        image_id = self._run_for_digest(activity, "build", "--iidfile", *options, inputs.context)
+        lines = self._inspect(image_id, "arch={{.Architecture}}")
+        arch = self._find(r"(?m)^arch=(\w+)$", lines, f"architecture of {images[0]}")
+        return Built(image_id, arch)
 
-    def push(self, image: str) -> str:
-        """Push an image, and return its digest in the registry.
+    def push(self, built: Built, image: str) -> str:
+        """Push an image to a name, and return its digest in the registry.
 
         Raises:
             ZLayerError: the push has failed.
         """
-        activity, wanted = f"pushing {image}", f"digest of {image}"
-        if not self._is_podman:
-            return self._find(f"digest: ({_DIGEST})", self._run(activity, "push", image), wanted)
-        # Docker and the nodes also accept a registry without TLS there.
-        options = ["--tls-verify=false"] if is_on_loopback(image) else []
+        activity = f"pushing {image}"
+        if self._is_podman:
+            # Docker and the nodes also accept a registry without TLS there.
+            options = ["--tls-verify=false"] if is_on_loopback(image) else []
+            arguments = (*options, built.id, f"docker://{image}")
+            return self._run_for_digest(activity, "push", "--digestfile", *arguments)
+        # Docker pushes only by tag, so check afterwards which image the tag had.
+        self._run(activity, "tag", built.id, image)
+        output = self._run(activity, "push", image)
+        digest = self._find(f"digest: ({_DIGEST})", output, f"digest of {image}")
+        if digest not in self._inspect(built.id, "{{.RepoDigests}}"):
+            raise ZLayerError(
+                f"another build took the name {image} during the push, and nothing was deployed:"
+                " apply again"
+            )
+        return digest
+
+    @functools.cached_property
+    def _has_buildx(self) -> bool:
+        """Whether `docker build` is buildx. The legacy builder has no `--load`, and needs none."""
+        help_text = self._run("asking for options", "build", "--help", is_shown=False)
+        return "--load" in help_text
+
+    def _inspect(self, image_id: str, template: str) -> str:
+        arguments = ("image", "inspect", f"--format={template}", image_id)
+        return self._run(f"inspecting {image_id}", *arguments, is_shown=False)
+
+    def _run_for_digest(self, activity: str, command: str, option: str, *arguments: str) -> str:
+        """Run a command, and return the digest that it writes to the file of `option`."""
         with temporary_folder() as folder:
             file = folder / "digest"
-            file.touch()
-            self._run(activity, "push", *options, f"--digestfile={file}", image)
-            return self._find(f"({_DIGEST})", file.read_text(errors="replace"), wanted)
+            self._run(activity, command, f"{option}={file}", *arguments)
+            written = file.read_text(errors="replace") if file.exists() else ""
+        return self._find(f"({_DIGEST})", written, f"result of {activity}")
 
     def _find(self, pattern: str, text: str, wanted: str) -> str:
         if not (matches := re.findall(pattern, text)):
@@ -98,8 +133,8 @@ class Builder:
         return str(matches[-1])
 
     def _run(self, activity: str, *arguments: str, is_shown: bool = True) -> str:
-        """Run the builder, and return the last lines of its output."""
-        last_lines = collections.deque[str](maxlen=_LAST_LINES)
+        """Run the builder, and return its output; only the last lines, if it is shown."""
+        last_lines = collections.deque[str](maxlen=_LAST_LINES if is_shown else None)
         try:
             process = subprocess.Popen(  # noqa: S603 - no shell is involved
                 [self._program, *arguments],

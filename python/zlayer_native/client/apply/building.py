@@ -1,22 +1,21 @@
 """`--build`: builds and pushes the images of parts, and pins the parts to the pushed digests."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from zlayer_native.client.apply.builder import Builder, BuildInputs
+from zlayer_native.client.apply.builder import Builder, BuildInputs, Built
 from zlayer_native.client.apply.parts import Part, error_of
 from zlayer_native.model.reporting.problems import ConfigProblem
 from zlayer_native.model.scalars.image_reference import NODE_ARCHES, for_podman
+from zlayer_native.model.services.refusals import refusals
 from zlayer_native.model.workload.image_build import ImageBuild, is_remote_context
 
 #: The names of a context's Dockerfile, in the order in which they are tried.
 _DOCKERFILES = ("Dockerfile", "dockerfile", "Containerfile")
 _IMAGE_ARCHES = {of_node: of_image for of_image, of_node in NODE_ARCHES.items()}
 #: Stands for the result of a build in a dry run.
-_UNKNOWN_DIGEST = f"sha256:{'0' * 64}"
+_UNBUILT = Built(f"sha256:{'0' * 64}", "amd64")
 
 
 def note_unbuilt(parts: Sequence[Part], show: Callable[[str], None]) -> None:
@@ -46,18 +45,21 @@ def build_images(parts: Sequence[Part], show: Callable[[str], None], *, dry_run:
         show("nothing to build: no service or job has `image_build`")
         return
     builder = Builder(show)
-    arches: dict[str, str] = {}
+    built: dict[str, Built] = {}
     for inputs, images in builds.items():
         show(f"{'would build' if dry_run else 'building'} {', '.join(images)}")
-        arch = "amd64" if dry_run else builder.build(inputs, images)
-        arches |= dict.fromkeys(images, NODE_ARCHES.get(arch, arch))
+        built |= dict.fromkeys(images, _UNBUILT if dry_run else builder.build(inputs, images))
     if dry_run:
         show("a dry run builds nothing, so it shows these images as changed")
-    digests = {image: _UNKNOWN_DIGEST if dry_run else builder.push(image) for image in arches}
+    digests = {
+        image: _UNBUILT.id if dry_run else builder.push(result, image)
+        for image, result in built.items()
+    }
     for part in parts:
         workload = part.workload
         if workload.image and (image := for_podman(workload.image)) in digests:
-            arch = workload.arch if dry_run and workload.arch else arches[image]
+            built_arch = NODE_ARCHES.get(built[image].arch, built[image].arch)
+            arch = workload.arch if dry_run and workload.arch else built_arch
             pinned = {"image_digests": {arch: f"{workload.image}@{digests[image]}"}}
             part.shipment = part.shipment._replace(workload=workload.model_copy(update=pinned))
 
@@ -68,6 +70,7 @@ def _plan(parts: Sequence[Part]) -> dict[BuildInputs, list[str]]:
     problems: list[ConfigProblem] = []
     for part in parts:
         workload = part.workload
+        problems += (part.problem(*refusal) for refusal in refusals(workload))
         if workload.image_build is None or workload.image is None:
             continue
         inputs = _inputs(workload.image_build, workload.arch)

@@ -1,28 +1,24 @@
 """Checks that run on all parts before any of them is applied."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypedDict, cast
+from typing import Any, TypedDict, cast
 
-from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.apply_backend import ApplyBackend
 from zlayer_native.client.apply.parts import ApplyOptions, Part, error_of
-from zlayer_native.client.following.backend import code_of, find, is_being_removed, key_of
+from zlayer_native.client.following.read_backend import code_of, find, is_being_removed, key_of
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.order import Cycle, in_order
 from zlayer_native.model.documents.file_vars import suggestions
 from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem
 from zlayer_native.model.services.route import Route
 from zlayer_native.system.supervision import start
+lazy from zlayer_native.client.generated.documents import ServiceChanged
 
 #: Maximum number of concurrent dry runs that wait for an image registry. It equals the number of
 #: image tags that a node looks up at once.
 _LOOKUPS_MAX = 8
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ServiceChanged
 
 
 class _Postponed(TypedDict, total=False):

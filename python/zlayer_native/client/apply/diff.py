@@ -1,20 +1,19 @@
 """Compares a part with what the cluster has."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
 
-from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.apply_backend import ApplyBackend
 from zlayer_native.client.apply.parts import Part
 from zlayer_native.client.apply.shipping import Shipper
-from zlayer_native.client.following.backend import find
+from zlayer_native.client.following.read_backend import find
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.applications.diff import difference
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_declaration_of, job_to_spec
 from zlayer_native.model.services.spec import normalized
+from zlayer_native.model.workload.private_parts import masked_keys
 
 #: Keys that the servers fill in, from the project or a registry. Only the servers can tell whether
 #: these have changed.
@@ -53,6 +52,11 @@ async def diff_lines(backend: ApplyBackend, part: Part, *, with_defaults: bool) 
     is_job = isinstance(own, Job)
     new = job_declaration_of(own.name, job_to_spec(own)) if is_job else normalized(own)
     spec, version = (current["spec"], current["version"]) if current else ({}, "none")
+    if hidden := masked_keys(spec):
+        raise ZLayerError(
+            f"{own.name} can't be compared, because your token may not read {hidden[0]}: use a"
+            " token of scope operate"
+        )
     # Without `replicas`, a service keeps its replica count.
     old = {key: value for key, value in spec.items() if key != "replicas" or key in new}
     for key in (key for key in _COMPLETED if key in old and old[key] != new.get(key)):

@@ -1,14 +1,13 @@
 """Finds services and jobs that were applied from these files, but are no longer in them."""
 
-from __future__ import annotations
-
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.apply_backend import ApplyBackend
+from zlayer_native.client.apply.image_volumes import check_image_renames
 from zlayer_native.client.apply.parts import Part
-from zlayer_native.client.apply.unused_volumes import renamed_services
+from zlayer_native.client.apply.volume_changes import check_renamed_services
 from zlayer_native.model.applications.origin import folder_id, source_of
 from zlayer_native.model.documents.documents import STDIN
 
@@ -17,11 +16,16 @@ _NAMED_MAX = 20
 
 
 async def left_over(
-    backend: ApplyBackend, paths: Sequence[str], parts: Sequence[Part]
+    backend: ApplyBackend, paths: Sequence[str], parts: Sequence[Part], accepted: Collection[str]
 ) -> list[str]:
     """Return a warning for each service or job that was applied from `paths` but is gone from them.
 
-    `paths` are the files and folders that declare `parts`.
+    `paths` are the files and folders that declare `parts`. `accepted` are the volumes that may
+    start empty.
+
+    Raises:
+        ConfigError: one of `parts` seems to be such a service under a new name, without its data.
+        InvalidRequest: the same, for the volume of an image.
     """
     folders, files = _sources(paths)
     declared, warnings = {part.name for part in parts}, []
@@ -38,9 +42,10 @@ async def left_over(
                     f"{name} came from {file}, and is no longer declared there. It stays in the"
                     f" cluster until `zlayerd {kind} rm {name}`"
                 )
+    await check_image_renames(backend, departed, parts, accepted)
     more = len(warnings) - _NAMED_MAX
     warnings = warnings[:_NAMED_MAX] + [f"{more} more have left these files"] * (more > 0)
-    return warnings + await renamed_services(backend, departed[:_NAMED_MAX], parts)
+    return warnings + await check_renamed_services(backend, departed, parts, accepted)
 
 
 def _sources(paths: Sequence[str]) -> tuple[set[str], set[str]]:

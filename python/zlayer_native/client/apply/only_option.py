@@ -1,7 +1,5 @@
 """Decides which jobs the option `only` (run only some tasks) applies to, if there are several."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from zlayer_native.client.apply.parts import Part

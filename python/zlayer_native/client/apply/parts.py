@@ -1,15 +1,13 @@
 """The services and jobs of one `apply`, as they are read from files or given by a program."""
 
-from __future__ import annotations
-
 import functools
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
-from zlayer_native.client.following.backend import Changed, Kind, Shown
+from zlayer_native.client.following.read_backend import Changed, Kind, Shown
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.origin import source_of
 from zlayer_native.model.applications.sources import Sources
@@ -19,24 +17,23 @@ from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.packing.repository import commit_of
 from zlayer_native.model.reporting.origins import Layer, Origin
 from zlayer_native.model.reporting.origins import Path as KeyPath
-from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem, report
+from zlayer_native.model.reporting.problems import PROBLEMS_MAX, ConfigProblem, report, shown
+from zlayer_native.model.scalars.labels import is_name
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.services.reading import Declared, checked, declared_twice, read_declared
 from zlayer_native.model.workload.spellings import means_job
 from zlayer_native.model.workload.workload import Workload
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, ServiceShown
-    from zlayer_native.model.generated.spec import VersionNote
-    from zlayer_native.model.packing.packing import Packed
+lazy from zlayer_native.client.generated.documents import JobShown, ServiceShown
+lazy from zlayer_native.model.generated.spec import VersionNote
+lazy from zlayer_native.model.packing.packing import Packed
 
 
 class Shipment(NamedTuple):
     """A declaration with its local paths replaced, and the files to upload for it."""
 
     workload: Workload
-    artifact: Packed | None = None
-    inputs: Packed | None = None
+    artifact: "Packed | None" = None
+    inputs: "Packed | None" = None
 
 
 @dataclass
@@ -51,7 +48,7 @@ class Part:
     files: Sequence[str] = ()
     #: Real paths of the files that this command leaves out of the artifact.
     left_out: frozenset[str] = frozenset()
-    note: VersionNote | None = None
+    note: "(VersionNote | None)" = None
     #: For a job: the tasks to which its run is limited, as returned by `only_text`.
     only: str | None = None
     #: The existing service or job with this name, or None.
@@ -110,6 +107,7 @@ class ApplyOptions:
     Attributes:
         dry_run: change nothing.
         force: a changed job may cancel the queued runs of other owners.
+        accept_volumes: the volumes that may start empty after a rename, or get others' data.
         if_revision: the revision that the service or job must have; 0 if it must not exist.
         converges: as `zlayerd apply` does, send nothing for a part that is up to date, and retry
             an unchanged job whose last run did not succeed.
@@ -121,14 +119,21 @@ class ApplyOptions:
 
     dry_run: bool = False
     force: bool = False
+    accept_volumes: Sequence[str] = ()
     if_revision: int | None = None
     converges: bool = False
     only: str | None = None
-    on_packed: Callable[[str, Packed], None] = lambda *_: None
-    store: Callable[[str, Packed], Awaitable[object]] | None = None
+    on_packed: "Callable[[str, Packed], None]" = lambda *_: None
+    store: "Callable[[str, Packed], Awaitable[object]] | None" = None
     submission: Submission = field(init=False)
 
     def __post_init__(self) -> None:
+        if isinstance(self.accept_volumes, str):
+            raise TypeError("accept_volumes takes a list of names")
+        for name in self.accept_volumes:
+            if not is_name(name) or "." in name:
+                expected = "the name of a volume in its file, such as data"
+                raise ConfigError(f"--accept-volume: got {shown(name)}; expected {expected}")
         object.__setattr__(self, "submission", Submission(is_dry_run=self.dry_run))
 
 
@@ -146,7 +151,6 @@ def read_application_parts(sources: Sources, message: str) -> list[Part]:
     """
     parts: dict[str, Part] = {}
     problems, commit = [*sources.problems], functools.cache(commit_of)
-    source = functools.cache(source_of)
     for document in sources.documents:
         if len(problems) > PROBLEMS_MAX:
             break
@@ -159,9 +163,11 @@ def read_application_parts(sources: Sources, message: str) -> list[Part]:
             else:
                 parts[result.service.name] = part = _part_of(result)
                 part.left_out = sources.files
-                part.note = {"message": message, "commit": commit(Path(document.path).parent)}
-                if document.path != STDIN:
-                    part.note["source"] = source(Path(document.path))
+                part.note = {
+                    **(part.note or {}),
+                    "message": message,
+                    "commit": commit(Path(document.path).parent),
+                }
     if problems:
         raise sources.error(problems)
     return [*parts.values()]
@@ -200,6 +206,9 @@ def of_one(
 
 
 def _part_of(declared: Declared[Any]) -> Part:
-    return Part(
+    part = Part(
         Shipment(declared.service), declared.places, declared.files, warnings=[*declared.warnings]
     )
+    if declared.files and declared.files[0] != STDIN:
+        part.note = {"source": source_of(Path(declared.files[0]))}
+    return part

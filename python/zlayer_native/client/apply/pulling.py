@@ -1,7 +1,5 @@
 """`--pull`: look up the tags of images again, also those with `pull: once`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from zlayer_native.client.apply.parts import Part

@@ -4,23 +4,21 @@ They are checked and uploaded one by one, and then sent in a single request. So 
 dies leaves either the whole release or none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from zlayer_native.client.apply import applying
-from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.apply_backend import ApplyBackend
+from zlayer_native.client.apply.image_volumes import check_image_renames
 from zlayer_native.client.apply.parts import ApplyOptions, Part
-from zlayer_native.client.following.backend import Changed, code_of
+from zlayer_native.client.following.read_backend import Changed, code_of
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.applications.limits import PARTS_MAX
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.model.views.applied import Action, Applied
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ApplicationChanged
+lazy from zlayer_native.client.generated.documents import ApplicationChanged
+lazy from zlayer_native.model.generated.spec import VersionNote
 
 
 class Released(NamedTuple):
@@ -29,7 +27,7 @@ class Released(NamedTuple):
     #: What it does to each part, in the order of their needs.
     applied: list[Applied]
     #: The cluster's response.
-    answer: ApplicationChanged
+    answer: "ApplicationChanged"
 
     def applied_with_warnings(self) -> list[Applied]:
         """Return `applied`, with the release's warnings about each part added to its notes."""
@@ -57,10 +55,13 @@ async def release(
         raise ConfigError(f"app: {reason}: make several applications of them")
     # Fail early on a server without applications, with a clear message instead of an unknown key.
     try:
-        await backend.applications.show(app)
+        members = (await backend.applications.show(app))["members"]
     except ZLayerError as error:
         if code_of(error) != "application_not_found":
             raise
+    else:
+        departed = {member["name"] for member in members} - {part.name for part in given}
+        await check_image_renames(backend, departed, given, how.accept_volumes)
     notes = [part.note or {} for part in given]
     commit = next(filter(None, (note.get("commit") for note in notes)), "")
     message = notes[0].get("message", "") if notes else ""
@@ -68,10 +69,13 @@ async def release(
         part.note = {"message": message, "application": app}
     parts = await applying.prepare_parts(backend, given, how)
     await applying.upload(backend, parts, how)
+    release_note: VersionNote = {"message": message, "commit": commit}
+    if how.accept_volumes:
+        release_note["accept_volumes"] = [*how.accept_volumes]
     answer = await backend.applications.release(
         app,
         [part.workload for part in parts],
-        {"message": message, "commit": commit},
+        release_note,
         prune=prune,
         force=how.force,
         dry_run=how.dry_run,

@@ -5,24 +5,19 @@ commands include them. So one folder has several hashes. If the cluster has any 
 has not changed, and a part keeps that artifact unless it gets a new version for another reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from zlayer_native.client.apply.backend import ApplyBackend
+from zlayer_native.client.apply.apply_backend import ApplyBackend
 from zlayer_native.client.apply.parts import Part, Shipment
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.applications.sources import Sources
 from zlayer_native.model.documents.local_files import resolve, resolve_inputs
 from zlayer_native.system.threads import in_thread
-
-if TYPE_CHECKING:
-    from zlayer_native.model.packing.packing import Contents, Packed
+lazy from zlayer_native.model.packing.packing import Contents, Packed, pack
 
 
 class _SizeMismatch(Exception):
@@ -70,7 +65,8 @@ class Shipper:
         ):
             if left_out not in tried:
                 tried.add(left_out)
-                with contextlib.suppress(_SizeMismatch):
+                # What this command leaves out, such as an `env_file`, may be refused there.
+                with contextlib.suppress(_SizeMismatch, ConfigError):
                     packed = self._pack(folder, check_size, left_out)
                     if packed.sha256 == stored["sha256"]:
                         return _with_artifact(own, packed), own
@@ -89,8 +85,6 @@ class Shipper:
     def _pack(
         self, source: Path, admit: Callable[[Contents], None], left_out: frozenset[str]
     ) -> Packed:
-        from zlayer_native.model.packing.packing import pack  # Most commands pack nothing.
-
         key = source.resolve() if source.is_dir() else source, left_out
         if key not in self._packed:
             self._packed[key] = pack(source, admit, without=left_out)

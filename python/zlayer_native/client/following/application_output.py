@@ -1,19 +1,15 @@
 """The output of an application: that of its services, and of the newest run of each job."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from zlayer_native.client.following.backend import Backend
 from zlayer_native.client.following.output import merged, run_output, service_output
+from zlayer_native.client.following.read_backend import Backend
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.output.lines import Piece
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.output.service_reader import OutputReader
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.applications import ApplicationView
+lazy from zlayer_native.model.generated.applications import ApplicationView
 
 
 class ApplicationOutput:

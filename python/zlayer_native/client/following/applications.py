@@ -1,12 +1,10 @@
 """The backend protocol for applications, and the waits for releases and removals."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-from zlayer_native.client.following.backend import (
+from zlayer_native.client.following.read_backend import (
     Backend,
     Kind,
     find,
@@ -14,19 +12,17 @@ from zlayer_native.client.following.backend import (
 )
 from zlayer_native.client.following.waits import polled
 from zlayer_native.model.text.reasons import REPLICA_FAILURE, reasons_in
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        ApplicationChanged,
-        ApplicationsPage,
-        PartChanged,
-        ReleaseView,
-        SourcesPage,
-    )
-    from zlayer_native.model.applications.submission import Submission
-    from zlayer_native.model.generated.applications import ApplicationView
-    from zlayer_native.model.generated.spec import VersionNote
-    from zlayer_native.model.workload.workload import Workload
+lazy from zlayer_native.client.generated.documents import (
+    ApplicationChanged,
+    ApplicationsPage,
+    PartChanged,
+    ReleaseView,
+    SourcesPage,
+)
+lazy from zlayer_native.model.applications.submission import Submission
+lazy from zlayer_native.model.generated.applications import ApplicationView
+lazy from zlayer_native.model.generated.spec import VersionNote
+lazy from zlayer_native.model.workload.workload import Workload
 
 #: Seconds between two reads of an application. Each of its rollouts takes longer than that.
 _PAUSE_SECS = 0.3

@@ -1,23 +1,17 @@
 """Streams the output of services and runs, and resumes at the reader's cursors after an error."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
-from zlayer_native.client.following.backend import RETRY_SECS, Backend, Kind, TransientErrors
+from zlayer_native.client.following.read_backend import RETRY_SECS, Backend, Kind, TransientErrors
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.supervision import start
-
-if TYPE_CHECKING:
-    from zlayer_native.model.output.lines import Output
-    from zlayer_native.model.output.run_part import RunOutput
-    from zlayer_native.model.output.run_reader import RunOutputReader
-    from zlayer_native.model.output.service_reader import OutputReader
-
-_T = TypeVar("_T")
+lazy from zlayer_native.model.output.lines import Output
+lazy from zlayer_native.model.output.run_part import RunOutput
+lazy from zlayer_native.model.output.run_reader import RunOutputReader
+lazy from zlayer_native.model.output.service_reader import OutputReader
 
 
 async def service_output(
@@ -67,12 +61,12 @@ async def _parts(
             await asyncio.sleep(RETRY_SECS)
 
 
-async def merged(
-    flows: Sequence[AsyncGenerator[_T]],
-) -> AsyncGenerator[tuple[int, _T | ZLayerError]]:
+async def merged[T](
+    flows: Sequence[AsyncGenerator[T]],
+) -> AsyncGenerator[tuple[int, T | ZLayerError]]:
     """Merge several streams. Yield each item, or the error that ends a stream, with its index."""
 
-    async def step(flow: AsyncGenerator[_T]) -> _T | ZLayerError | None:
+    async def step(flow: AsyncGenerator[T]) -> T | ZLayerError | None:
         try:
             return await anext(flow, None)
         except ZLayerError as error:

@@ -1,24 +1,22 @@
 """The backend protocol for named volumes, and moving all volumes off a node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypedDict
+from typing import Any, Protocol, TypedDict
+lazy import os
+lazy import stat
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.threads import in_thread
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        VolumeAdopted,
-        VolumeCopied,
-        VolumeRemoved,
-        VolumesAdopted,
-        VolumesAnswer,
-        VolumeSummary,
-    )
-    from zlayer_native.model.workload.workload import Workload
+lazy from zlayer_native.client.generated.documents import (
+    VolumeAdopted,
+    VolumeCopied,
+    VolumeRemoved,
+    VolumesAdopted,
+    VolumesAnswer,
+    VolumeSummary,
+)
+lazy from zlayer_native.model.workload.workload import Workload
 
 
 class TransferProgress(TypedDict, total=False):
@@ -30,8 +28,8 @@ class TransferProgress(TypedDict, total=False):
 
 
 #: Progress callback.
-Tell: TypeAlias = Callable[[TransferProgress], Awaitable[None]]
-Write: TypeAlias = Callable[[bytes], Awaitable[None]]
+type Tell = Callable[[TransferProgress], Awaitable[None]]
+type Write = Callable[[bytes], Awaitable[None]]
 
 
 class VolumeBackend(Protocol):
@@ -56,9 +54,9 @@ class VolumeBackend(Protocol):
         """Adopt all found data that belongs unambiguously to one volume."""
 
     async def export(
-        self, name: str, write: Write, report_progress: Tell, *, stop: bool
+        self, name: str, write: Write, report_progress: Tell, *, stop: bool, live: bool
     ) -> VolumeCopied:
-        """Write a volume's archive."""
+        """Write a volume's archive. Without `stop` or `live`, fail if the data changes."""
 
     async def import_(
         self,
@@ -121,6 +119,40 @@ async def move_off(
             yield slot, done
 
 
+async def move_failure(
+    volumes: VolumeBackend,
+    before: VolumeSummary,
+    done: VolumeCopied,
+    watch: Callable[[str, int | None], Awaitable[str | None]],
+) -> str | None:
+    """Wait for the users of moved volumes; describe the first that fails, and the way back.
+
+    Args:
+        volumes: the backend.
+        before: one of the volumes, before the move.
+        done: the result of the move.
+        watch: `start_failure` on the new node, for a service of the volumes' project and a slot.
+    """
+    name, source, project = before["name"], before["node_id"], done["project"]
+    if source == done["node_id"]:
+        return None
+    users: list[tuple[str, int | None]] = []
+    for volume in await volumes.on_node(done["node_id"]):
+        if volume["project"] != project or volume["name"] not in done["names"]:
+            continue
+        if volume.get("shared"):
+            users += [(user, None) for user in volume["users"]]
+        elif volume["state"] != "unused":
+            users.append((volume["service"], volume["slot"]))
+    for service, slot in dict.fromkeys(users):
+        if failure := await watch(service, slot):
+            return (
+                f"{failure}; `zlayerd volume move {name} --to {source} --project {project}` moves"
+                " it back"
+            )
+    return None
+
+
 async def read_chunks(read: Callable[[int], bytes]) -> AsyncIterator[bytes]:
     """Yield a file's chunks. A detached thread reads them, because a pipe may block forever."""
     while chunk := await in_thread(lambda: read(512 << 10)):
@@ -129,11 +161,8 @@ async def read_chunks(read: Callable[[int], bytes]) -> AsyncIterator[bytes]:
 
 def size_of(file: Any) -> int | None:
     """Return the bytes that are left in an open file; None unless it is a regular one."""
-    import os
-    import stat
-
     try:
         status = os.fstat(file.fileno())
         return max(status.st_size - file.tell(), 0) if stat.S_ISREG(status.st_mode) else None
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return None

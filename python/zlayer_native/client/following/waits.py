@@ -1,23 +1,23 @@
 """Waits that survive a leader election. Each yields the states that it reads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, cast
 
-from zlayer_native.client.following.backend import RETRY_SECS, Backend, TransientErrors
+from zlayer_native.client.following.read_backend import (
+    RETRY_SECS,
+    Backend,
+    TransientErrors,
+    find_service,
+)
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.services import rollout
 from zlayer_native.system.supervision import start
-from zlayer_native.system.time_limits import TimeLimit, time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, Node, ReplicaView, ServiceShown
+lazy from zlayer_native.client.generated.documents import JobShown, Node, ReplicaView, ServiceShown
 
 #: Long-poll timeout for a job. It is short because a run's reason can change without a new
 #: revision.
@@ -26,11 +26,6 @@ _JOB_MS = 2000
 DRAIN_SECS = 0.2
 #: Seconds for which the start of a moved replica is watched.
 START_SECS = 300.0
-#: Milliseconds after which a healthy replica counts as started. Without a probe, a replica is
-#: healthy until it exits.
-_STARTED_MS = 2000
-
-_T = TypeVar("_T")
 
 
 class Late(TimeoutError):
@@ -48,21 +43,21 @@ class Late(TimeoutError):
         self.trouble = trouble or "no server has answered"
 
 
-async def polled(
+async def polled[T](
     backend: Backend,
     timeout: float | None,
-    poll: Callable[[_T | None], Awaitable[_T]],
-    pause: Callable[[_T], Awaitable[None]],
-) -> AsyncGenerator[_T]:
+    poll: Callable[[T | None], Awaitable[T]],
+    pause: Callable[[T], Awaitable[None]],
+) -> AsyncGenerator[T]:
     """Call `poll` with its previous result and yield each new one; raise `Late` on timeout."""
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
     trouble = TransientErrors(backend.note)
     state = None
     least = backend.least_secs
 
-    def limit(least: float) -> TimeLimit:
+    def limit(least: float) -> asyncio.Timeout:
         remaining = max(deadline - time.monotonic(), least)
-        return time_limit(None if remaining == math.inf else remaining)
+        return asyncio.timeout(None if remaining == math.inf else remaining)
 
     with contextlib.suppress(TimeoutError):
         while True:
@@ -106,7 +101,7 @@ async def service_states(
         least, most = rollout.pause(service)
         await asyncio.sleep(least)
         with contextlib.suppress(TimeoutError):
-            async with time_limit(0 if watching[0].done() else most - least):
+            async with asyncio.timeout(0 if watching[0].done() else most - least):
                 await changed.wait()
 
     try:
@@ -154,34 +149,33 @@ def busy_nodes(
     return polled(backend, timeout, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
 
 
-async def start_trouble(backend: Backend, name: str, slot: int | None, node_id: int) -> str | None:
-    """Watch a slot of a service start on a node, or all of its slots if `slot` is None.
+async def start_failure(backend: Backend, name: str, slot: int | None, node_id: int) -> str | None:
+    """Wait for the leader's verdict on a slot's replica on a node, or on all if `slot` is None.
 
-    Return None once the replicas have started. Otherwise say which replica fails, or why the
-    start is unconfirmed after `START_SECS`.
+    Return None once the replicas have passed, or if there is no such service. Otherwise say which
+    replica fails, or why there is no verdict after `START_SECS`.
     """
-
-    async def read_state(_: object) -> ServiceShown:
-        return await backend.show("services", name)
-
-    def has_started(replica: ReplicaView) -> bool:
-        return replica["state"] == "healthy" and (replica["since_ms_ago"] or 0) >= _STARTED_MS
-
-    states = polled(backend, START_SECS, read_state, lambda _: asyncio.sleep(DRAIN_SECS))
+    states = polled(
+        backend,
+        START_SECS,
+        lambda _: find_service(backend, name),
+        lambda _: asyncio.sleep(DRAIN_SECS),
+    )
     try:
         async with contextlib.aclosing(states):
             async for service in states:
+                if not service or service["intent"] != "run" or service["wanted"] <= (slot or 0):
+                    break
                 replicas = [
                     replica
                     for replica in service["replicas"]
                     if replica["node_id"] == node_id and slot in (None, replica["slot"])
                 ]
                 for replica in replicas:
-                    if replica["restarts"] or replica["state"] in ("unhealthy", "failed"):
+                    if _trial(replica) == "failed":
                         failure = replica["detail"] or "it has exited"
                         return f"{replica['name']} fails on node {replica['node_name']}: {failure}"
-                is_wanted = service["intent"] == "run" and service["wanted"] > (slot or 0)
-                if not is_wanted or (replicas and all(map(has_started, replicas))):
+                if {*map(_trial, replicas)} == {"passed"}:
                     break
     except Late as late:
         found = cast("ServiceShown | None", late.found)
@@ -190,7 +184,12 @@ async def start_trouble(backend: Backend, name: str, slot: int | None, node_id: 
     return None
 
 
-async def first(items: AsyncGenerator[_T], is_wanted: Callable[[_T], object]) -> _T:
+def _trial(replica: ReplicaView) -> str:
+    """Return the leader's verdict on a replica. A leader of 0.6.0 gives none."""
+    return replica.get("trial") or ("passed" if replica["state"] == "healthy" else "pending")
+
+
+async def first[T](items: AsyncGenerator[T], is_wanted: Callable[[T], object]) -> T:
     """Return the first item that satisfies `is_wanted`, and close the generator."""
     async with contextlib.aclosing(items):
         while not is_wanted(item := await anext(items)):

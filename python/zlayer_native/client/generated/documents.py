@@ -3,8 +3,6 @@
 Generated from `api/openapi.json` by `make openapi`; never edited.
 """
 
-from __future__ import annotations
-
 from typing import Any, Literal, NotRequired, TypedDict
 
 
@@ -310,14 +308,6 @@ class EndpointsShown(TypedDict):
     stale: NotRequired[bool]
 
 
-class ErrorMember(TypedDict):
-    """Deprecated: repeats the fields of the problem document."""
-
-    code: str
-    message: str
-    hint: str
-
-
 Event = TypedDict(
     "Event",
     {
@@ -399,6 +389,21 @@ Event = TypedDict(
         "text": NotRequired[str],
     },
 )
+
+
+class Expiry(TypedDict):
+    """A new TTL of a key."""
+
+    ttl_ms: NotRequired[int]
+    if_revision: NotRequired[int]
+
+
+class ExpiryChanged(TypedDict):
+    """A key after a write."""
+
+    key: str
+    revision: int
+    expires_ms: int | None
 
 
 class FailureExample(TypedDict):
@@ -533,6 +538,22 @@ class ImageBuild(TypedDict):
     args_from_env: NotRequired[list[str]]
 
 
+class Increment(TypedDict):
+    """An addition to a counter."""
+
+    by: NotRequired[int]
+    ttl_ms: NotRequired[int]
+
+
+class Incremented(TypedDict):
+    """A counter after an addition."""
+
+    key: str
+    revision: int
+    expires_ms: int | None
+    counter: int
+
+
 class JobSchedule(TypedDict):
     """A job's schedule. A string is shorthand for `cron`; the servers validate it and the zone."""
 
@@ -547,6 +568,18 @@ class JoiningServer(TypedDict):
 
     id: int
     raft_addr: str
+
+
+class KeyCount(TypedDict):
+    """The number of keys with a prefix."""
+
+    count: int
+
+
+class KeyList(TypedDict):
+    """Keys to read."""
+
+    keys: list[str]
 
 
 class LabelsChange(TypedDict):
@@ -648,13 +681,16 @@ class LockClaim(TypedDict):
     claim: Literal["held", "waiting", "gone"]
 
 
-class LockWaiter(TypedDict):
-    """A caller that is waiting for a lock."""
+class LockModeClaimFields(TypedDict):
+    attempts: int
 
-    holder: str
-    owner: str
-    ttl_ms: int
-    fence: int
+
+class LockModeSemaphoreFields(TypedDict):
+    permits: int
+
+
+class LockModeSharedFields(TypedDict):
+    pass
 
 
 class LogStatus(TypedDict):
@@ -763,6 +799,7 @@ class NewProject(TypedDict):
     no_services: NotRequired[bool]
     hard_limits: NotRequired[bool]
     preemptible: NotRequired[bool]
+    trusted: NotRequired[bool]
     name: str
 
 
@@ -773,6 +810,7 @@ class NewRelease(TypedDict):
     message: NotRequired[str]
     commit: NotRequired[str]
     prune: NotRequired[bool]
+    accept_volumes: NotRequired[list[str]]
     force: NotRequired[bool]
     dry_run: NotRequired[bool]
 
@@ -831,6 +869,7 @@ class NewValue(TypedDict):
     """A value to write."""
 
     value: str
+    ttl_ms: NotRequired[int]
     if_revision: NotRequired[int]
 
 
@@ -1001,7 +1040,6 @@ class PrefixDeleted(TypedDict):
 class ProblemDocument(TypedDict):
     """An error in RFC 9457 format."""
 
-    error: ErrorMember
     type: Literal["about:blank"]
     title: str
     status: int
@@ -1062,6 +1100,7 @@ class ProjectSettings(TypedDict):
     no_services: NotRequired[bool]
     hard_limits: NotRequired[bool]
     preemptible: NotRequired[bool]
+    trusted: NotRequired[bool]
 
 
 class ProjectShown(TypedDict):
@@ -1069,6 +1108,7 @@ class ProjectShown(TypedDict):
 
     name: str
     user: str | None
+    uid: int
     quota: dict[str, float]
     weight: int
     max_priority: int | None
@@ -1081,6 +1121,7 @@ class ProjectShown(TypedDict):
     no_services: bool
     hard_limits: bool
     preemptible: bool
+    trusted: bool
     services: int
     jobs: int
     tokens: list[str]
@@ -1227,6 +1268,7 @@ class ReplicaView(TypedDict):
     address: NotRequired[str]
     is_endpoint: NotRequired[bool]
     since_ms_ago: int | None
+    trial: NotRequired[Literal["pending", "passed", "failed"]]
     stop_cause: NotRequired[
         Literal[
             "update",
@@ -1633,13 +1675,11 @@ class Token(TypedDict):
     grants: list[str]
     revoked: bool
     use_count: int
-    uses: NotRequired[dict[str, int]]
 
 
 class TokenMade(TypedDict):
     """A new bootstrap token. The token string is returned only once."""
 
-    join_address: str
     jti: str
     name: str
     token: str
@@ -1687,6 +1727,7 @@ class Transaction(TypedDict):
 
     writes: dict[str, str | None]
     if_revisions: NotRequired[dict[str, int]]
+    ttls_ms: NotRequired[dict[str, int]]
 
 
 class Transferred(TypedDict):
@@ -1750,6 +1791,7 @@ class VersionNote(TypedDict):
 
     message: NotRequired[str]
     commit: NotRequired[str]
+    accept_volumes: NotRequired[list[str]]
     application: NotRequired[str]
     source: NotRequired[str]
 
@@ -1895,6 +1937,19 @@ class WorkerCounts(TypedDict):
     Left: int
     total: int
     connected: int | None
+
+
+class WrittenView(TypedDict):
+    """The files that a replica has created or changed in its own folder, which no volume has."""
+
+    slot: int
+    fence: int
+    node_id: int
+    node_name: str
+    files: int
+    names: list[str]
+    databases: list[str]
+    folder: str
 
 
 class ApiTokenCreated(TypedDict):
@@ -2113,8 +2168,11 @@ class Job(TypedDict):
     env: NotRequired[dict[str, str]]
     env_from_secret: NotRequired[dict[str, str]]
     files: NotRequired[dict[str, dict[str, str]]]
+    allow_plaintext: NotRequired[list[str]]
     mounts: NotRequired[dict[str, Mount | str]]
     volumes: NotRequired[dict[str, Volume]]
+    keep: NotRequired[list[str]]
+    keep_with: NotRequired[str | None]
     allow: NotRequired[list[str]]
     select: NotRequired[str | None]
     os: NotRequired[str | None]
@@ -2167,24 +2225,32 @@ class JobChanged(TypedDict):
     partial: list[int]
 
 
-class LockView(TypedDict):
-    """A lock that is held."""
+class LockModeClaim(TypedDict):
+    """Holds one item of a work queue."""
 
-    name: str
+    claim: LockModeClaimFields
+
+
+class LockModeSemaphore(TypedDict):
+    """Holds the lock together with a limited number of others."""
+
+    semaphore: LockModeSemaphoreFields
+
+
+class LockModeShared(TypedDict):
+    """Holds the lock together with any number of others."""
+
+    shared: LockModeSharedFields
+
+
+class LockWaiter(TypedDict):
+    """A caller that is waiting for a lock."""
+
     holder: str
     owner: str
     ttl_ms: int
     fence: int
-    since_ms: int
-    waiters: NotRequired[list[LockWaiter]]
-
-
-class LocksPage(TypedDict):
-    """All locks that are held."""
-
-    revision: int
-    consistency: NotRequired[Literal["stale"]]
-    items: list[LockView]
+    mode: NotRequired[LockModeShared | LockModeSemaphore | LockModeClaim]
 
 
 class Member(TypedDict):
@@ -2334,7 +2400,9 @@ class RunSummary(TypedDict):
     outputs: NotRequired[int]
     awaited: NotRequired[dict[str, int]]
     checkpoints: NotRequired[int]
+    earlier_ms: NotRequired[int]
     expected_start_ms: NotRequired[int]
+    first_created_ms: NotRequired[int]
     kept_until_ms: NotRequired[int]
     left: NotRequired[LeftView]
     note: NotRequired[VersionNote]
@@ -2385,8 +2453,11 @@ class Service(TypedDict):
     env: NotRequired[dict[str, str]]
     env_from_secret: NotRequired[dict[str, str]]
     files: NotRequired[dict[str, dict[str, str]]]
+    allow_plaintext: NotRequired[list[str]]
     mounts: NotRequired[dict[str, Mount | str]]
     volumes: NotRequired[dict[str, Volume]]
+    keep: NotRequired[list[str]]
+    keep_with: NotRequired[str | None]
     allow: NotRequired[list[str]]
     select: NotRequired[str | None]
     os: NotRequired[str | None]
@@ -2404,6 +2475,7 @@ class Service(TypedDict):
     aliases: NotRequired[str | list[str]]
     hostname: NotRequired[str | None]
     publish: NotRequired[str | int | list[str | int]]
+    disposable: NotRequired[list[str]]
     health: NotRequired[Health | None]
     route: NotRequired[Route | None]
     certificates: NotRequired[dict[str, str]]
@@ -2432,6 +2504,8 @@ class ServiceSummary(TypedDict):
     verdict: NotRequired[Verdict]
     abandoned_version: NotRequired[int | None]
     done_in_ms: NotRequired[int | None]
+    repair_failure: NotRequired[str]
+    repairing: NotRequired[int]
     waiting: NotRequired[WaitingView]
 
 
@@ -2486,17 +2560,6 @@ class SupersededShown(TypedDict):
     spec: Service | None
 
 
-class Value(TypedDict):
-    """A key and its value."""
-
-    key: str
-    value: str
-    revision: int
-    created_revision: int
-    changed_ms: int
-    binding: NotRequired[BindingNode | BindingLock]
-
-
 class ValueDocument(TypedDict):
     """A key and its value."""
 
@@ -2506,6 +2569,7 @@ class ValueDocument(TypedDict):
     created_revision: int
     changed_ms: int
     binding: NotRequired[BindingNode | BindingLock]
+    expires_ms: NotRequired[int]
 
 
 class ValuesAnswer(TypedDict):
@@ -2519,7 +2583,7 @@ class ValuesPage(TypedDict):
 
     revision: int
     consistency: NotRequired[Literal["stale"]]
-    items: list[Value]
+    items: list[ValueDocument]
 
 
 class VersionShown(TypedDict):
@@ -2588,6 +2652,7 @@ class JobShown(TypedDict):
     reasons: list[ReasonCount]
     nodes: list[NodeReason]
     declared: NotRequired[DeclaredKeys]
+    reopened: NotRequired[int]
     stored: NotRequired[dict[str, StoredOutput]]
     stored_checkpoints: NotRequired[dict[str, StoredOutput]]
     tasks: NotRequired[list[TaskRow]]
@@ -2621,6 +2686,7 @@ class JobSummary(TypedDict):
     run: RunSummary | None
     verdict: NotRequired[Verdict]
     declared: NotRequired[DeclaredKeys]
+    reopened: NotRequired[int]
     tasks: NotRequired[list[TaskRow]]
     title: NotRequired[str]
 
@@ -2635,6 +2701,28 @@ class JobsListed(TypedDict):
     next_offset: NotRequired[int | None]
     counts: NotRequired[dict[str, int]]
     stale: NotRequired[bool]
+
+
+class LockView(TypedDict):
+    """A lock that is held."""
+
+    name: str
+    holder: str
+    owner: str
+    ttl_ms: int
+    fence: int
+    since_ms: int
+    holders: NotRequired[int]
+    mode: NotRequired[LockModeShared | LockModeSemaphore | LockModeClaim]
+    waiters: NotRequired[list[LockWaiter]]
+
+
+class LocksPage(TypedDict):
+    """All locks that are held."""
+
+    revision: int
+    consistency: NotRequired[Literal["stale"]]
+    items: list[LockView]
 
 
 class RunOutput(TypedDict):
@@ -2678,6 +2766,10 @@ class ServiceShown(TypedDict):
     changes_waiting: int
     reasons: list[ReasonCount]
     nodes: list[NodeReason]
+    rebalance_failure: NotRequired[str]
+    repair_failure: NotRequired[str]
+    repairing: NotRequired[int]
     waiting: NotRequired[WaitingView]
+    written: NotRequired[list[WrittenView]]
     spec: Service
     superseded: SupersededShown | None

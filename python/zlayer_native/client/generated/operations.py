@@ -3,16 +3,12 @@
 Generated from `api/openapi.json` by `make openapi`; never edited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal, cast
+from typing import Literal, cast
 
 from zlayer_native.client.generated import paths
 from zlayer_native.client.request_parts import JsonRequests, query_of
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated import documents
+lazy from zlayer_native.client.generated import documents
 
 
 class Operations(JsonRequests):
@@ -374,10 +370,15 @@ class Operations(JsonRequests):
             "documents.PrefixDeleted", self.delete(paths.VALUES, query_of({"prefix": prefix}))
         )
 
-    def values_snapshot(self, *, prefix: str | None = None) -> documents.ValuesPage:
-        "Get all values with a prefix, as they were at one revision."
+    def values_snapshot(
+        self, *, prefix: str | None = None, after: str | None = None, limit: int | None = None
+    ) -> documents.ValuesPage:
+        "Get the values with a prefix, as they were at one revision."
         return cast(
-            "documents.ValuesPage", self.get(paths.VALUE_SNAPSHOT, query_of({"prefix": prefix}))
+            "documents.ValuesPage",
+            self.get(
+                paths.VALUE_SNAPSHOT, query_of({"prefix": prefix, "after": after, "limit": limit})
+            ),
         )
 
     def values_show(self, key: str) -> documents.ValueDocument:
@@ -394,6 +395,27 @@ class Operations(JsonRequests):
             "documents.ValueWritten",
             self.delete(paths.value_path(key), query_of({"if_revision": if_revision})),
         )
+
+    def values_get_many(
+        self, body: documents.KeyList, *, prefix: str | None = None
+    ) -> documents.ValuesPage:
+        "Get those of several keys that exist, at one revision."
+        return cast(
+            "documents.ValuesPage",
+            self.post(paths.VALUE_LOOKUP, body, query_of({"prefix": prefix})),
+        )
+
+    def values_count(self, *, prefix: str | None = None) -> documents.KeyCount:
+        "Count the keys with a prefix."
+        return cast("documents.KeyCount", self.get(paths.VALUE_COUNT, query_of({"prefix": prefix})))
+
+    def values_increment(self, key: str, body: documents.Increment) -> documents.Incremented:
+        "Add to a counter, which is a decimal integer of 64 bits. A missing key counts as 0."
+        return cast("documents.Incremented", self.post(paths.value_increment_path(key), body))
+
+    def values_expire(self, key: str, body: documents.Expiry) -> documents.ExpiryChanged:
+        "Change when a key expires. The key keeps its value, and gets a new revision."
+        return cast("documents.ExpiryChanged", self.post(paths.value_expire_path(key), body))
 
     def locks_index(
         self, *, consistency: Literal["stale", "linearizable"] | None = None
@@ -464,6 +486,7 @@ class Operations(JsonRequests):
         commit: str | None = None,
         source: str | None = None,
         application: str | None = None,
+        accept_volumes: str | None = None,
         dry_run: bool | None = None,
         if_revision: int | None = None,
     ) -> documents.ServiceChanged:
@@ -479,6 +502,7 @@ class Operations(JsonRequests):
                         "commit": commit,
                         "source": source,
                         "application": application,
+                        "accept_volumes": accept_volumes,
                         "dry_run": dry_run,
                         "if_revision": if_revision,
                     }
@@ -658,6 +682,7 @@ class Operations(JsonRequests):
         commit: str | None = None,
         source: str | None = None,
         application: str | None = None,
+        accept_volumes: str | None = None,
         force: bool | None = None,
         dry_run: bool | None = None,
         if_revision: int | None = None,
@@ -675,6 +700,7 @@ class Operations(JsonRequests):
                         "commit": commit,
                         "source": source,
                         "application": application,
+                        "accept_volumes": accept_volumes,
                         "force": force,
                         "dry_run": dry_run,
                         "if_revision": if_revision,

@@ -27,6 +27,8 @@ RAFT_FEATURE_LEVEL = "/api/v1/raft/feature-level"
 RAFT_SNAPSHOT = "/api/v1/raft/snapshot"
 VALUES = "/api/v1/values"
 VALUE_SNAPSHOT = "/api/v1/value-snapshot"
+VALUE_LOOKUP = "/api/v1/value-lookup"
+VALUE_COUNT = "/api/v1/value-count"
 LOCKS = "/api/v1/locks"
 SERVICES = "/api/v1/services"
 JOBS = "/api/v1/jobs"
@@ -104,6 +106,14 @@ def raft_peer_path(server_id: int | str) -> str:
 
 def value_path(key: str) -> str:
     return f"/api/v1/values/{segment(key)}"
+
+
+def value_increment_path(key: str) -> str:
+    return f"/api/v1/value-increment/{segment(key)}"
+
+
+def value_expire_path(key: str) -> str:
+    return f"/api/v1/value-expire/{segment(key)}"
 
 
 def lock_path(lock: str) -> str:

@@ -2,27 +2,21 @@
 
 # ruff: noqa: D102 - see ApplicationBackend
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
-from zlayer_native.client.http.backend import HttpBackend
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.compat import OlderServer
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        ApplicationChanged,
-        ApplicationsPage,
-        ApplicationView,
-        EarlierRelease,
-        NewRelease,
-        SourcesPage,
-    )
-    from zlayer_native.model.applications.submission import Submission
-    from zlayer_native.model.generated.spec import VersionNote
-    from zlayer_native.model.workload.workload import Workload
+from zlayer_native.client.http.http_backend import HttpBackend
+lazy from zlayer_native.client.generated.documents import (
+    ApplicationChanged,
+    ApplicationsPage,
+    ApplicationView,
+    EarlierRelease,
+    NewRelease,
+    SourcesPage,
+)
+lazy from zlayer_native.model.applications.submission import Submission
+lazy from zlayer_native.model.generated.spec import VersionNote
+lazy from zlayer_native.model.workload.workload import Workload
 
 
 class HttpApplications:
@@ -63,6 +57,8 @@ class HttpApplications:
             "message": note.get("message", ""),
             "commit": note.get("commit", ""),
         }
+        if accepted := note.get("accept_volumes"):
+            body["accept_volumes"] = accepted
         api = self._backend.api.applying(submission)
         return await self._backend.call(api.applications_release, name, body)
 
@@ -78,7 +74,4 @@ class HttpApplications:
         return await self._backend.send(Api.applications_remove, name, force=force)
 
     async def sources(self, folder: str) -> SourcesPage:
-        try:
-            return await self._backend.read(Api.applications_sources, folder)
-        except OlderServer:
-            return {"items": []}
+        return await self._backend.read(Api.applications_sources, folder)

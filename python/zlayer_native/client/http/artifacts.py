@@ -1,21 +1,16 @@
 """Upload of an artifact through any server."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.generated.paths import artifact_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes.exits import UNKNOWN_CODE
-
-if TYPE_CHECKING:
-    from zlayer_native.model.packing.packing import Contents, Packed
+lazy from zlayer_native.model.packing.packing import NO_SHA256, Contents, Packed
 
 #: Upload attempts, and the base delay between them in seconds. Together they outlast an election.
 _TRIES, _PAUSE_SECS = 4, 0.5
@@ -27,7 +22,7 @@ _COPY_RATE = 5 << 20
 class _Body:
     """The bytes of an artifact, from the start each time they are iterated."""
 
-    packed: Packed
+    packed: "(Packed)"
     on_progress: Callable[[int], None]
 
     def __iter__(self) -> Iterator[bytes]:
@@ -44,8 +39,6 @@ def admit(api: Api, contents: Contents) -> None:
     Raises:
         ApiError: it is too large, or no server answers. Other faults are left to the upload.
     """
-    from zlayer_native.model.packing.packing import NO_SHA256
-
     try:
         api.artifacts_offer(NO_SHA256, {"size": contents.size})
     except ApiError as error:

@@ -1,7 +1,5 @@
 """Encodes CA certificates as one command-line argument: each in base64, separated by commas."""
 
-from __future__ import annotations
-
 import base64
 import re
 import ssl
@@ -30,7 +28,7 @@ def decode(word: str) -> str:
         parts = (base64.b64decode(part, validate=True) for part in word.split(","))
         pem = "".join(map(ssl.DER_cert_to_PEM_cert, parts))
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
-    except (ValueError, ssl.SSLError):
+    except ValueError, ssl.SSLError:
         raise ConfigError(
             "--ca-data: not a certificate in base64; copy the whole line that"
             " `zlayerd api-token create` printed"

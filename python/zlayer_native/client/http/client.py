@@ -3,8 +3,6 @@
 Every failure is an `ApiError` whose `hint` suggests a fix. No error contains the API secret.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import re
@@ -14,12 +12,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict
+from typing import Any, NamedTuple, TypedDict, cast
+lazy import ssl
 
 from zlayer_native.client.generated import paths
 from zlayer_native.client.generated.operations import Operations
-from zlayer_native.client.http import compat
 from zlayer_native.client.http.dialling import Dialler
+from zlayer_native.client.http.older_server import OlderServer, lacks_route
 from zlayer_native.client.http.target import Address, Secret
 from zlayer_native.client.http.transport import Response, Transport, TransportError
 from zlayer_native.client.request_parts import Query
@@ -30,12 +29,10 @@ from zlayer_native.model.text import cluster_clock, text
 from zlayer_native.system.files.limited_input import PEM_BYTES_MAX, check_size, read_limited
 from zlayer_native.system.processes import collector
 from zlayer_native.system.processes.exits import UNKNOWN_CODE
-
-if TYPE_CHECKING:
-    import ssl
-
-    from zlayer_native.client.generated.documents import Job, Service
-    from zlayer_native.model.applications.submission import Submission
+lazy from zlayer_native.advice import advice_of
+lazy from zlayer_native.client.generated.documents import Job, ProblemDocument, Service
+lazy from zlayer_native.model.applications.submission import Submission
+lazy from zlayer_native.system.files.new_file import NewFile
 
 #: Maximum size of a response. It repeats the core's limit, so that commands need not load the
 #: compiled extension.
@@ -127,11 +124,15 @@ class Api(Operations):
             single._addresses = deque([address])
             yield single
 
+    def with_timeout(self, seconds: float) -> Api:
+        """Return a client on the same connections with another timeout."""
+        other = copy.copy(self)
+        other._timeout = seconds
+        return other
+
     def within(self, seconds: float) -> Api:
         """Return a client on the same connections whose timeout is at most `seconds`."""
-        hurried = copy.copy(self)
-        hurried._timeout = min(self._timeout, max(seconds, _ANSWER_SECS_MIN))
-        return hurried
+        return self.with_timeout(min(self._timeout, max(seconds, _ANSWER_SECS_MIN)))
 
     def repeatable(self, patience: float | None = None) -> Api:
         """Return a client for idempotent writes, which fail over to the next server as reads do.
@@ -157,7 +158,7 @@ class Api(Operations):
         return shown(qualified, "" if is_elsewhere else DEFAULT)
 
     def now(self) -> float:
-        """Return the cluster's time in Unix seconds; with an older server, this machine's time."""
+        """Return the cluster's time in Unix seconds."""
         self.sign_in_whoami()
         return cluster_clock.now()
 
@@ -248,8 +249,6 @@ class Api(Operations):
         Raises:
             ConfigError: the file can't be written.
         """
-        from zlayer_native.system.files.new_file import NewFile
-
         with NewFile(file) as new:
             self.copy(path, new.write)
         return new.size
@@ -324,7 +323,6 @@ class Api(Operations):
             document = _document(content)
             if document is None:
                 raise self._unexpected_response("without a JSON object")
-            compat.complete(path, document)
             if (others := response.header(OTHER_PROJECTS_HEADER)).isdecimal():
                 self.other_projects = int(others[:9])
             return document
@@ -402,8 +400,6 @@ class Api(Operations):
         return f"{first} or {others} more" if others else first
 
     def _connect_hint(self, error: Exception) -> str:
-        import ssl
-
         cause = error.__cause__
         if isinstance(cause, ssl.SSLCertVerificationError):
             if cause.verify_code in _OTHER_NAME:
@@ -421,8 +417,8 @@ class Api(Operations):
         problem = _problem_document(content)
         if not problem.get("detail") or "code" not in problem:
             return self._unexpected_response(f"with {status} {_phrase(status)}", status)
-        if older := compat.older_server(problem):
-            return older
+        if lacks_route(problem["detail"]):
+            return OlderServer("this command")
         hint = text.plain(problem.get("hint", ""))
         if status == HTTPStatus.UNAUTHORIZED:
             hint = f"the secret came from {self._secret.source}; {hint}"
@@ -435,8 +431,6 @@ class Api(Operations):
         if "field" in problem:
             error.field = text.plain(problem["field"])
         if "advice" in problem:
-            from zlayer_native.advice import advice_of
-
             error.advice = advice_of(problem["advice"])
         return error
 
@@ -458,8 +452,6 @@ def tls_context(ca: Path | None) -> ssl.SSLContext:
     Raises:
         ConfigError: the file can't be used.
     """
-    import ssl
-
     # Not `create_default_context`: it writes the session keys to the file that SSLKEYLOGFILE names.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -489,13 +481,13 @@ def _content(response: Response) -> bytes:
 def _document(content: bytes) -> dict[str, Any] | None:
     try:
         document = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return document if isinstance(document, dict) else None
 
 
-def _problem_document(content: bytes) -> compat.Problem:
-    return compat.as_problem(_document(content) or {})
+def _problem_document(content: bytes) -> ProblemDocument:
+    return cast("ProblemDocument", _document(content) or {})
 
 
 def _reason(error: Exception) -> str:

@@ -7,14 +7,11 @@ go with `ZLAYER_ADDR`. Only options override a context's own secret and CA, so t
 never receives the secret of another.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
 
 from zlayer_native.client.http import context_file
 from zlayer_native.client.http.client import Api
@@ -34,17 +31,14 @@ from zlayer_native.model.scalars.projects import (
     PROJECT_VARIABLE,
     is_project_name,
 )
-
-if TYPE_CHECKING:
-    from zlayer_native.client.http.dev_clusters import DevCluster
+lazy from zlayer_native.client.http import dev_clusters
+lazy from zlayer_native.client.http.dev_clusters import DevCluster
 
 CONTEXT_VARIABLE = "ZLAYER_CONTEXT"
 #: Default of `--timeout`, in seconds. A server waits up to 5 for a leader, and 15 for its answer.
 TIMEOUT_SECS = 25.0
 #: Default timeout for a change of a service, which may be queued for 45 s at each of two leaders.
 SERVICE_CHANGE_SECS = 120.0
-
-_T = TypeVar("_T")
 
 
 def checked_project(name: str, source: str) -> str:
@@ -122,8 +116,6 @@ class Remote:
             return None
         if sys.platform != "linux" or has_default_secret():
             return None
-        from zlayer_native.client.http import dev_clusters
-
         return dev_clusters.find()
 
     def _context_name(self) -> str | None:
@@ -176,5 +168,5 @@ class Remote:
         check_secrecy(addresses)
         return Secret(self.token.strip(), "the argument `token`")
 
-    def _if_typed(self, option: str, value: _T | None) -> _T | None:
+    def _if_typed[T](self, option: str, value: T | None) -> T | None:
         return value if option in self.typed else None

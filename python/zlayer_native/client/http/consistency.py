@@ -1,7 +1,5 @@
 """Chooses the consistency of a read that a server can answer from its own state."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 

@@ -5,8 +5,6 @@
 The file is `$XDG_CONFIG_HOME/zlayerd/contexts.json`, of mode 0600: it may hold secrets.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat
@@ -17,6 +15,8 @@ from typing import Any, NotRequired, TypedDict
 
 from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.system.files.limited_input import read_limited
+lazy from zlayer_native.system.files import private_files as files
+lazy from zlayer_native.system.files.whole_file import whole_file
 
 #: Maximum size of the file. One context takes less than 1 KiB.
 _BYTES_MAX = 16 * 1024 * 1024
@@ -157,8 +157,6 @@ def save(contexts: Contexts) -> None:
 def write(file: Path, text: str) -> None:
     """Replace a file in the folder of the contexts; raises as `save`."""
     if sys.platform == "win32":
-        from zlayer_native.system.files.whole_file import whole_file
-
         try:
             file.parent.mkdir(parents=True, exist_ok=True)
             with whole_file(file) as new:
@@ -166,8 +164,6 @@ def write(file: Path, text: str) -> None:
         except OSError as error:
             raise IdentityError(f"{file}: can't be written: {error.strerror}") from error
         return
-    from zlayer_native.system.files import private_files as files
-
     if not file.parent.is_dir():
         files.make_private_dir(file.parent)
     files.write_private(file, text.encode())

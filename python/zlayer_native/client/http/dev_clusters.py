@@ -5,8 +5,6 @@ The kernel releases the lock however `dev` ends, so the file of a dead cluster i
 Like `dev`, its functions need Linux, but the module can be imported on any system.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -15,6 +13,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple, TypedDict
+lazy import fcntl
 
 from zlayer_native.client.http import context_file
 
@@ -54,8 +53,6 @@ def announced(cluster: DevCluster) -> Iterator[None]:
         OSError: the file can't be written, or its folder is not private.
         RuntimeError: the user has no home folder.
     """
-    import fcntl
-
     path = _folder_path()
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.mkdir(mode=0o700, exist_ok=True)
@@ -110,8 +107,6 @@ def _read_if_locked(folder: int, name: str) -> bytes | None:
     Raises:
         OSError: the file can't be read, or is not this user's alone.
     """
-    import fcntl
-
     file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
     try:
         if not _is_private(os.fstat(file)):

@@ -1,17 +1,20 @@
 """Connections to one server: with or without TLS, directly or through a proxy."""
 
-from __future__ import annotations
-
 import socket
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 from urllib.parse import SplitResult, unquote, urlsplit
+lazy import asyncio
+lazy import ssl
+lazy from http.client import HTTPException
+
+lazy import socks  # type: ignore[import-untyped]
+lazy import urllib3
+lazy from urllib3.connection import HTTPSConnection, ProxyConfig
 
 from zlayer_native.client.http.target import Address
 from zlayer_native.errors import ConfigError
 from zlayer_native.system.network.proxies import find_proxy
-
-if TYPE_CHECKING:
-    import ssl
+lazy from zlayer_native.system.network.address_race import first_of, ips_of
 
 _PROXY_PORTS = {"http": 80, "https": 443, "socks5": 1080, "socks5h": 1080}
 
@@ -77,10 +80,6 @@ class Dialler:
             return socket.getnameinfo(
                 addresses[0][4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
             )[0]
-        import asyncio  # Imported late to keep the start of commands fast.
-
-        from zlayer_native.system.network.address_race import first_of, ips_of
-
         tls: dict[str, Any] = {"ssl": self.tls, "server_hostname": self.host} if self.tls else {}
 
         async def probe(ip: str) -> None:
@@ -93,11 +92,6 @@ class Dialler:
         return self._last_ip
 
     def _tunnel(self, proxy: SplitResult, timeout: float) -> Any:
-        from http.client import HTTPException
-
-        import urllib3
-        from urllib3.connection import HTTPSConnection, ProxyConfig
-
         connection = HTTPSConnection(
             proxy.hostname or "",
             self._proxy_port,
@@ -120,8 +114,6 @@ class Dialler:
         return connection.sock
 
     def _over_socks(self, proxy: SplitResult, timeout: float) -> Any:
-        import socks  # type: ignore[import-untyped]
-
         return socks.create_connection(
             (self.host, self.port),
             timeout,

@@ -1,21 +1,17 @@
 """Follows the endpoints of a service, also across restarts of the servers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
-from zlayer_native.client.following.backend import TransientErrors, is_transient
+from zlayer_native.client.following.read_backend import TransientErrors, is_transient
 from zlayer_native.client.generated.paths import service_endpoints_path
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import frames
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import EndpointsShown
+lazy from zlayer_native.client.generated.documents import EndpointsShown
 
 #: Seconds before reconnecting; well below a typical `unready_first`.
 _RETRY_SECS = 0.25

@@ -1,7 +1,5 @@
 """Client of the event stream (server-sent events); reconnects without a gap."""
 
-from __future__ import annotations
-
 import json
 import random
 import re
@@ -10,11 +8,12 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.generated.paths import EVENTS
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.request_parts import Query
 from zlayer_native.errors import ApiError
+from zlayer_native.system.backoff import backoff
 
 #: Kind of the frame that reports a gap.
 LOST = "lost"
@@ -73,7 +72,7 @@ def follow(
     """
     opened = False
     reported = False
-    wait = _PAUSE_FIRST
+    delays = backoff(_PAUSE_FIRST, _PAUSE_MAX)
     mark = ""
     while True:
         broken: ApiError | None = None
@@ -85,7 +84,7 @@ def follow(
                     if frame.kind not in unfinished:
                         after, mark = frame.revision, frame.mark
                     if frame.kind != _POSITION:
-                        reported, wait = False, _PAUSE_FIRST
+                        reported, delays = False, backoff(_PAUSE_FIRST, _PAUSE_MAX)
                         yield frame
         except ApiError as error:
             if not (opened and is_transient(error)):
@@ -94,8 +93,7 @@ def follow(
         if not reported:
             on_break(broken, after)
             reported = True
-        pause(wait * random.uniform(0.5, 1.0))  # noqa: S311 - spreads reconnects.
-        wait = min(wait * 2, _PAUSE_MAX)
+        pause(next(delays) * random.uniform(0.5, 1.0))  # noqa: S311 - spreads reconnects.
 
 
 def frames(pieces: Iterator[bytes]) -> Iterator[Frame]:
@@ -133,7 +131,7 @@ def _frame(fields: dict[str, str]) -> Frame:
         if not isinstance(document, dict) or position is None:
             raise ValueError("frame")
         return Frame(fields.get("event", ""), int(position[1]), document, position[2] or "")
-    except (KeyError, ValueError, RecursionError):
+    except KeyError, ValueError, RecursionError:
         raise _unexpected_response() from None
 
 

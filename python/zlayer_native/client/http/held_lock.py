@@ -1,19 +1,16 @@
 """A lock that a command acquires over the HTTP API, and renews in the background."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import threading
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import WantedLock
+lazy from zlayer_native.client.generated.documents import WantedLock
+lazy from zlayer_native.library.locks.acquisitions import owner
 
 #: The lock is renewed after this share of its TTL.
 _RENEW_SHARE = 1 / 3
@@ -116,8 +113,6 @@ def acquire(api: Api, name: str, ttl: int, wait: float | None) -> HeldLock:
         LockTaken: another process held it all the time.
         ApiError: the cluster refuses it, or no server answers.
     """
-    from zlayer_native.client.coordination.lock import owner  # Loads the core.
-
     body: WantedLock = {
         "holder": secrets.token_hex(16),
         "owner": owner(),

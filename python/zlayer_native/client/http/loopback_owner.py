@@ -4,8 +4,6 @@ Any user of a machine can listen on the API's port while the server is down. The
 secret is not sent to such a listener.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import sys

@@ -1,24 +1,16 @@
 """Lists nodes and clients, and looks them up by id or name."""
 
-from __future__ import annotations
-
 import enum
 import functools
-import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from http import HTTPStatus
-from typing import TYPE_CHECKING, TypeVar
 
 from zlayer_native.client.generated.paths import CLIENTS, NODES
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.http.paging import read_list
 from zlayer_native.errors import ApiError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ClientsPage, ClientView, Node, NodesListed
-
-_Identity = TypeVar("_Identity", bound="Node | ClientView")
+lazy from zlayer_native.client.generated.documents import ClientsPage, ClientView, Node, NodesListed
 
 #: Maximum number of nodes that an error message lists.
 _LISTED_MAX = 10
@@ -38,7 +30,6 @@ def list_nodes(
     api: Api,
     *,
     selector: str = "",
-    labels: Mapping[str, str] | None = None,
     states: Sequence[str] = (),
     limit: int | None = None,
     fresh: bool = False,
@@ -48,7 +39,6 @@ def list_nodes(
     Args:
         api: the API.
         selector: only what it selects; empty selects all.
-        labels: only nodes that have all of them.
         states: only nodes in one of these; empty for all.
         limit: the most nodes; None for all pages.
         fresh: make a linearizable read, which sees all acknowledged writes.
@@ -60,7 +50,6 @@ def list_nodes(
             limit=size,
             consistency=consistency_for(fresh),
             selector=selector,
-            label=[f"{key}={value}" for key, value in (labels or {}).items()],
             state=states,
         )
 
@@ -71,9 +60,7 @@ def list_nodes(
 
 def cluster_time_ms(api: Api) -> float:
     """Return the cluster's time in Unix milliseconds; node timestamps use that clock."""
-    clock = api.overview_status().get("clock")
-    # Older servers do not report it.
-    return time.time() * 1000 if clock is None else float(clock["time_ms"])
+    return float(api.overview_status()["clock"]["time_ms"])
 
 
 def list_clients(api: Api, *, fresh: bool = False) -> ClientsPage:
@@ -121,7 +108,9 @@ class Directory:
         return list_clients(self._api, fresh=self._fresh)["items"]
 
 
-def _only_match(items: Sequence[_Identity], wanted: str, kind: str) -> _Identity:
+def _only_match[Identity: "Node | ClientView"](
+    items: Sequence[Identity], wanted: str, kind: str
+) -> Identity:
     """Return the only item with this id or name."""
     matches = [item for item in items if wanted in (str(item["id"]), item["name"])]
     if not matches:

@@ -1,29 +1,22 @@
 """Reads the API's paginated lists."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar, cast
+from typing import TypedDict, cast
 
 from zlayer_native.client.generated import paths
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobsListed, QueueView, ServicesListed
-
-_Id = TypeVar("_Id", int, str)
-_Item = TypeVar("_Item")
-_Page = TypeVar("_Page")
+lazy from zlayer_native.client.generated.documents import JobsListed, QueueView, ServicesListed
+lazy from zlayer_native.model.jobs.queue import merge_pages, page_windows
 
 #: Maximum number of items that the API returns in one page.
 PAGE_MAX = 1000
 
 
-class Page(TypedDict, Generic[_Item]):
+class Page[Item](TypedDict):
     """Any response that has a list of items."""
 
-    items: list[_Item]
+    items: list[Item]
 
 
 class _AnyPage(Page[object], total=False):
@@ -32,14 +25,14 @@ class _AnyPage(Page[object], total=False):
     published: dict[str, object]
 
 
-def read_list(
+def read_list[Id: (int, str), Response](
     path: str,
-    read_page: Callable[[_Id, int], _Page],
+    read_page: Callable[[Id, int], Response],
     *,
-    first: _Id,
-    last_id: Callable[[_Page], _Id],
+    first: Id,
+    last_id: Callable[[Response], Id],
     limit: int | None = None,
-) -> _Page:
+) -> Response:
     """Read a list in order of id, and merge its pages into one response.
 
     Args:
@@ -67,7 +60,7 @@ def read_list(
             merged = {**page, "items": items[:limit]}
             if published:
                 merged["published"] = published
-            return cast("_Page", merged)
+            return cast("Response", merged)
         last = last_id(response)
         if last <= after:
             raise ApiError(
@@ -102,8 +95,6 @@ def read_queue(
     api: Api, limit: int | None = None, *, owner: str = "", waiting: bool = False
 ) -> QueueView:
     """Read the whole queue, or its first `limit` entries, as one response."""
-    from zlayer_native.model.jobs.queue import merge_pages, page_windows
-
     pages: list[QueueView] = []
     for window in page_windows(pages, limit):
         offset, size = window["offset"], window["limit"]

@@ -1,26 +1,22 @@
 """The caller's end of a WebSocket of the API."""
 
-from __future__ import annotations
-
+import asyncio
 import contextlib
 import json
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import Any, TypedDict
 from urllib.parse import urlencode
 
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus, WebSocketException
 
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.compat import OlderServer
+from zlayer_native.client.http.older_server import OlderServer
 from zlayer_native.client.request_parts import Query
 from zlayer_native.errors import ApiError, Unreachable, ZLayerError
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.threads import in_thread
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ProblemDocument
+lazy from zlayer_native.client.generated.documents import ProblemDocument
 
 #: Read timeout in seconds. The server sends a keepalive every five.
 SILENCE_SECS = 30.0
@@ -37,7 +33,7 @@ class _Message(TypedDict, total=False):
     """The fields of a text message that the socket itself handles."""
 
     items: list[_Item]
-    end: ProblemDocument
+    end: "ProblemDocument"
 
 
 class _Connect(connect):
@@ -130,7 +126,7 @@ class Socket(Stream):
         # Wait in two halves, since the first timeout may expire while this process is suspended.
         for _ in range(2):
             try:
-                async with time_limit(SILENCE_SECS / 2):
+                async with asyncio.timeout(SILENCE_SECS / 2):
                     return await self._connection.recv()
             except TimeoutError:
                 continue

@@ -4,9 +4,6 @@ A secret is sent only over TLS or loopback. The local server's admin secret is s
 loopback.
 """
 
-from __future__ import annotations
-
-import codecs
 import ipaddress
 import os
 import re
@@ -18,7 +15,10 @@ from typing import BinaryIO
 from urllib.parse import SplitResult, urlsplit
 
 from zlayer_native.errors import ApiError, ConfigError
+from zlayer_native.system.files.decoding import wide_encoding
 from zlayer_native.system.files.token_file import bare_token
+lazy from zlayer_native.client.http.loopback_owner import check_listener
+lazy from zlayer_native.system.files.data_dir import default_data_dir
 
 #: Environment variable that holds the secret itself.
 SECRET_VARIABLE = "ZLAYER_TOKEN"  # noqa: S105 - its name, not its value.
@@ -138,8 +138,6 @@ def has_default_secret() -> bool:
     """Whether ZLAYER_TOKEN is set, or this machine's own server has an admin secret."""
     if os.environ.get(SECRET_VARIABLE):
         return True
-    from zlayer_native.system.files.data_dir import default_data_dir
-
     return os.path.lexists(default_data_dir() / ADMIN_FILE)
 
 
@@ -169,8 +167,6 @@ def _look_up_secret(
         return checked_secret(bare_token(value), SECRET_VARIABLE)
     if not all(address.is_loopback for address in addresses):
         raise _missing_secret_error("the local admin token is never sent to another machine")
-    from zlayer_native.system.files.data_dir import default_data_dir
-
     path = default_data_dir() / ADMIN_FILE
     _check_listeners(addresses, path)
     try:
@@ -188,8 +184,6 @@ def _check_listeners(addresses: Sequence[Address], secret_file: Path) -> None:
     for address in addresses:
         if not address.is_loopback or address.is_tls:
             continue
-        from zlayer_native.client.http.loopback_owner import check_listener
-
         check_listener(urlsplit(address.url).port or _DEFAULT_PORT, secret_file)
 
 
@@ -220,8 +214,8 @@ def secret_in(stream: BinaryIO, source: str) -> Secret:
         ApiError: it holds none.
     """
     content = stream.read(4096)
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        raise ApiError(f"{source} is UTF-16: save it as UTF-8", status=401, code="no_token")
+    if encoding := wide_encoding(content):
+        raise ApiError(f"{source} is {encoding}: save it as UTF-8", status=401, code="no_token")
     return checked_secret(bare_token(content.decode(errors="replace")), source)
 
 

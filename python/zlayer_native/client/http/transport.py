@@ -3,8 +3,6 @@
 It uses `http.client`: httpx and urllib3 take longer to import than most commands take in all.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json
@@ -19,6 +17,7 @@ from urllib.parse import quote, urlencode
 from zlayer_native.client.http.dialling import Dialler
 from zlayer_native.system.network.errors import reason_of
 from zlayer_native.system.readiness import is_readable
+lazy from zlayer_native.system.windows.waiting import InterruptibleSocket
 
 #: Maximum connect timeout in seconds. Connecting needs no leader, and other servers remain to try.
 _CONNECT_SECS_MAX = 10.0
@@ -78,8 +77,6 @@ class Response:
 
 class _InterruptibleResponse(http.client.HTTPResponse):
     def __init__(self, sock: socket.socket, *arguments: Any, **options: Any) -> None:
-        from zlayer_native.system.windows.waiting import InterruptibleSocket
-
         super().__init__(cast("socket.socket", InterruptibleSocket(sock)), *arguments, **options)
 
 

@@ -2,31 +2,30 @@
 
 # ruff: noqa: D102 - see VolumeBackend
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
+lazy import asyncio
 
 from zlayer_native.client.following.volumes import Tell, TransferProgress, Write
 from zlayer_native.client.generated.paths import volume_path
-from zlayer_native.client.http.backend import HttpBackend
 from zlayer_native.client.http.client import Api
-from zlayer_native.errors import ApiError, InvalidRequest, OutcomeUnknown, Unreachable
+from zlayer_native.client.http.http_backend import HttpBackend
+from zlayer_native.errors import InvalidRequest, OutcomeUnknown, Unreachable
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import start
+lazy from zlayer_native.client.generated.documents import (
+    VolumeAdopted,
+    VolumeAdoption,
+    VolumeCopied,
+    VolumeRemoved,
+    VolumesAdopted,
+    VolumesAnswer,
+    VolumeSummary,
+)
+lazy from zlayer_native.model.workload.workload import Workload
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        VolumeAdopted,
-        VolumeAdoption,
-        VolumeCopied,
-        VolumeRemoved,
-        VolumesAdopted,
-        VolumesAnswer,
-        VolumeSummary,
-    )
-    from zlayer_native.model.workload.workload import Workload
 
     class _Frame(TransferProgress, total=False):
         """The head of a frame from the server. The last one has the result."""
@@ -78,9 +77,11 @@ class HttpVolumes:
         await self._backend.send(Api.volumes_check, {"declarations": declarations})
 
     async def export(
-        self, name: str, write: Write, report_progress: Tell, *, stop: bool
+        self, name: str, write: Write, report_progress: Tell, *, stop: bool, live: bool
     ) -> VolumeCopied:
-        with self._backend.errors(), await self._open(name, "export", {"stop": stop}) as stream:
+        # A server that can't detect changes refuses the parameter `live`, also if it is false.
+        query = {"stop": stop, "live": None if stop and not live else str(live).lower()}
+        with self._backend.errors(), await self._open(name, "export", query) as stream:
             return await _result(stream, report_progress, write)
 
     async def import_(
@@ -92,8 +93,6 @@ class HttpVolumes:
         node: int | str | None,
         size: int | None,
     ) -> VolumeCopied:
-        import asyncio
-
         async def send(stream: Stream) -> None:
             async for chunk in chunks:
                 for at in range(0, len(chunk), CHUNK_BYTES):
@@ -125,13 +124,7 @@ class HttpVolumes:
             return await _change(name, stream, report_progress)
 
     async def _open(self, name: str, verb: str, query: Mapping[str, Any]) -> Stream:
-        try:
-            return await self._backend.open_socket(f"{volume_path(name)}/{verb}", query)
-        except ApiError as error:
-            if error.code not in ("not_found", "older_server"):
-                raise
-            message = f"the server is older than 0.3.0, and can't {verb} a volume: upgrade it"
-            raise ApiError(message, code="older_server") from None
+        return await self._backend.open_socket(f"{volume_path(name)}/{verb}", query)
 
 
 async def _result(

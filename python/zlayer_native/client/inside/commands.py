@@ -1,7 +1,5 @@
 """The client side of a command that runs in a replica."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 from typing import TypedDict, cast
@@ -22,8 +20,8 @@ class _Output(TypedDict, total=False):
 def exec_request(argv: list[str], user: str | None) -> Head:
     """Return the first frame of an `exec` stream.
 
-    With a `user`, `argv` is nested under `as`. An older worker then runs nothing, instead of
-    running the command as the wrong user.
+    With a `user`, `argv` is nested under `as`. A worker that lacks this form then runs nothing,
+    instead of running the command as the wrong user.
     """
     return {"argv": argv} if user is None else {"as": {"user": user, "argv": argv}}
 
@@ -46,7 +44,7 @@ class Command:
         """Run the command, and yield its output with the descriptor: 1 for stdout, 2 for stderr."""
         await self._stream.send(self._request)
         if "as" in self._request and "as" not in (await self._stream.receive())[0]:
-            message = "another user needs a worker of 0.3.0 or later: upgrade it; nothing was run"
+            message = "its worker can't run a command as another user; nothing was run"
             raise Refused(message, code="older_worker")
         sending = start(self._send())
         try:

@@ -1,7 +1,5 @@
 """Copies files and directories to and from replicas. An interrupted copy leaves nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io
@@ -12,9 +10,9 @@ import tarfile
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from stat import S_ISDIR
-from typing import IO, Any, TypeAlias, cast
+from typing import IO, Any, cast
 
-from zlayer_native.client.following.backend import Backend, code_of
+from zlayer_native.client.following.read_backend import Backend, code_of
 from zlayer_native.client.inside import targets
 from zlayer_native.client.inside.commands import Command, inputs_of
 from zlayer_native.errors import InvalidRequest, Refused, ZLayerError
@@ -29,7 +27,7 @@ from zlayer_native.system.supervision import start
 from zlayer_native.system.windows.names import why_not_here
 
 #: Receives the bytes copied so far, and the total if it is known.
-OnProgress: TypeAlias = Callable[[int, int | None], None]
+type OnProgress = Callable[[int, int | None], None]
 
 #: Error code of a copy that finished without some files.
 INCOMPLETE = "incomplete"
@@ -109,7 +107,7 @@ async def _stdout_chunks(command: Command, errors: bytearray) -> AsyncGenerator[
 
 
 async def _stdout_of_ended_task(command: Command, errors: bytearray) -> AsyncGenerator[bytes]:
-    """Like `_stdout_chunks`, for a task that has ended. A worker of 0.2.0 rejects that request."""
+    """Like `_stdout_chunks`, for a task that has ended."""
     try:
         async with contextlib.aclosing(_stdout_chunks(command, errors)) as chunks:
             async for chunk in chunks:
@@ -117,10 +115,7 @@ async def _stdout_of_ended_task(command: Command, errors: bytearray) -> AsyncGen
     except Refused as error:
         if error.code == "not_running":
             raise Refused("its node has kept no files of it", code="no_files") from None
-        if error.code != "invalid":
-            raise
-        message = "the task has ended, and its worker is older than 0.3.0: it can't be copied from"
-        raise Refused(message, code="older_worker") from None
+        raise
 
 
 def _failure(label: str, code: int, errors: bytearray, sent: str = "") -> Refused:
@@ -178,8 +173,7 @@ async def _send(
 def _last_entries(torn: Sequence[str]) -> bytes:
     """Return the archive's last entries, which mark it as `complete` or `partial`.
 
-    `torn` names the files that shrank while they were read. A 0.2.0 worker rejects an archive that
-    ends with `partial`.
+    `torn` names the files that shrank while they were read.
     """
     files = {f"torn/{at}": os.fsencode(name) for at, name in enumerate(torn)}
     packed = b""

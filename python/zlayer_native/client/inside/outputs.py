@@ -1,17 +1,16 @@
 """Downloads of the outputs that tasks have left on the servers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
+import functools
 import hashlib
 import posixpath
 import stat
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
-from zlayer_native.client.following.backend import Backend, code_of, run_of
+from zlayer_native.client.following.read_backend import Backend, code_of, run_of
 from zlayer_native.client.inside import results_in_artifacts
 from zlayer_native.errors import ApiError, ArtifactError, Refused, ZLayerError
 from zlayer_native.model.jobs import runs
@@ -19,11 +18,10 @@ from zlayer_native.system.archives import listing, packing
 from zlayer_native.system.archives import unpacking as archives
 from zlayer_native.system.archives.left_out import LeftOut, describe
 from zlayer_native.system.files import presence
+from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.path_folders import local_folder
 from zlayer_native.system.supervision import all_of
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown
+lazy from zlayer_native.client.generated.documents import JobShown
 
 #: Maximum number of concurrent downloads.
 _DOWNLOADS_MAX = 4
@@ -32,24 +30,24 @@ _DOWNLOADS_MAX = 4
 class Fetched(NamedTuple):
     """A job, the tasks whose outputs were written, and warnings about missing files."""
 
-    job: JobShown
+    job: "JobShown"
     tasks: list[int]
     warnings: list[str]
+    #: Why the download counts as a failure, although it has written files; empty if it does not.
+    incomplete: str = ""
 
-    @property
-    def lack_of_success(self) -> str:
-        """Why the files may be partial; empty if their tasks have all succeeded."""
-        task, run = self.job["task"], run_of(self.job)
-        if (task or run)["state"] == "succeeded":
-            return ""
-        if not task:
-            failures = "".join(
-                f"; {runs.failure_text(failure)}" for failure in self.job["failures"][:3]
-            )
-            return runs.progress(run) + failures
-        if task["state"] == "failed":
-            return f"task {task['index']} failed: {task['text']}"
-        return f"task {task['index']} has not finished, and run {run['run']} is {run['state']}"
+
+def _lack_of_success(job: JobShown) -> str:
+    """Say why the files of a run or of its chosen task may be partial; empty if they are not."""
+    task, run = job["task"], run_of(job)
+    if (task or run)["state"] == "succeeded":
+        return ""
+    if not task:
+        failures = "".join(f"; {runs.failure_text(failure)}" for failure in job["failures"][:3])
+        return runs.progress(run) + failures
+    if task["state"] == "failed":
+        return f"task {task['index']} failed: {task['text']}"
+    return f"task {task['index']} has not finished, and run {run['run']} is {run['state']}"
 
 
 def _more(paths: list[Path]) -> str:
@@ -68,6 +66,8 @@ class _Remarks:
         self._unwritten = set[str]()
         self._kept: list[Path] = []
         self._left_out: LeftOut = {}
+        #: The folders with the files of failed tasks that would have replaced local files.
+        self.diverted: list[Path] = []
         #: Real paths of the files that are written.
         self.written: list[Path] = []
 
@@ -86,8 +86,13 @@ class _Remarks:
                 if presence.is_file(folder / name):
                     self._kept += [] if packing.is_same_file(new, old, name) else [folder / name]
                     new.delete(name)
-            found = (item for item in new.walk() if not stat.S_ISDIR(item.status.st_mode))
-            self.written += [old.path / item.name for item in found]
+
+    def publish(self, files: Path, folder: Path) -> None:
+        """Move a task's files into a folder."""
+        folder.mkdir(exist_ok=True)
+        with local_folder(files) as new, local_folder(folder) as old:
+            self.written += [old.path / name for name in _file_names(new)]
+        archives.publish(files, folder.resolve())
 
     def texts(self) -> Iterator[str]:
         """Yield the warnings."""
@@ -97,6 +102,20 @@ class _Remarks:
             yield f"the task did not change {name}: it is the file that was uploaded"
         if kept := sorted(self._kept):
             yield f"not replaced by the uploaded copy, which differs: {kept[0]}{_more(kept)}"
+        if diverted := sorted(self.diverted):
+            reason = "a task that has not succeeded replaces no local file"
+            yield f"{reason}, so its files are in {diverted[0]}/{_more(diverted)}"
+
+
+def _file_names(folder: Folder) -> list[str]:
+    return [item.name for item in folder.walk() if not stat.S_ISDIR(item.status.st_mode)]
+
+
+def _would_replace(files: Path, folder: Path) -> bool:
+    """Return whether one of the downloaded files differs from a local file of the same name."""
+    with local_folder(files) as new, local_folder(folder) as old:
+        existing = (name for name in _file_names(new) if presence.lexists(folder / name))
+        return not all(packing.is_same_file(new, old, name) for name in existing)
 
 
 async def fetch(
@@ -107,6 +126,7 @@ async def fetch(
     run: int | None,
     *,
     checkpoint: bool = False,
+    partial: bool = False,
     artifact: Path | None = None,
 ) -> Fetched:
     """Write the outputs of a run to `to/INDEX/`, or those of one task to `to`.
@@ -114,8 +134,12 @@ async def fetch(
     With `checkpoint`, the checkpoints are written instead. `artifact` is the local path of the
     run's artifact, if the caller knows that.
 
+    A task that has not succeeded replaces no local file. If it would, all of its files are written
+    to `to/NAME.INDEX.failed/`.
+
     Raises:
-        Refused: there are none, or they can't be written.
+        Refused: there are none, or they can't be written. Or, without `partial`, a run that has
+            succeeded would be mixed with another run's results in `to`.
     """
     job = await backend.show("jobs", name, run=run, task=task, outputs=True, max_lanes=0)
     key: Literal["checkpoint", "outputs"] = "checkpoint" if checkpoint else "outputs"
@@ -137,14 +161,33 @@ async def fetch(
                 f"`zlayerd job ps {name}{f' --run {run}' if run else ''}` names the files it left"
             )
         raise Refused(f"{which} has no stored outputs: {reason}", code="no_outputs")
+    stale = (
+        [] if checkpoint or task is not None else await asyncio.to_thread(_stale_folders, job, to)
+    )
+    has_run_succeeded = run_of(job)["state"] == "succeeded"
+    if stale and has_run_succeeded and not partial:
+        reason = f"{stale[0]}/{_more(stale)} would look like a result of this run, but is not"
+        raise Refused(f"{reason}: move it away, or download to another folder", code="failed")
     waiting = iter(wanted)
     remarks = _Remarks(job, key)
+
+    async def destination(index: int, files: Path, folder: Path) -> Path:
+        if checkpoint or has_run_succeeded:
+            return folder
+        if not await asyncio.to_thread(_would_replace, files, folder):
+            return folder
+        shown = await backend.show("jobs", name, run=run_of(job)["run"], task=index, max_lanes=0)
+        if shown["task"] and shown["task"]["state"] == "succeeded":
+            return folder
+        remarks.diverted.append(to / f"{name}.{index}.failed")
+        return remarks.diverted[-1]
 
     async def download() -> None:
         for index in waiting:
             folder = to if task is not None else to / str(index)
             try:
-                await _fetch_one(backend, stored[index]["sha256"], folder, remarks)
+                choose = functools.partial(destination, index)
+                await _fetch_one(backend, stored[index]["sha256"], folder, remarks, choose)
             except ZLayerError as error:
                 if (
                     code_of(error) == "artifact_missing"
@@ -161,13 +204,13 @@ async def fetch(
     warnings = [f"{name}: {item}" for item in (uploaded, *remarks.texts()) if item]
     if checkpoint:
         return Fetched(job, wanted, warnings)
-    if task is None and (stale := await asyncio.to_thread(_stale_folders, job, to)):
+    if stale:
         warnings.append(f"{name}: not from this run, and left in place: {stale[0]}/{_more(stale)}")
     if len(wanted) == len(stored) and job["spec"].get("keep_results_for"):
         # A read-only token can't record this. The run is then retained for longer.
         with contextlib.suppress(ZLayerError):
             await backend.note_fetched(name, run_of(job)["run"])
-    return Fetched(job, wanted, warnings)
+    return Fetched(job, wanted, warnings, "" if partial else _lack_of_success(job))
 
 
 def _advise(error: ZLayerError, advice: str) -> None:
@@ -187,8 +230,14 @@ def _stale_folders(job: JobShown, to: Path) -> list[Path]:
     )
 
 
-async def _fetch_one(backend: Backend, sha256: str, folder: Path, remarks: _Remarks) -> None:
-    """Download one archive, and move its files into a folder."""
+async def _fetch_one(
+    backend: Backend,
+    sha256: str,
+    folder: Path,
+    remarks: _Remarks,
+    destination: Callable[[Path, Path], Awaitable[Path]],
+) -> None:
+    """Download one archive, and move its files to `destination(files, folder)`."""
     try:
         await asyncio.to_thread(folder.mkdir, parents=True, exist_ok=True)
     except OSError as error:
@@ -196,13 +245,15 @@ async def _fetch_one(backend: Backend, sha256: str, folder: Path, remarks: _Rema
     with archives.staging(folder) as staged, (staged / "archive").open("w+b") as file:
         await backend.download(sha256, file)
 
-        def store() -> None:
+        files = staged / "files"
+
+        def unpack() -> None:
             file.seek(0)
             if hashlib.file_digest(file, "sha256").hexdigest() != sha256:
                 raise ArtifactError(f"the download of {sha256} is damaged", reason="corrupt")
             file.seek(0)
-            (files := staged / "files").mkdir()
+            files.mkdir()
             remarks.review(files, archives.unpack(file, files), folder)
-            archives.publish(files, folder.resolve())
 
-        await asyncio.to_thread(store)
+        await asyncio.to_thread(unpack)
+        await asyncio.to_thread(remarks.publish, files, await destination(files, folder))

@@ -1,13 +1,11 @@
 """Forwards a local loopback port to a port of a replica."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Self, TypedDict, cast
 
 from zlayer_native._public import public
-from zlayer_native.client.following.backend import Backend
+from zlayer_native.client.following.read_backend import Backend
 from zlayer_native.client.inside import targets
 from zlayer_native.errors import Refused, ZLayerError
 from zlayer_native.model.streams.frames import CHUNK_BYTES

@@ -1,19 +1,16 @@
 """Finds out whether downloaded results would be uploaded again, as part of an artifact."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.system.files import presence
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Job
+lazy from zlayer_native.client.generated.documents import Job
+lazy from zlayer_native.model.documents.documents import Document, read
+lazy from zlayer_native.model.packing.selection import select
 
 #: Maximum number and size of the files searched for declarations, to keep downloads fast.
 _FILES_MAX, _BYTES_MAX = 200, 1 << 20
@@ -54,8 +51,6 @@ def _files_to_pack(folder: Path, files: Collection[Path]) -> list[Path]:
     """Return those of `files` that would be included if `folder` were packed as an artifact."""
     if not files or not presence.is_dir(folder):
         return []
-    from zlayer_native.model.packing.selection import select
-
     with contextlib.suppress(ConfigError, OSError):  # The upload will say what is wrong.
         return [path for item in select(folder, lambda _: None) if (path := Path(item)) in files]
     return []
@@ -98,8 +93,6 @@ def _entries(folder: Path) -> Iterator[Path]:
 
 
 def _artifacts_of(file: Path) -> Iterator[Path]:
-    from zlayer_native.model.documents.documents import Document, read
-
     for document in read(str(file)):
         if isinstance(document, Document) and "name" in document.data:
             artifact = document.data.get("artifact")

@@ -1,11 +1,9 @@
 """Resolves a target such as `web`, `web.3` or `sweep.7` to a replica on a node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from zlayer_native.client.following.backend import (
+from zlayer_native.client.following.read_backend import (
     Backend,
     find_job,
     find_service,
@@ -14,9 +12,7 @@ from zlayer_native.client.following.backend import (
 from zlayer_native.errors import InvalidRequest, Refused, ServiceNotFound, ZLayerError
 from zlayer_native.model.scalars.labels import is_name
 from zlayer_native.model.streams.stream import Stream
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, LaneView, ReplicaView
+lazy from zlayer_native.client.generated.documents import JobShown, LaneView, ReplicaView
 
 #: States in which a replica's program runs, the best first.
 _RUNNING = ("healthy", "starting", "unhealthy")
@@ -51,7 +47,7 @@ class EndedTask(NamedTuple):
 
     task: int
     #: Its job, with its run.
-    job: JobShown
+    job: "JobShown"
     #: One entry for each node, newest first: a replica of the job that may have run the task there,
     #: and the fencing tokens that identify all such replicas on that node.
     places: list[tuple[Target, list[int]]]

@@ -1,19 +1,14 @@
 """Asks workers for the current resource usage of replicas and tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, TypedDict, cast
+from typing import TypedDict, cast
 
-from zlayer_native.client.following.backend import Backend, Shown, code_of
+from zlayer_native.client.following.read_backend import Backend, Shown, code_of
 from zlayer_native.errors import InvalidRequest, ServiceNotFound, ZLayerError
 from zlayer_native.model.scalars import units
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, LaneView, ReplicaView
+lazy from zlayer_native.client.generated.documents import JobShown, LaneView, ReplicaView
 
 #: Maximum number of services and running jobs, and of nodes, in one request.
 WORKLOADS_MAX, NODES_MAX = 500, 500
@@ -67,7 +62,7 @@ async def measure(
         detail = "not running"
         used = {}
         try:
-            async with room, time_limit(_ANSWER_SECS):
+            async with room, asyncio.timeout(_ANSWER_SECS):
                 with await backend.open_stream(node_id, "usage", "") as stream:
                     used = cast("_Measured", (await stream.receive())[0])["usage"]
         except (ZLayerError, TimeoutError) as error:

@@ -1,31 +1,30 @@
 """The administrative methods that `Cluster` and `connect` share. They are requests of the API."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from zlayer_native._public import public
-from zlayer_native.client.admin import pruning
-from zlayer_native.client.admin.clocks import read_clocks
-from zlayer_native.client.admin.sign_in import dashboard_link
-from zlayer_native.client.coordination.lock import Duration, seconds
-from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.node_lookup import list_nodes
-from zlayer_native.client.library.connection import Connection
-from zlayer_native.client.remote.api_tokens import ClusterApiTokens
-from zlayer_native.client.remote.backend import RemoteBackend
-from zlayer_native.client.remote.ca import ClusterCa
-from zlayer_native.client.remote.clients import ClusterClients
-from zlayer_native.client.remote.group import Group, from_document, whole_seconds
-from zlayer_native.client.remote.projects import ClusterProjects
-from zlayer_native.client.remote.raft import ClusterRaft
-from zlayer_native.client.remote.routes import ClusterRoutes
-from zlayer_native.client.remote.tokens import ClusterTokens
+from zlayer_native.client.connection.connection import Connection
 from zlayer_native.errors import NodeNotFound
-from zlayer_native.model.views.nodes import Node
+from zlayer_native.model.scalars.arguments import Duration, seconds
 from zlayer_native.system.log import get_logger
+lazy from zlayer_native.client.admin import pruning
+lazy from zlayer_native.client.admin.clocks import read_clocks
+lazy from zlayer_native.client.admin.sign_in import dashboard_link
+lazy from zlayer_native.client.http.client import Api
+lazy from zlayer_native.client.http.node_lookup import list_nodes
+lazy from zlayer_native.client.remote.api_tokens import ClusterApiTokens
+lazy from zlayer_native.client.remote.ca import ClusterCa
+lazy from zlayer_native.client.remote.clients import ClusterClients
+lazy from zlayer_native.client.remote.group import Group, from_document, whole_seconds
+lazy from zlayer_native.client.remote.projects import ClusterProjects
+lazy from zlayer_native.client.remote.raft import ClusterRaft
+lazy from zlayer_native.client.remote.remote_backend import RemoteBackend
+lazy from zlayer_native.client.remote.routes import ClusterRoutes
+lazy from zlayer_native.client.remote.tokens import ClusterTokens
+lazy from zlayer_native.model.views.nodes import Node
 
 _log = get_logger("zlayer_native.cluster.nodes")
 
@@ -51,24 +50,46 @@ class ServerClock:
 class Administration(Connection):
     """A `Connection` that can also administer its cluster."""
 
-    projects: ClusterProjects
-    api_tokens: ClusterApiTokens
-    tokens: ClusterTokens
-    clients: ClusterClients
-    raft: ClusterRaft
-    ca: ClusterCa
-    routes: ClusterRoutes
+    _remote: RemoteBackend
 
-    def _administer(self, remote: RemoteBackend) -> None:
-        self._remote = remote
-        self._request = Group(remote)._request
-        self.projects = ClusterProjects(remote)
-        self.api_tokens = ClusterApiTokens(remote)
-        self.tokens = ClusterTokens(remote)
-        self.clients = ClusterClients(remote)
-        self.raft = ClusterRaft(remote)
-        self.ca = ClusterCa(remote)
-        self.routes = ClusterRoutes(remote)
+    @cached_property
+    def projects(self) -> ClusterProjects:
+        """The projects."""
+        return ClusterProjects(self._remote)
+
+    @cached_property
+    def api_tokens(self) -> ClusterApiTokens:
+        """The tokens of the HTTP API."""
+        return ClusterApiTokens(self._remote)
+
+    @cached_property
+    def tokens(self) -> ClusterTokens:
+        """The join tokens."""
+        return ClusterTokens(self._remote)
+
+    @cached_property
+    def clients(self) -> ClusterClients:
+        """The programs that have enrolled as clients."""
+        return ClusterClients(self._remote)
+
+    @cached_property
+    def raft(self) -> ClusterRaft:
+        """The servers, and backups."""
+        return ClusterRaft(self._remote)
+
+    @cached_property
+    def ca(self) -> ClusterCa:
+        """The CA, and certificates."""
+        return ClusterCa(self._remote)
+
+    @cached_property
+    def routes(self) -> ClusterRoutes:
+        """The routes of services."""
+        return ClusterRoutes(self._remote)
+
+    @property
+    def _group(self) -> Group:
+        return Group(self._remote)
 
     async def remove_node(self, node_id: int | str, *, force: bool = False) -> None:
         """Remove a node permanently. Its machine can join again only as a new node.
@@ -86,7 +107,7 @@ class Administration(Connection):
         """
         # Also look up an id: the same route removes clients, which this method must not do.
         node = await self._remote.find_node(str(node_id))
-        await self._request(Api.nodes_remove, node, force=force)
+        await self._group._request(Api.nodes_remove, node, force=force)
 
     async def prune_nodes(
         self, older_than: Duration, selector: str = "", *, dry_run: bool = False
@@ -102,8 +123,10 @@ class Administration(Connection):
             dry_run: remove nothing.
         """
         age_secs = seconds(older_than, "older_than")
-        gone = await self._request(list_nodes, selector=selector, states=pruning.GONE, fresh=True)
-        prunable = await self._request(pruning.prunable, gone["items"], age_secs)
+        gone = await self._group._request(
+            list_nodes, selector=selector, states=pruning.GONE, fresh=True
+        )
+        prunable = await self._group._request(pruning.prunable, gone["items"], age_secs)
         for node in prunable.with_replicas:
             _log.warning("a node was not pruned: replicas may still run there", node=node["id"])
         for node, volumes in prunable.with_volumes:
@@ -115,8 +138,8 @@ class Administration(Connection):
         removed = []
         for node in prunable.removable:
             with contextlib.suppress(NodeNotFound):
-                if not await self._request(pruning.state_if_changed, node):
-                    await self._request(Api.nodes_remove, node["id"])
+                if not await self._group._request(pruning.state_if_changed, node):
+                    await self._group._request(Api.nodes_remove, node["id"])
                     removed.append(Node.of(node))
         return removed
 
@@ -134,12 +157,12 @@ class Administration(Connection):
         """Return each server's wall clock, and its offset from the cluster's time."""
         return [
             from_document(ServerClock, server)
-            for server in (await self._request(read_clocks))["servers"]
+            for server in (await self._group._request(read_clocks))["servers"]
         ]
 
     async def set_log_level(self, level: str) -> None:
         """Change the log level of the server that answers, such as to `info,zlayer_raft=debug`."""
-        await self._request(Api.log_level_put, {"level": level})
+        await self._group._request(Api.log_level_put, {"level": level})
 
     async def ui_link(self, *, read_only: bool = False, ttl: Duration = "12h") -> str:
         """Return a link that signs a browser in to the dashboard, once and within five minutes.

@@ -1,21 +1,17 @@
 """The tokens of the HTTP API."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from zlayer_native._public import public
-from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.remote.group import Group, as_list, from_document, whole_seconds
 from zlayer_native.errors import InvalidRequest
+from zlayer_native.model.scalars.arguments import Duration, checked_text
 from zlayer_native.model.scalars.projects import shown
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated import documents
+lazy from zlayer_native.client.generated import documents
 
 
 @public
@@ -90,6 +86,7 @@ class ClusterApiTokens(Group):
             InvalidRequest: it has neither a scope nor a grant, or an argument can't be used.
             TokenExists: another token has this name.
         """
+        checked_text(name, "name")
         if scope == "none" and not allow:
             raise InvalidRequest("a token needs a `scope` or `allow`", code="invalid")
         wanted: documents.NewApiToken = {"name": name, "scope": scope, "grants": as_list(allow)}
@@ -120,6 +117,7 @@ class ClusterApiTokens(Group):
         Raises:
             TokenNotFound: there is no such token.
         """
+        checked_text(name, "name")
         wanted: documents.Rotation = {"keep_secs": whole_seconds(keep, "keep")}
         if ttl is not None:
             wanted["ttl_secs"] = whole_seconds(ttl, "ttl")
@@ -132,5 +130,6 @@ class ClusterApiTokens(Group):
         Raises:
             TokenNotFound: there is no such token.
         """
+        checked_text(name, "name")
         work = (await self._request(Api.api_tokens_revoke, name)).get("work")
         return [shown(item["name"], "") for item in work["items"]] if work else []

@@ -1,21 +1,16 @@
 """The CA of a cluster, and the certificates that it has signed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from zlayer_native._public import public
-from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.following.waits import Late, first, polled
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.remote.group import Group, from_document, whole_seconds
 from zlayer_native.errors import ApiError, Refused
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import CaAnswer, Spread
+from zlayer_native.model.scalars.arguments import Duration, optional_seconds
+lazy from zlayer_native.client.generated.documents import CaAnswer, Spread
 
 #: Seconds between two reads of a rotation. The servers check it as often.
 _POLL_SECS = 1.0
@@ -85,12 +80,13 @@ class ClusterCa(Group):
         wanted: Spread = {"spread_secs": whole_seconds(spread, "spread")}
         return _status(await self._request(Api.ca_rotate, wanted))
 
-    async def wait(self, timeout: float | None = None) -> CaStatus:
+    async def wait(self, timeout: Duration | None = None) -> CaStatus:
         """Wait until no rotation is under way. If one was cancelled, `signing` is the old CA.
 
         Raises:
             ApiError: with the code `timeout`, the rotation continues.
         """
+        timeout = optional_seconds(timeout, "timeout")
         states = polled(self._backend, timeout, lambda _: self.status(), _pause)
         try:
             return await first(states, lambda item: not (item.stage or item.trusted[1:]))

@@ -1,7 +1,5 @@
 """The clients of a cluster: programs that have enrolled, but are not nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

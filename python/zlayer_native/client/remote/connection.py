@@ -1,20 +1,19 @@
 """`connect`, and the connection that it returns."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Generator
 from pathlib import Path
 from typing import Any, Self
 
 from zlayer_native._public import public
-from zlayer_native.client.coordination.kv import KV
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.http.target import checked_secret
 from zlayer_native.client.remote.administration import Administration
-from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.client.remote.remote_backend import RemoteBackend
 from zlayer_native.client.remote.values import RemoteValues
+from zlayer_native.library.values.kv import KV
+from zlayer_native.model.scalars.arguments import Duration, request_timeout
 
 
 @public
@@ -32,9 +31,8 @@ class RemoteConnection(Administration):
     """
 
     def __init__(self, api: Api) -> None:
-        remote = RemoteBackend(api)
-        self._use(remote, KV(values := RemoteValues(remote), values))
-        self._administer(remote)
+        self._backend = self._remote = RemoteBackend(api)
+        self.values = KV(values := RemoteValues(self._remote), values)
 
     def _describe(self) -> str:
         return f"{self._remote.api.url} {self._remote.state}"
@@ -69,7 +67,7 @@ def connect(
     token: str | None = None,
     token_file: str | os.PathLike[str] | None = None,
     ca: str | os.PathLike[str] | None = None,
-    timeout: float = SERVICE_CHANGE_SECS,
+    timeout: Duration = SERVICE_CHANGE_SECS,
 ) -> RemoteConnection:
     """Connect to a cluster's HTTP API, and return a `RemoteConnection`.
 
@@ -89,7 +87,7 @@ def connect(
         token: secret of an API token.
         token_file: file with that secret.
         ca: file with the only CA certificate to trust.
-        timeout: seconds that each server has to respond.
+        timeout: time that each server has to respond.
 
     Raises:
         ConfigError: an address, the context or the CA file can't be used.
@@ -104,5 +102,7 @@ def connect(
     files = token_file or os.environ.get("ZLAYER_TOKEN_FILE"), ca or os.environ.get("ZLAYER_CACERT")
     file, authority = (Path(item) if item else None for item in files)
     address = str(addr) if addr else None
-    remote = Remote(address, file, authority, timeout, context, typed, token, project)
+    remote = Remote(
+        address, file, authority, request_timeout(timeout), context, typed, token, project
+    )
     return RemoteConnection(remote.connect())

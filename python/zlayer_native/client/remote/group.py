@@ -1,20 +1,15 @@
 """The base class and helpers of a connection's administrative classes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import MISSING, fields
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, cast
 
-from zlayer_native.client.coordination.lock import Duration, seconds
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.client.remote.remote_backend import RemoteBackend
 from zlayer_native.errors import PASSING
+from zlayer_native.model.scalars.arguments import Duration, seconds
 from zlayer_native.system.process_bound import ProcessBound
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 
 class Group(ProcessBound):
@@ -26,13 +21,13 @@ class Group(ProcessBound):
     def _describe(self) -> str:
         return self._backend.state
 
-    async def _request(
-        self, request: Callable[Concatenate[Api, _P], _T], /, *given: _P.args, **named: _P.kwargs
-    ) -> _T:
+    async def _request[**P, T](
+        self, request: Callable[Concatenate[Api, P], T], /, *given: P.args, **named: P.kwargs
+    ) -> T:
         """Call a function of `Api` in a thread, without a project."""
         return await self._backend.call(request, self._backend.api.everywhere(), *given, **named)
 
-    async def _read_latest(self, read: Callable[[Api, bool], _T]) -> _T:
+    async def _read_latest[T](self, read: Callable[[Api, bool], T]) -> T:
         """Read state that includes all acknowledged writes; without a leader, this server's state.
 
         The second argument of `read` says whether it must make a linearizable read.
@@ -48,7 +43,7 @@ def as_list(items: Sequence[str]) -> list[str]:
     return cast("list[str]", items) if isinstance(items, str) else list(items)
 
 
-def from_document(cls: type[_T], document: Mapping[str, Any]) -> _T:
+def from_document[T](cls: type[T], document: Mapping[str, Any]) -> T:
     """Build a dataclass from a response. Lists become tuples, and omitted fields get defaults."""
     kind: Any = cls
     names = (

@@ -1,17 +1,14 @@
 """The projects that share a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypedDict, Unpack, cast
+from typing import TypedDict, Unpack, cast
 
 from zlayer_native._public import public
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.remote.group import Group, from_document
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated import documents
+from zlayer_native.model.scalars.arguments import checked_text
+lazy from zlayer_native.client.generated import documents
 
 
 class ProjectSettings(TypedDict, total=False):
@@ -30,6 +27,7 @@ class ProjectSettings(TypedDict, total=False):
     no_services: bool
     hard_limits: bool
     preemptible: bool
+    trusted: bool
 
 
 @public
@@ -39,7 +37,7 @@ class Project:
 
     Attributes:
         name: its name.
-        user: the account that its programs run as; None for the worker's own.
+        user: the account that its programs run as; None for its `uid`.
         quota: the most that it may reserve at a time: `cpu` in cores, `memory` in bytes, and
             devices by kind.
         weight: its share of a busy cluster.
@@ -57,6 +55,8 @@ class Project:
         no_services: whether it may run only jobs.
         hard_limits: whether its new jobs get `resources.limit: hard`.
         preemptible: whether its new jobs are preemptible, unless they are interactive.
+        uid: the uid and gid that the cluster has assigned to it; None from a server before 0.7.0.
+        trusted: whether workers that can't switch accounts run its programs.
     """
 
     name: str
@@ -77,6 +77,8 @@ class Project:
     no_services: bool = False
     hard_limits: bool = False
     preemptible: bool = False
+    uid: int | None = None
+    trusted: bool = False
 
 
 @public
@@ -92,6 +94,7 @@ class ClusterProjects(Group):
         Raises:
             InvalidRequest: the name or a setting can't be used.
         """
+        checked_text(name, "name")
         body = cast("documents.NewProject", {"name": name, **settings})
         return from_document(Project, await self._request(Api.projects_create, body))
 
@@ -101,6 +104,7 @@ class ClusterProjects(Group):
         Nothing that runs is stopped: it keeps its account, paths and nodes until it is applied
         again.
         """
+        checked_text(name, "name")
         body = cast("documents.ProjectSettings", settings)
         return from_document(Project, await self._request(Api.projects_update, name, body))
 
@@ -113,6 +117,7 @@ class ClusterProjects(Group):
 
     async def get(self, name: str) -> Project:
         """Return a project's settings, and what is in it."""
+        checked_text(name, "name")
         return from_document(Project, await self._request(Api.projects_show, name))
 
     async def remove(self, name: str) -> None:
@@ -121,4 +126,5 @@ class ClusterProjects(Group):
         Raises:
             ProjectInUse: it is not empty.
         """
+        checked_text(name, "name")
         await self._request(Api.projects_remove, name)

@@ -1,12 +1,9 @@
 """The servers of a cluster: its members, its leader, its feature level, and backups."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native._public import public
 from zlayer_native.client.admin import backups
@@ -17,10 +14,8 @@ from zlayer_native.model import backup_frame
 from zlayer_native.model.views.health import Verdict
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.threads import in_thread
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated import documents
-    from zlayer_native.client.generated.documents import Member, NewServer, Successor
+lazy from zlayer_native.client.generated import documents
+lazy from zlayer_native.client.generated.documents import Member, NewServer, Successor
 
 
 @public

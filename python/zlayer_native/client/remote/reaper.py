@@ -1,7 +1,5 @@
 """Removes the jobs and the secret that a process created, even if that process is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -12,9 +10,10 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from zlayer_native.client.library.connection import Connection
+from zlayer_native.client.connection.connection import Connection
 from zlayer_native.client.remote.connection import connect
 from zlayer_native.errors import JobNotFound, SecretInUse, SecretNotFound
+lazy from zlayer_native.system.windows.calls import wait_for_process
 
 #: Seconds to wait for the jobs to stop: twice the default stop timeout.
 _STOP_SECS = 60.0
@@ -74,8 +73,6 @@ async def _clean_up_after_parent(parent: int, name: str, where: Mapping[str, Any
     connection = connect(**where)  # Resolve it now, because the current context may change.
     # On Windows, `getppid` keeps returning the id of a parent that has exited.
     if sys.platform == "win32":
-        from zlayer_native.system.windows.calls import wait_for_process
-
         await asyncio.to_thread(wait_for_process, parent)
     else:
         # Waiting for EOF on a pipe would fail, because the parent's forks keep it open.

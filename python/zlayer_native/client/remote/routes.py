@@ -1,7 +1,5 @@
 """The routes of a cluster's services."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

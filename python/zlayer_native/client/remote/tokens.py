@@ -1,21 +1,17 @@
 """The tokens with which workers, servers and clients join."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from zlayer_native._public import public
 from zlayer_native.client.admin.join_tokens import find_token, list_admitted, list_tokens
-from zlayer_native.client.coordination.lock import Duration
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.consistency import consistency_for
 from zlayer_native.client.remote.group import Group, as_list, from_document, whole_seconds
 from zlayer_native.errors import InvalidRequest
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import NewToken, Token
+from zlayer_native.model.scalars.arguments import Duration, checked_text
+lazy from zlayer_native.client.generated.documents import NewToken, Token
 
 
 @public
@@ -126,6 +122,7 @@ class ClusterTokens(Group):
 
     async def get(self, token_id: str) -> JoinToken:
         """Return what a token allows, and how often it was used."""
+        checked_text(token_id, "token_id")
 
         def read(api: Api, fresh: bool) -> Token:
             jti = find_token(api, token_id, fresh=fresh)
@@ -135,6 +132,7 @@ class ClusterTokens(Group):
 
     async def admitted(self, token_id: str) -> Sequence[int]:
         """Return the ids of the nodes, servers or clients that have joined with a token."""
+        checked_text(token_id, "token_id")
         return await self._read_latest(
             lambda api, fresh: list_admitted(
                 api, find_token(api, token_id, fresh=fresh), fresh=fresh
@@ -143,6 +141,7 @@ class ClusterTokens(Group):
 
     async def revoke(self, token_id: str) -> None:
         """Revoke a token. Machines that have joined with it stay in the cluster."""
+        checked_text(token_id, "token_id")
         jti = await self._request(find_token, token_id, fresh=True)
         await self._request(Api.tokens_revoke, jti)
 

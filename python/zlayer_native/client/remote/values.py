@@ -2,37 +2,52 @@
 
 # ruff: noqa: D102 - see Values and Lifetime
 
-from __future__ import annotations
-
 import base64
 import contextlib
-from collections.abc import AsyncGenerator, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, NoReturn
+import copy
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from typing import Any, NoReturn, Self, cast
 
 from zlayer_native.client.generated.paths import VALUES
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.compat import OlderServer
-from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.client.http.older_server import OlderServer
+from zlayer_native.client.remote.remote_backend import RemoteBackend
 from zlayer_native.errors import ApiError, NotSupported
+from zlayer_native.library.values.bound_values import BoundValues
+from zlayer_native.model.coordination import Caller
+from zlayer_native.model.scalars.keys import common_prefix
 from zlayer_native.model.values import (
+    NEW_READS,
+    NEW_WRITES,
     KeyCondition,
     KeyValue,
     KeyWrite,
     LockCondition,
     StoredSnapshot,
+    Transaction,
+    Updated,
     WatchPart,
+    unix_seconds,
 )
 from zlayer_native.system.supervision import start
+lazy from zlayer_native.client.generated.documents import NewValue
+lazy from zlayer_native.client.generated.documents import Transaction as TransactionBody
+lazy from zlayer_native.model.generated.coordination import ValueRead, ValueUpdate, ValueUpdates
 
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import NewValue, Transaction
-    from zlayer_native.model.generated.coordination import ValueUpdates
+#: The route of each kind of `ValueUpdate` that writes one key.
+_UPDATES: dict[str, Callable[..., Any]] = {
+    "increment": Api.values_increment,
+    "expire": Api.values_expire,
+}
 
 
 class RemoteValues:
     """Implements `Values`, with linearizable reads, and a `Lifetime` that rejects bound values."""
 
     def __init__(self, backend: RemoteBackend) -> None:
+        self.caller = Caller()
+        self.timeout: float | None = None
+        self.bound_values = BoundValues()
         self._backend = backend
         self._watches: dict[int, tuple[dict[str, Any], AsyncGenerator[Any]]] = {}
 
@@ -40,7 +55,14 @@ class RemoteValues:
     def state(self) -> str:
         return self._backend.state
 
-    async def binding(self) -> NoReturn:
+    def with_timeout(self, seconds: float) -> Self:
+        view = copy.copy(self)
+        view.timeout = seconds
+        view._backend = copy.copy(self._backend)
+        view._backend.api = self._backend.api.with_timeout(seconds)
+        return view
+
+    async def lease(self, timeout: float | None = None) -> NoReturn:
         raise NotSupported("a connection has no lease to bind a value to: use a `Client` for that")
 
     async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
@@ -51,17 +73,54 @@ class RemoteValues:
                 raise
             return None
 
-    async def read_values(self, prefix: str, after: str, *, stale: bool) -> Sequence[KeyValue]:
-        page = await self._backend.read(Api.values_index, prefix=prefix, after=after)
-        return [*map(KeyValue.of, page["items"])]
-
     async def snapshot_values(self, prefix: str, *, stale: bool) -> StoredSnapshot:
-        with _needs_0_6("`snapshot`"):
+        with _needs("`snapshot`"):
             snapshot = await self._backend.send(Api.values_snapshot, prefix=prefix)
         return [*map(KeyValue.of, snapshot["items"])], snapshot["revision"]
 
-    async def put_value(self, key: str, value: bytes, if_revision: int | None) -> int:
+    async def read(self, read: ValueRead, *, stale: bool) -> Any:
+        ((kind, fields),) = cast("dict[str, dict[str, Any]]", read).items()
+        with _needs(NEW_READS, "0.7.0"):
+            match kind:
+                case "time":
+                    return round(await self._backend.now() * 1000)
+                case "count":
+                    return (await self._backend.read(Api.values_count, **fields))["count"]
+                case "get":
+                    prefix = common_prefix(fields["keys"])
+                    body: Any = fields
+                    page = await self._backend.send(Api.values_get_many, body, prefix=prefix)
+                case _:
+                    page = await self._backend.send(Api.values_snapshot, **fields)
+        return [*map(KeyValue.of, page["items"])], page["revision"]
+
+    async def update(
+        self, update: ValueUpdate | Transaction, if_held: Sequence[LockCondition] = ()
+    ) -> Updated:
+        _refuse_lock(if_held)
+        with _needs(NEW_WRITES, "0.7.0"):
+            if isinstance(update, tuple):
+                return await self._write_with_ttls(update), 0, None
+            ((kind, fields),) = cast("dict[str, dict[str, Any]]", update).items()
+            body = {name: value for name, value in fields.items() if value is not None}
+            written = await self._backend.send(_UPDATES[kind], body.pop("key"), body)
+        return written["revision"], written.get("counter", 0), unix_seconds(written["expires_ms"])
+
+    async def _write_with_ttls(self, transaction: Transaction) -> int:
+        match transaction:
+            # A grant is enough for the route of one key, whereas a transaction needs the scope.
+            case [(key, bytes(value), None)], conditions, [(_, ttl_ms)] if all(
+                required == key for required, _ in conditions
+            ):
+                return await self.put_value(key, value, dict(conditions).get(key), ttl_ms)
+        return await self._transact(transaction)
+
+    async def put_value(
+        self, key: str, value: bytes, if_revision: int | None, ttl_ms: int | None = None
+    ) -> int:
         body: NewValue = {"value": _text(value)}
+        if ttl_ms is not None:
+            body["ttl_ms"] = ttl_ms
         if if_revision is not None:
             body["if_revision"] = if_revision
         return (await self._backend.send(Api.values_put, key, body))["revision"]
@@ -70,28 +129,34 @@ class RemoteValues:
         return [await self.put_value(key, value, None) for key, value in values]
 
     async def delete_value(
-        self, key: str, if_revision: int | None, if_held: LockCondition | None = None
+        self, key: str, if_revision: int | None, if_held: Sequence[LockCondition] = ()
     ) -> int:
         _refuse_lock(if_held)
         deleted = await self._backend.send(Api.values_delete, key, if_revision=if_revision)
         return deleted["revision"]
 
-    async def delete_prefix(self, prefix: str, if_held: LockCondition | None = None) -> int:
+    async def delete_prefix(self, prefix: str, if_held: Sequence[LockCondition] = ()) -> int:
         _refuse_lock(if_held)
-        with _needs_0_6("`delete_prefix`"):
+        with _needs("`delete_prefix`"):
             return (await self._backend.send(Api.values_delete_prefix, prefix=prefix))["deleted"]
 
     async def transact(
         self,
         writes: Sequence[KeyWrite],
         conditions: Sequence[KeyCondition],
-        if_held: LockCondition | None = None,
+        if_held: Sequence[LockCondition] = (),
     ) -> int:
         _refuse_lock(if_held)
+        return await self._transact((writes, conditions, ()))
+
+    async def _transact(self, transaction: Transaction) -> int:
+        writes, conditions, ttls_ms = transaction
         if any(binding for _, _, binding in writes):
-            await self.binding()
+            await self.lease()
         values = {key: None if value is None else _text(value) for key, value, _ in writes}
-        body: Transaction = {"writes": values, "if_revisions": dict(conditions)}
+        body: TransactionBody = {"writes": values, "if_revisions": dict(conditions)}
+        if ttls_ms:
+            body["ttls_ms"] = dict(ttls_ms)
         return (await self._backend.send(Api.values_transact, body))["revision"]
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
@@ -123,17 +188,17 @@ class RemoteValues:
             start(self._watches.pop(watch)[1].aclose())
 
 
-def _refuse_lock(if_held: LockCondition | None) -> None:
-    if if_held is not None:
+def _refuse_lock(if_held: Sequence[LockCondition]) -> None:
+    if if_held:
         raise NotSupported("a connection holds no locks: write with the lock's own `Client`")
 
 
 @contextlib.contextmanager
-def _needs_0_6(feature: str) -> Iterator[None]:
+def _needs(feature: str, release: str = "0.6.0") -> Iterator[None]:
     try:
         yield
     except OlderServer:
-        message = f"the server is too old for {feature}: upgrade the servers to 0.6.0"
+        message = f"the server is too old for {feature}: upgrade the servers to {release}"
         raise NotSupported(message) from None
 
 

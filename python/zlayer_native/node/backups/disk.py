@@ -1,7 +1,5 @@
 """Checks that the disk of the backups is mounted. A mount point also exists while it is not."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Decides whether a backup still belongs to the cluster as it is now."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Makes a server's backups when they are due, and reports their state to the core."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -22,6 +20,7 @@ from zlayer_native.node.backups.lineage import Lineage, count_restores, read_cas
 from zlayer_native.node.backups.store import Backup, BackupStore, check_room
 from zlayer_native.node.config import Config
 from zlayer_native.node.config.backups import DEFAULT_EVERY_SECS, DEFAULT_KEEP
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import background_tasks
 from zlayer_native.system.threads import in_thread
@@ -190,11 +189,10 @@ class BackupSchedule:
 
     async def _until_done(self, step: Callable[[], Awaitable[None]]) -> None:
         """Repeat a step until it succeeds. One failure is no alarm, as an election can cause it."""
-        delay = _RETRY_FIRST_SECS
+        delays = backoff(_RETRY_FIRST_SECS, _RETRY_MAX_SECS)
         cause = await self._attempt(step)
         while cause is not None:
-            await asyncio.sleep(min(delay, self._every_secs))
-            delay = min(2 * delay, _RETRY_MAX_SECS)
+            await asyncio.sleep(min(next(delays), self._every_secs))
             if (cause := await self._attempt(step)) is not None:
                 await self._report(cause)
         await self._report(None)

@@ -9,8 +9,6 @@ A backup gets its name by one rename, after it has been verified. Everything her
 `OSError` or `ZLayerError`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,17 +5,15 @@ servers form their cluster automatically, from the same peer list on each. Once 
 formed, the membership is in the log, and only this server's own address in the list has an effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import MembershipChangeRefused, NoLeader, OutcomeUnknown, ZLayerError
 from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.config import Raft, WorkerTierServer
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted
+lazy from zlayer_native.node.config import Raft, WorkerTierServer
 
 #: Seconds for a single server to elect itself: about ten times what it needs.
 _SINGLE_SECS = 10.0
@@ -96,7 +94,7 @@ async def announce_address(core: Server, this_server: MemberOptions) -> None:
             try:
                 await core.admin_request({"move": this_server})
                 _log.info("saved this server's new address in the cluster", **this_server)
-            except (NoLeader, OutcomeUnknown, MembershipChangeRefused):
+            except NoLeader, OutcomeUnknown, MembershipChangeRefused:
                 pass  # Retried below.
             except ZLayerError as error:
                 _log.error("this server's address can't be saved", why=str(error))

@@ -5,17 +5,15 @@ sign     the next one signs; certificates of the old one are replaced
 (none)   the next one is the only one
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import IdentityError, ZLayerError
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.next_ca import NextCa
 from zlayer_native.model.generated.views import CaView
 from zlayer_native.node.cluster.port_identity import PortIdentity
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.next_ca import NextCa
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted
 

@@ -1,18 +1,17 @@
 """Start-up check that the data folders belong to the cluster that `cluster_id` names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from zlayer_native.errors import IdentityError
-from zlayer_native.node.config import Config, WorkerTierWorker
-from zlayer_native.node.identity.authority_files import has_authority, read_cluster_id
-from zlayer_native.node.identity.store import IdentityStore
-from zlayer_native.system.files import presence
-from zlayer_native.system.files import private_files as files
+lazy from zlayer_native.identity.authority_files import has_authority, read_cluster_id
+lazy from zlayer_native.identity.store import IdentityStore
+lazy from zlayer_native.node.config import Config, WorkerTierWorker
+lazy from zlayer_native.node.config.default_config import DefaultConfig
+lazy from zlayer_native.system.files import presence
+lazy from zlayer_native.system.files import private_files as files
 
 
-def check_known_cluster(config: Config) -> None:
+def check_known_cluster(config: Config | DefaultConfig) -> None:
     """Check that the folders hold the data of the cluster that `cluster_id` names; change nothing.
 
     Raises:

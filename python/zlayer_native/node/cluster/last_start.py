@@ -1,7 +1,5 @@
 """Records where a server's data folder was last used, so that a copy can detect the original."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -11,9 +9,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from zlayer_native.errors import IdentityError, ServerCopied
+from zlayer_native.identity.names import member_uri, server_name
 from zlayer_native.model.generated.server_options import ServerOptions
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.identity.names import member_uri, server_name
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.machine import fingerprint
 
@@ -42,7 +40,7 @@ class LastStart:
         try:
             stored = json.loads(files.read_private(data_dir / _FILE))
             return cls(str(stored["place"]), str(stored["peer_addr"]), list(stored["hosts"]))
-        except (IdentityError, ValueError, KeyError, TypeError):
+        except IdentityError, ValueError, KeyError, TypeError:
             return cls()
 
 
@@ -100,7 +98,7 @@ async def _is_server_running_at(address: str, cluster_id: str, node_id: int, ca_
         names = await asyncio.to_thread(
             _certificate_names_at, address, context, server_name(cluster_id)
         )
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return ("URI", member_uri(cluster_id, "server", node_id)) in names
 

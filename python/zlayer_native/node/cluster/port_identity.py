@@ -1,12 +1,10 @@
 """The certificates that a server's ports present, and the CAs that they trust."""
 
-from __future__ import annotations
-
 import threading
 
 from zlayer_native._bridge.server import Server
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.server_certificates import ServerCertificates
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.server_certificates import ServerCertificates
 from zlayer_native.system.log import get_logger
 
 _log = get_logger("zlayer_native.cluster.port_identity")

@@ -3,19 +3,14 @@
 The core decides what a worker is entitled to. Only those requests arrive here.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import ZLayerError
+from zlayer_native.identity.authority import Authority
 from zlayer_native.model.certificates import REPLICA_LIFE
-from zlayer_native.node.identity.authority import Authority
 from zlayer_native.system.supervision import restarted
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.views import MaterialRequest
+lazy from zlayer_native.model.generated.views import MaterialRequest
 
 
 @restarted("private material of replicas")

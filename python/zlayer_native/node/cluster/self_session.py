@@ -4,8 +4,6 @@ The session uses a worker certificate for the server's own id. The node is alive
 heartbeats reach the leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets
@@ -15,6 +13,7 @@ from pathlib import Path
 from zlayer_native._bridge.server import Server
 from zlayer_native._bridge.session import Session
 from zlayer_native._bridge.version import VERSION
+from zlayer_native.enrollment.profile import inventory, machine_fingerprint
 from zlayer_native.errors import (
     PASSING,
     IdentityError,
@@ -22,11 +21,10 @@ from zlayer_native.errors import (
     RemovedFromCluster,
     ServerCopied,
 )
-from zlayer_native.node.enroll.profile import inventory, machine_fingerprint
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.keypair import KeyPair
-from zlayer_native.node.identity.keys import new_key
+from zlayer_native.identity import profiles
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.keypair import KeyPair
+from zlayer_native.identity.keys import new_key
 from zlayer_native.replicas.containers.support import find_support, keep_testing
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.network.support import NetworkOffer, find_offer

@@ -1,35 +1,36 @@
 """Start-up steps shared by all servers: the authority, the certificates and the core."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource
+import shlex
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native._bridge.server import Server
+from zlayer_native._bridge.threads import in_thread
 from zlayer_native._bridge.version import COMMIT
 from zlayer_native.errors import CoreError, CoreStopped, IdentityError, ZLayerError
-from zlayer_native.model.certificates import CA_LIFE
-from zlayer_native.model.generated.server_options import ServerOptions
+from zlayer_native.identity.authority_files import CA_KEY, has_authority, read_authority_files
+from zlayer_native.identity.passphrase import Passphrase, read_passphrase
+from zlayer_native.identity.port_keys import PortKeys
 from zlayer_native.node.cluster.last_start import record_start, refuse_copy
-from zlayer_native.node.cluster.port_identity import PortIdentity
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.authority_files import CA_KEY, has_authority, read_authority_files
-from zlayer_native.node.identity.keys import is_sealed
-from zlayer_native.node.identity.passphrase import Passphrase, read_passphrase
-from zlayer_native.node.identity.server_certificates import ServerCertificates, check_files
-from zlayer_native.node.identity.validity import BACKDATE
-from zlayer_native.system.files import modes
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import background_tasks, restarted
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.lease import AdaptiveTtlConfig
-    from zlayer_native.node.config import CaConfig, Config
+lazy from zlayer_native._bridge.lease import AdaptiveTtlConfig
+lazy from zlayer_native.identity.authority import Authority
+lazy from zlayer_native.identity.key_file import KEY_FILE_BYTES_MAX, install_key_file
+lazy from zlayer_native.identity.keys import is_sealed
+lazy from zlayer_native.identity.server_certificates import check_files
+lazy from zlayer_native.identity.validity import BACKDATE
+lazy from zlayer_native.model.certificates import CA_LIFE
+lazy from zlayer_native.model.generated.server_options import ServerOptions
+lazy from zlayer_native.node.cluster.port_identity import PortIdentity
+lazy from zlayer_native.node.config import CaConfig, Config
+lazy from zlayer_native.node.config.default_config import DefaultConfig
+lazy from zlayer_native.system.files import modes
+lazy from zlayer_native.system.files.limited_input import read_limited
 
 #: Seconds between checks of the server certificate, which is replaced at half its lifetime or if it
 #: is not valid yet. Short, so that a corrected clock is noticed soon.
@@ -41,6 +42,7 @@ __all__ = [
     "background_tasks",
     "check_authority",
     "core_options",
+    "install_keys",
     "join_socket",
     "open_authority",
     "raise_open_files_limit",
@@ -65,7 +67,7 @@ async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
     """
     _require_shared_ca(folder, servers)
     modes.tighten(folder)
-    passphrase = await asyncio.to_thread(read_passphrase, ca)  # May call a remote service.
+    passphrase = await in_thread(read_passphrase, ca)  # May call a remote service.
     authority = Authority.open_or_create(folder, passphrase=passphrase)
     if authority.seal(folder):
         _log.info("encrypted the CA's keys; older copies of the folder hold them in plaintext")
@@ -78,6 +80,26 @@ async def open_authority(folder: Path, servers: int, ca: CaConfig) -> Authority:
             hint="if this machine's clock is wrong, set it; otherwise the CA is valid as it is",
         )
     return authority
+
+
+async def install_keys(config: Config | DefaultConfig, keys_file: Path) -> None:
+    """Install the cluster's keys in a new data folder. A folder that has them needs no file.
+
+    Raises:
+        IdentityError: the file can't be used, or is not that of the folder's cluster.
+    """
+    folder = getattr(config.cluster, "worker_ca_dir", None) or config.data_dir / "cluster"
+    try:
+        content = read_limited(keys_file, KEY_FILE_BYTES_MAX)
+    except OSError as error:
+        if isinstance(error, FileNotFoundError) and has_authority(folder):
+            return
+        data_dir, keys = shlex.quote(str(config.data_dir)), shlex.quote(str(keys_file))
+        raise IdentityError(
+            f"keys_file: {keys_file}: {error.strerror}. Create it on one machine with `zlayerd init"
+            f" --data-dir {data_dir} --save-keys {keys}`, and copy it to the others"
+        ) from None
+    install_key_file(content, keys_file, folder, await in_thread(read_passphrase, config.ca))
 
 
 def check_authority(
@@ -104,17 +126,17 @@ def _require_shared_ca(folder: Path, servers: int) -> None:
         raise IdentityError(
             f"{folder} holds no CA, and all servers of a cluster must share the same one: run"
             " `zlayerd init --save-keys FILE` on one of them, and `zlayerd init --keys FILE` on"
-            " the others, each with its -c or --data-dir. A member of a Raft cluster that has lost"
+            " the others, each with its -c or --data-dir; or pass FILE to `Cluster.open` as"
+            " keys_file. A member of a Raft cluster that has lost"
             " its data can't return under its id: remove it on another server (`zlayerd raft"
             " remove ID`, or `cluster.raft.remove` in Python), and add it with an unused id"
         )
 
 
 def core_options(
-    config: Config,
+    config: Config | DefaultConfig,
     node_id: int,
-    authority: Authority,
-    certificates: ServerCertificates,
+    keys: PortKeys,
     ttl: AdaptiveTtlConfig,
     *,
     listen: str,
@@ -124,17 +146,15 @@ def core_options(
     Args:
         config: the whole configuration.
         node_id: id of this server.
-        authority: the cluster's CA.
-        certificates: certificates of this server.
+        keys: the identity of its ports.
         ttl: how long nodes may stay silent.
         listen: `host:port` of the worker port.
     """
     data_dir, artifacts = config.data_dir, config.artifacts
     files.make_private_dir(data_dir)
     files.make_private_dir(join_socket(data_dir).parent)
-    pair = certificates.server()
     return {
-        "cluster_id": authority.cluster_id,
+        "cluster_id": keys.cluster_id,
         "node_id": node_id,
         # Omit the default name, which would be the same for all servers on one host.
         "name": config.name if "name" in config.model_fields_set else "",
@@ -143,9 +163,9 @@ def core_options(
         "join_socket": str(join_socket(data_dir)),
         # Resolved, so that the artifacts stay beside the log if a link in the path is changed.
         "control_dir": str(data_dir.resolve() / "control"),
-        "certificate_pem": pair.cert_pem,
-        "key_pem": pair.key_pem,
-        "ca_pem": authority.ca_pem,
+        "certificate_pem": keys.certificate_pem,
+        "key_pem": keys.key_pem,
+        "ca_pem": keys.ca_pem,
         "artifacts": {
             "bytes_max": artifacts.max_size,
             "outputs_bytes_max": artifacts.max_outputs_per_job,

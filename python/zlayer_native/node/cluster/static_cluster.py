@@ -1,15 +1,12 @@
 """The `Cluster` of mode `static`, which has no consensus."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import NoReturn, cast
 
-from zlayer_native.client.coordination.election import Leadership
-from zlayer_native.client.coordination.kv import KV
-from zlayer_native.client.coordination.lock import Duration, Lock
-from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.errors import NotSupported
+from zlayer_native.library.locks.election import Leadership
+from zlayer_native.library.values.kv import KV
+from zlayer_native.model.scalars.arguments import Duration
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.node.cluster.core import CoreCluster
 from zlayer_native.node.serving.operated_server import OperatedServer
@@ -18,11 +15,11 @@ from zlayer_native.node.serving.operated_server import OperatedServer
 class StaticCluster(CoreCluster):
     """A running node of mode `static`. Operations that need consensus raise `NotSupported`."""
 
-    def __init__(self, operated: OperatedServer, administration: RemoteBackend) -> None:
-        super().__init__(operated, administration)
+    def __init__(self, operated: OperatedServer, timeout: float | None = None) -> None:
+        super().__init__(operated, timeout)
         self.values = cast("KV", _Unsupported("values"))
 
-    def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> Lock:
+    def _coordination(self) -> NoReturn:
         """Raise `NotSupported`: both sides of a network partition could grant the lock."""
         _refuse("locks")
 

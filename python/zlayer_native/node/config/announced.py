@@ -1,7 +1,5 @@
 """The addresses that a server announces for its ports, which may listen on a wildcard."""
 
-from __future__ import annotations
-
 import platform
 
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split

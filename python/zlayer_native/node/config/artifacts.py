@@ -1,7 +1,5 @@
 """The block `artifacts`: limits of the artifacts that a server stores."""
 
-from __future__ import annotations
-
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.validation.fields import Bytes, Seconds
 from zlayer_native.model.validation.model import Model

@@ -1,7 +1,5 @@
 """The block `backups`: the schedule of a server's backups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from zlayer_native.model.reporting import registry

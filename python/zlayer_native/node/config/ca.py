@@ -1,7 +1,5 @@
 """The block `ca`: how the keys of the cluster's CA are kept on this server's disk."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from pydantic import model_validator

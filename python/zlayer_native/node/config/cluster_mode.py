@@ -1,20 +1,15 @@
 """The `cluster` block: a union of the modes, selected by `mode` and, in a worker tier, `role`."""
 
-from __future__ import annotations
-
 import pathlib
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
 
 from pydantic import ModelWrapValidatorHandler, ValidationError, model_validator
 
-from zlayer_native._public import undocumented
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.reporting.error_messages import as_config_error
 from zlayer_native.model.validation.model import Model
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.lease import AdaptiveTtlConfig
+lazy from zlayer_native._bridge.lease import AdaptiveTtlConfig
 
 
 @registry.union
@@ -88,11 +83,6 @@ class ClusterMode(Model):
     def with_data_dir(self, data_dir: pathlib.Path) -> Self:
         """Return a copy whose unset directories default to locations under `data_dir`."""
         return self
-
-    @undocumented
-    def below(self, data_dir: pathlib.Path) -> Self:
-        """Alias of `with_data_dir`."""
-        return self.with_data_dir(data_dir)
 
     if not TYPE_CHECKING:  # As in `Model`.
 

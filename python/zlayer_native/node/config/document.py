@@ -1,10 +1,6 @@
 """The top-level configuration: name, directories, HTTP, logging and cluster of one process."""
 
-from __future__ import annotations
-
 import pathlib
-import re
-import socket
 from collections.abc import Iterator
 from typing import Annotated, Any, Literal, Self
 
@@ -20,7 +16,6 @@ from pydantic import (
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.reporting.field_errors import FieldError, field_error, validated
 from zlayer_native.model.reporting.problems import is_null
-from zlayer_native.model.scalars.labels import is_name
 from zlayer_native.model.validation.fields import (
     BindAddress,
     Bytes,
@@ -46,6 +41,7 @@ from zlayer_native.node.config.artifacts import ArtifactsConfig
 from zlayer_native.node.config.backups import BackupsConfig
 from zlayer_native.node.config.ca import CaConfig
 from zlayer_native.node.config.cluster_mode import ClusterMode
+from zlayer_native.node.config.host_name import host_name
 from zlayer_native.node.config.network import NetworkConfig
 from zlayer_native.node.config.single_node import SingleNode
 from zlayer_native.system.files.data_dir import default_data_dir
@@ -55,15 +51,6 @@ CONFIG_VERSION = 1
 
 _HOSTS = LengthBounds(0, 64)
 _RefusableOperation = Annotated[str, choice("exec", "cp", "port-forward")]
-_NAME_CHARACTERS_MAX = 63
-_FALLBACK_NAME = "node"  # Fallback for a host name that has no valid character.
-
-
-def host_name() -> str:
-    """Return this host's name, made a valid node name."""
-    text = re.sub(r"[^a-z0-9_.-]+", "-", socket.gethostname().lower())
-    name = re.sub(r"\.{2,}", ".", text)[:_NAME_CHARACTERS_MAX].strip("-_.")
-    return name if is_name(name) else _FALLBACK_NAME
 
 
 @registry.block("the block dns")
@@ -143,16 +130,19 @@ class ServicesConfig(Model):
         ports: range of ports assigned to replicas, such as `20000-29999`.
         stop_timeout: seconds to wait at shutdown for the cluster to move this node's replicas
             before stopping them; 0 stops them immediately.
-        user: account of the replicas whose service names no `user`; the daemon must run as root.
-            Without it they run as the daemon's user, and can read its keys.
+        user: account of the replicas of the project `default` whose service names no `user`; the
+            daemon must run as root. Without it, they run under that project's own account.
+        project_accounts: whether each project runs under its own account. With `false`, this node
+            trusts all projects, and runs them as `user`, or else as the daemon's account.
         max_unpacked_size: maximum unpacked size of an artifact on this node, and of the outputs of
             a task, in bytes.
         max_unpacked_files: maximum number of files and folders in an artifact on this node.
         cache_size: disk space for cached artifacts and packages. Those in use are never deleted.
         image_cache_size: disk space for container images, and so the size of the largest. Those in
             use are never deleted.
-        kept_files_size: disk space for the files that ended tasks have left. Beyond it the oldest
-            are deleted, but never the newest folder.
+        kept_files_size: disk space for the files that ended tasks have left, and as much for those
+            of services. Beyond it the oldest are deleted, but never the newest folder, or a
+            service's database.
         refuse: operations that are forbidden in this node's replicas: any of `exec`, `cp` and
             `port-forward`.
         network: settings of the private networks.
@@ -162,6 +152,7 @@ class ServicesConfig(Model):
     ports: PortsText = "20000-29999"
     stop_timeout: SecondsOrZero = 30
     user: NameOrNull = None
+    project_accounts: Switch = True
     max_unpacked_size: Bytes = 2 << 30
     max_unpacked_files: Count = 200_000
     cache_size: Bytes = 5 << 30

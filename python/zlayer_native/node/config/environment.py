@@ -15,8 +15,6 @@ file; lists replace it. An empty variable means null: it unsets an optional key,
 any other.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Configuration values by dotted key, from programs and from command-line flags."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass

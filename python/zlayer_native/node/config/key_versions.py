@@ -1,7 +1,5 @@
 """The version of zlayer-native that introduced each configuration key."""
 
-from __future__ import annotations
-
 #: Version, and its new keys by dotted name; `[]` stands for an item of a list. Add a key here with
 #: the version that it will be released in.
 _NEW_KEYS = {
@@ -33,6 +31,7 @@ _NEW_KEYS = {
         services.network.range services.network.port services.network.mtu
     """,
     "0.5.0": "backups.every backups.keep backups.dir",
+    "0.7.0": "services.project_accounts",
 }
 
 #: Maps each dotted key to the version that introduced it.

@@ -1,11 +1,9 @@
 """The configuration keys of all modes: their paths, and how a text value is parsed for each."""
 
-from __future__ import annotations
-
 import functools
 import typing
 from collections.abc import Iterator
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from pydantic import BaseModel
 
@@ -14,7 +12,7 @@ from zlayer_native.model.reporting.origins import Path
 from zlayer_native.model.scalars.labels import Labels
 from zlayer_native.node.config.document import Config
 
-Kind: TypeAlias = Literal["text", "list", "blocks", "map"]
+type Kind = Literal["text", "list", "blocks", "map"]
 
 
 @functools.cache

@@ -1,7 +1,5 @@
 """Written by tools/gen_keys.py from the models. Do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path

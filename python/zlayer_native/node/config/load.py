@@ -1,7 +1,5 @@
 """Loading of a configuration: merges the layers, validates once, reports every problem."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import re

@@ -1,7 +1,5 @@
 """The block `services.network`: addresses and tunnel of the replicas that have a `network`."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Network
 from typing import Annotated

@@ -3,9 +3,9 @@
 This module avoids typer, because `zlayerd worker` reads these variables too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
+
+lazy from zlayer_native.node.config.environment import is_kubernetes_variable
 
 #: Prefix of option variables. The configuration loader ignores them.
 PREFIX = "ZLAYER_CLI_"
@@ -40,8 +40,6 @@ def unknown_variable(verb: str, known: Collection[str], env: Mapping[str, str]) 
     unknown = [name for name in env if name.startswith(prefix) and name not in known]
     if not unknown:
         return None
-    from zlayer_native.node.config.environment import is_kubernetes_variable  # Loads pydantic.
-
     return next((name for name in unknown if not is_kubernetes_variable(name, env[name])), None)
 
 

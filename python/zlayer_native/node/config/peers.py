@@ -1,7 +1,5 @@
 """The entries of `cluster.peers`, and consistency checks across them."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -22,9 +20,7 @@ from zlayer_native.model.validation.fields import (
     ServerId,
 )
 from zlayer_native.model.validation.model import Model
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config.keywords import StaticPeerKeywords
+lazy from zlayer_native.node.config.keywords import StaticPeerKeywords
 
 
 class RaftPeer(Model):

@@ -1,7 +1,5 @@
 """Mode `raft`: nodes that agree through Raft; no workers."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Literal, Unpack
 
 from zlayer_native.model.reporting import registry
@@ -13,9 +11,7 @@ from zlayer_native.model.validation.fields import (
 )
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.peers import RaftPeer, peer_checks
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config.keywords import RaftKeywords
+lazy from zlayer_native.node.config.keywords import RaftKeywords
 
 #: Recommended maximum number of voters, since every write waits for a majority of their disks. The
 #: core adds no server to a cluster of this size.

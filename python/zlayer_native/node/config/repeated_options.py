@@ -1,7 +1,5 @@
 """The warning for a single-valued option that was repeated."""
 
-from __future__ import annotations
-
 import sys
 
 

@@ -1,9 +1,7 @@
 """Conversion of the `services` block to a node's `ServiceSettings`."""
 
-from __future__ import annotations
-
-from zlayer_native.node.config.document import ServicesConfig
 from zlayer_native.replicas.settings import CacheSettings, NetworkSettings, ServiceSettings
+lazy from zlayer_native.node.config.document import ServicesConfig
 
 
 def service_settings(
@@ -24,8 +22,9 @@ def service_settings(
         ports=(int(first), int(last)),
         stop_secs=config.stop_timeout,
         cache=cache,
-        network=NetworkSettings(**dict(config.network)),
+        network=NetworkSettings(**vars(config.network)),
         user=config.user,
+        project_accounts=config.project_accounts,
         refuse=config.refuse,
         private=private,
         advertise=advertise,

@@ -1,7 +1,5 @@
 """Mode `single-node`: this node alone. It always leads."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from zlayer_native.model.reporting import registry

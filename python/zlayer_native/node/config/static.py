@@ -1,7 +1,5 @@
 """Mode `static`: a fixed list of nodes that probe each other; the lowest healthy id leads."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Literal, Unpack
 
 from pydantic import ValidationInfo, field_validator
@@ -17,9 +15,7 @@ from zlayer_native.model.validation.fields import (
 )
 from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.peers import StaticPeer, peer_checks
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config.keywords import StaticKeywords
+lazy from zlayer_native.node.config.keywords import StaticKeywords
 
 _NODES = LengthBounds(1, SERVER_ID_MAX)
 

@@ -8,8 +8,6 @@ everything else        as in YAML: 15, 15s, eu-1, null, nothing at all for null
 Surrounding whitespace is stripped, since environment files and secrets often have some.
 """
 
-from __future__ import annotations
-
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.model.readers.json_source import read_json
 from zlayer_native.model.reporting.origins import Layer, Origin, Path, UntypedText

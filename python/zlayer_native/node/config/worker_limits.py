@@ -1,7 +1,5 @@
 """Per-worker and total limits of a server's worker port."""
 
-from __future__ import annotations
-
 from zlayer_native.model.reporting import registry
 from zlayer_native.model.validation.fields import Count, Rate
 from zlayer_native.model.validation.model import Model

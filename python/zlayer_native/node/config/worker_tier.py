@@ -1,7 +1,5 @@
 """Mode `worker-tier`: a few servers that agree through Raft, and workers that never do."""
 
-from __future__ import annotations
-
 import enum
 import pathlib
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
@@ -38,14 +36,12 @@ from zlayer_native.node.config.cluster_mode import ClusterMode
 from zlayer_native.node.config.peers import RaftPeer, peer_checks
 from zlayer_native.node.config.worker_limits import WorkerLimits
 from zlayer_native.system.files.data_dir import default_data_dir
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.lease import AdaptiveTtlConfig
-    from zlayer_native.node.config.keywords import (
-        WorkerTierKeywords,
-        WorkerTierServerKeywords,
-        WorkerTierWorkerKeywords,
-    )
+lazy from zlayer_native._bridge.lease import AdaptiveTtlConfig
+lazy from zlayer_native.node.config.keywords import (
+    WorkerTierKeywords,
+    WorkerTierServerKeywords,
+    WorkerTierWorkerKeywords,
+)
 
 _SERVERS = LengthBounds(1, 7)  # 3-7 servers, or a single one for development.
 _SERVERS_MIN = 3
@@ -136,8 +132,6 @@ class WorkerTier(ClusterMode):
 
     def adaptive_ttl_config(self) -> AdaptiveTtlConfig:
         """Return the workers' heartbeat TTL settings."""
-        from zlayer_native._bridge.lease import AdaptiveTtlConfig
-
         return AdaptiveTtlConfig(
             min_ttl_secs=self.heartbeat_min_ttl,
             max_ttl_secs=self.heartbeat_max_ttl,

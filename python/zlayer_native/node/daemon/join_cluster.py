@@ -1,23 +1,20 @@
 """Joins a server to a cluster with a token, and configures a server that has joined."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, parse_dial, split
+from zlayer_native.node.admission.joined_server import JoinedServer
 from zlayer_native.node.config.announced import api_address
 from zlayer_native.node.config.peers import RaftPeer
 from zlayer_native.node.daemon.settings import is_chosen
-from zlayer_native.node.enroll.joined_server import JoinedServer
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config import Config, WorkerTierServer
-    from zlayer_native.node.config.load import Resolved
-    from zlayer_native.node.enroll.join_server import ServerDescription
+lazy from zlayer_native.identity.passphrase import read_passphrase
+lazy from zlayer_native.node.admission.join_server import ServerDescription, join_server
+lazy from zlayer_native.node.config import Config, WorkerTierServer
+lazy from zlayer_native.node.config.load import Resolved
+lazy from zlayer_native.system.files.token_file import read_token_file
 
 
 def config_after_join(
@@ -74,10 +71,6 @@ def join(
     """
     if JoinedServer.read(cluster.worker_ca_dir) is not None:
         return
-    from zlayer_native.node.enroll.join_server import join_server
-    from zlayer_native.node.identity.passphrase import read_passphrase
-    from zlayer_native.system.files.token_file import read_token_file
-
     if not servers:
         raise ConfigError("--join needs --server HOST:PORT: the worker port of a server")
     has_node_id = is_chosen(resolved, "cluster", "node_id")
@@ -131,8 +124,6 @@ def _api_listen_address(config: Config, own_peer: RaftPeer) -> str:
 def _describe_server(
     config: Config, cluster: WorkerTierServer, *, has_node_id: bool
 ) -> ServerDescription:
-    from zlayer_native.node.enroll.join_server import ServerDescription
-
     own_peer = next(peer for peer in cluster.peers if peer.id == cluster.node_id)
     if cluster.raft_bind and split(cluster.raft_bind)[1] == 0:
         raise ConfigError("--raft: a joining server needs a fixed port, not 0")

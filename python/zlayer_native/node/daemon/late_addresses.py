@@ -1,23 +1,20 @@
 """Waits for listen addresses that the machine does not have yet, such as early in a boot."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
 import socket
 
 from zlayer_native.errors import IdentityError
+from zlayer_native.identity.authority_files import CA_PEM, read_cluster_id
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 from zlayer_native.node.cluster.last_start import LastStart, refuse_copy
 from zlayer_native.node.config import Config, Raft, Static, WorkerTierServer
 from zlayer_native.node.daemon import notify
-from zlayer_native.node.identity.authority_files import CA_PEM, read_cluster_id
 from zlayer_native.node.serving.http.placement import Placement
 from zlayer_native.node.serving.http.sockets import bind_all, outward_addresses
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import RepeatFilter, get_logger
-from zlayer_native.system.time_limits import time_limit
 
 _RETRY_SECS = 0.5
 
@@ -50,7 +47,7 @@ async def wait_for_addresses(config: Config, stopping: asyncio.Event) -> bool:
                 _log.warning(text)
             await _refuse_clone(config)
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_RETRY_SECS):
+                async with asyncio.timeout(_RETRY_SECS):
                     await stopping.wait()
                 return False
         with contextlib.suppress(OSError):  # The start reports the error.

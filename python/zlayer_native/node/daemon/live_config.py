@@ -1,17 +1,13 @@
 """A running daemon's configuration: which keys SIGHUP reloads, and which need a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.node.daemon import logs
 from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
-
-_Config = TypeVar("_Config")
 
 _log = get_logger("zlayer.daemon")
 
@@ -19,7 +15,7 @@ _log = get_logger("zlayer.daemon")
 _RELOADABLE_KEYS = ("log.level", "http.cert_file", "http.key_file")
 
 
-class LiveConfig(Generic[_Config]):
+class LiveConfig[Config]:
     """Configuration that is in force in this process.
 
     Args:
@@ -31,10 +27,10 @@ class LiveConfig(Generic[_Config]):
 
     def __init__(
         self,
-        config: _Config,
+        config: Config,
         file: Path | None,
-        read: Callable[[], _Config],
-        values_of: Callable[[_Config], Mapping[str, Any]],
+        read: Callable[[], Config],
+        values_of: Callable[[Config], Mapping[str, Any]],
     ) -> None:
         self._config = config
         self._values_of = values_of
@@ -43,7 +39,7 @@ class LiveConfig(Generic[_Config]):
         self._is_readable = file is None or (str(file) != "-" and presence.is_file(file))
         self._read = read
 
-    def reload(self) -> _Config:
+    def reload(self) -> Config:
         """Reread the configuration and apply its log level; return the configuration in effect.
 
         An invalid configuration is logged and changes nothing. Changed keys that need a restart are

@@ -4,8 +4,6 @@ A write to a pipe, a journal or a disk can block for ever. So one thread makes a
 and lines that do not fit into its queue are dropped and counted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os
@@ -120,7 +118,7 @@ def queued_stderr() -> Iterator[None]:
     original = sys.stderr
     try:
         queued = QueuedStream(original)
-    except (AttributeError, io.UnsupportedOperation):  # It is closed or in memory.
+    except AttributeError, io.UnsupportedOperation:  # It is closed or in memory.
         yield
         return
     sys.stderr = cast("TextIO", queued)

@@ -4,8 +4,6 @@ The format is text on a terminal, and one JSON object per line elsewhere. Record
 `logging` are formatted the same way, so a library's warning looks like our own.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -15,6 +13,7 @@ from datetime import UTC, datetime
 from typing import Any, Literal, cast
 
 from zlayer_native.system.log_level import LogLevel
+lazy from zlayer_native._bridge import logs as core_logs
 
 Format = Literal["auto", "text", "json"]
 
@@ -66,8 +65,6 @@ def set_level(text: str) -> None:
     Raises:
         ValueError: the level can't be read; nothing has changed.
     """
-    from zlayer_native._bridge import logs as core_logs  # Only daemons load the core.
-
     core_logs.set_package_level(text)
     is_debug = LogLevel.parse(text).base == "debug"
     logging.getLogger().setLevel(logging.INFO if is_debug else logging.WARNING)
@@ -101,7 +98,7 @@ def _message(record: logging.LogRecord) -> str:
     """
     try:
         return record.getMessage()
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return f"{record.msg} {record.args}"
 
 

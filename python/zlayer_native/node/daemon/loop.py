@@ -1,30 +1,25 @@
 """A daemon's event loop, using uvloop if available, and its signal handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from zlayer_native._bridge.session import feed_watchdogs
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.processes import exits
 from zlayer_native.system.supervision import background_tasks
 
-_Result = TypeVar("_Result")
-
 _log = get_logger("zlayer.daemon")
 
 
-def run(
-    work: Callable[[asyncio.Event], Awaitable[_Result]],
+def run[Result](
+    work: Callable[[asyncio.Event], Awaitable[Result]],
     reload: Callable[[], object] = lambda: None,
     *,
     keep: Callable[[], None] | None = None,
     is_busy: bool = True,
-) -> _Result:
+) -> Result:
     """Run `work` until it returns. If the loop stops running, this node is reported as stalled.
 
     Args:
@@ -38,7 +33,7 @@ def run(
             memory.
     """
 
-    async def main() -> _Result:
+    async def main() -> Result:
         stopping = asyncio.Event()
         loop = asyncio.get_running_loop()
 

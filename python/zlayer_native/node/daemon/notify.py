@@ -4,8 +4,6 @@ The protocol is one datagram of `KEY=VALUE` lines to the socket that NOTIFY_SOCK
 (sd_notify(3)).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """The process of `zlayerd server`: its limits, its logs and systemd, around the server itself."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path
@@ -10,6 +8,7 @@ from typing import Any
 from zlayer_native._bridge import logs as core_logs
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import NotSupported
+from zlayer_native.identity.hardening import forbid_core_dumps
 from zlayer_native.node.cluster.modes.start import start_server
 from zlayer_native.node.cluster.server_runtime import raise_open_files_limit
 from zlayer_native.node.config import (
@@ -18,7 +17,6 @@ from zlayer_native.node.config import (
     HttpConfig,
 )
 from zlayer_native.node.daemon import log_queue, logs, notify, stop_time
-from zlayer_native.node.identity.hardening import forbid_core_dumps
 
 # An embedded server loads these on demand. A daemon that lacks their libraries must not start.
 from zlayer_native.node.serving import application, served_api  # noqa: F401
@@ -135,7 +133,7 @@ class ServerProcess:
 
     def keep_replicas(self) -> None:
         """Keep this server's replicas running after `stop`, for the next process to adopt."""
-        self._operated.server.keep_replicas()
+        self._operated.server.keep_replicas_if(lambda: True)
 
     async def stop(self) -> None:
         """Stop all parts. Workers are asked to reconnect; none is recorded as lost."""

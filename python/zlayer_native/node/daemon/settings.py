@@ -1,18 +1,14 @@
 """Configuration of a daemon from its file, its environment and its flags."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.node.config.repeated_options import warn_of_repeats
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config.load import Resolved
+lazy from zlayer_native.node.config.load import Resolved, resolve
 
 #: A server's default addresses, reachable only from this machine.
 _RAFT_ADDR, _API_ADDR = "127.0.0.1:3671", "127.0.0.1:3669"
@@ -57,8 +53,6 @@ def resolve_config(
     Raises:
         ConfigError: with a line for each problem.
     """
-    from zlayer_native.node.config.load import resolve
-
     given = {key: value for key, value in flags.items() if value is not None}
     for text in settings or ():
         key, equals, value = text.partition("=")

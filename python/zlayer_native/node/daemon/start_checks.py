@@ -3,26 +3,25 @@
 Nothing is written, created or renamed. All problems are reported, not only the first.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from zlayer_native.errors import ConfigError, IdentityError, TokenInvalid, ZLayerError
+from zlayer_native.identity.passphrase import read_passphrase
+from zlayer_native.identity.store import IdentityStore
+from zlayer_native.identity.token import decode
 from zlayer_native.model.reporting.origins import Path as KeyPath
 from zlayer_native.node.cluster.known_cluster import check_known_cluster
 from zlayer_native.node.cluster.server_runtime import check_authority
 from zlayer_native.node.config import Config, Raft, Static, WorkerTierServer, WorkerTierWorker
 from zlayer_native.node.config.load import Resolved
-from zlayer_native.node.identity.passphrase import read_passphrase
-from zlayer_native.node.identity.store import IdentityStore
-from zlayer_native.node.identity.token import decode
 from zlayer_native.node.serving.admin_token import check_api_tokens
 from zlayer_native.replicas.account import account_of
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.token_file import read_token_file
+lazy from zlayer_native.node.serving.http.tls_files import tls_context
 
 #: A configuration key, and a function that checks the file or account that the key names.
 _Check = tuple[KeyPath, Callable[[], Any]]
@@ -120,6 +119,4 @@ def _check_token(store: IdentityStore, token_file: Path | None) -> None:
 
 def _check_tls(config: Config) -> None:
     if config.http.cert_file and config.http.key_file:
-        from zlayer_native.node.serving.http.tls_files import tls_context  # Loads the HTTP server.
-
         tls_context(config.http.cert_file, config.http.key_file)

@@ -1,13 +1,13 @@
 """Extends systemd's stop timeout for replicas whose `stop.timeout` exceeds the unit's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.node.daemon import notify
+lazy from zlayer_native.replicas.guard import GuardClient
+lazy from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
 
 #: Seconds between polls of the guard, and for the daemon's own shutdown after the last poll.
 _POLL_SECS, _SHUTDOWN_SECS = 10, 60
@@ -20,10 +20,6 @@ async def extend_stop(guard_folder: Path) -> None:
     """
     while True:
         await asyncio.sleep(_POLL_SECS)
-        # Imported late: most stops are over by now, and servers without replicas never need these.
-        from zlayer_native.replicas.guard import GuardClient
-        from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
-
         with contextlib.suppress(OSError, ZLayerError):
             guard = await GuardClient.connect(guard_folder)
             try:

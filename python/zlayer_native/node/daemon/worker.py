@@ -1,22 +1,24 @@
 """`zlayerd worker`: the daemon of a worker."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.node.daemon.worker_config import (
     WorkerConfig,
     read_in_subprocess,
     reread_in_subprocess,
 )
-
-if TYPE_CHECKING:
-    from zlayer_native.node.daemon.live_config import LiveConfig
-    from zlayer_native.node.worker.agent import Agent
+lazy from zlayer_native.enrollment.registrar import SubprocessRegistrar, load_identity
+lazy from zlayer_native.identity.hardening import forbid_core_dumps
+lazy from zlayer_native.node.daemon import logs, loop, notify, stop_time
+lazy from zlayer_native.node.daemon.live_config import LiveConfig
+lazy from zlayer_native.node.daemon.log_queue import queued_stderr
+lazy from zlayer_native.node.worker.agent import Agent
+lazy from zlayer_native.system.processes import own_package, soft_limits
+lazy from zlayer_native.system.supervision import background_tasks, restarted, start
 
 #: Extension of systemd's start timeout after each failed enrolment; attempts are 15 s apart.
 _STILL_STARTING_SECS = 120.0
@@ -29,23 +31,12 @@ def run_worker(arguments: Sequence[str]) -> None:
         arguments: the words after `zlayerd worker`.
     """
     config = read_in_subprocess(arguments)
-    # Imported late to keep `--help` fast.
-    from zlayer_native.node.daemon.live_config import LiveConfig
-    from zlayer_native.node.daemon.log_queue import queued_stderr
-
     reread = partial(reread_in_subprocess, arguments)
     with queued_stderr():
         _run(config, LiveConfig(config.values, config.file, reread, dict))
 
 
 def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
-    from zlayer_native.node.daemon import logs, loop, notify, stop_time
-    from zlayer_native.node.identity.hardening import forbid_core_dumps
-    from zlayer_native.node.worker.agent import Agent
-    from zlayer_native.node.worker.registrar import SubprocessRegistrar, load_identity
-    from zlayer_native.system.processes import own_package, soft_limits
-    from zlayer_native.system.supervision import background_tasks, restarted, start
-
     logs.configure(config.values["log.level"], config.values["log.format"])
     own_package.keep(config.settings.data_dir / "worker-package")
     soft_limits.remember()
@@ -90,16 +81,12 @@ def _run(config: WorkerConfig, live: LiveConfig[Mapping[str, Any]]) -> None:
 
 def _report_enrol_retry(error: Exception) -> None:
     """Report a failed try to enrol, and ask systemd for more time."""
-    from zlayer_native.node.daemon import notify
-
     notify.still_starting(_STILL_STARTING_SECS)
     notify.status(f"enrolling: {error}")
 
 
 def _report_state(agent: Agent) -> None:
     """Report the worker's state; it is ready once it has an identity."""
-    from zlayer_native.node.daemon import notify
-
     state = agent.state()
     detail = (
         f" to {state.server}" if state.server else f": {state.last_error or 'for the first time'}"

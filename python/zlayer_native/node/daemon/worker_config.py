@@ -5,8 +5,6 @@ the subprocess loads it. `docs/decisions/0026-a-running-worker-loads-what-it-use
 figures.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -18,20 +16,26 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
+lazy from argparse import Namespace
 
 from zlayer_native.errors import ConfigError, IdentityError, NotSupported, ZLayerError
 from zlayer_native.system.files import presence
 from zlayer_native.system.processes import collector, own_package
 from zlayer_native.system.processes.child_process import as_child, die_with_parent
 from zlayer_native.system.processes.interpreter import find_interpreter
-
-if TYPE_CHECKING:
-    from argparse import Namespace
-
-    from zlayer_native.node.config import Config
-    from zlayer_native.node.identity.store import Identity
-    from zlayer_native.node.worker.agent import Settings
+lazy from zlayer_native.enrollment.token_source import TokenSource
+lazy from zlayer_native.identity.store import Identity, IdentityStore
+lazy from zlayer_native.node.cluster.known_cluster import check_known_cluster
+lazy from zlayer_native.node.config import Config, WorkerTierWorker
+lazy from zlayer_native.node.config.display.plain import to_values
+lazy from zlayer_native.node.config.private_paths import private_paths
+lazy from zlayer_native.node.config.service_settings import service_settings
+lazy from zlayer_native.node.daemon.settings import resolve_config
+lazy from zlayer_native.node.daemon.worker_options import parse_options
+lazy from zlayer_native.node.worker.agent import Settings
+lazy from zlayer_native.system.files import private_files as files
+lazy from zlayer_native.system.files.token_file import read_token_file
 
 #: Defaults of `zlayerd worker` without a configured cluster mode.
 WORKER_DEFAULTS = {"cluster.mode": "worker-tier", "cluster.role": "worker"}
@@ -56,8 +60,8 @@ class WorkerConfig:
         values: all values by key, such as `log.level`.
     """
 
-    settings: Settings
-    identity: Identity | None
+    settings: "(Settings)"
+    identity: "(Identity | None)"
     file: Path | None
     values: Mapping[str, Any]
 
@@ -123,8 +127,6 @@ def _run_subprocess(arguments: Sequence[str], *, is_start: bool) -> Any:
 def main() -> NoReturn:
     """Run the subprocess's side, and respond through the pipe in the first argument."""
     collector.throttle_for_startup()
-    from zlayer_native.node.daemon.worker_options import parse_options
-
     die_with_parent()
     pipe, is_start, *arguments = sys.argv[1:]
     os.set_inheritable(int(pipe), False)
@@ -145,12 +147,6 @@ def main() -> NoReturn:
 
 
 def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespace:
-    from zlayer_native.node.cluster.known_cluster import check_known_cluster
-    from zlayer_native.node.config.display.plain import to_values
-    from zlayer_native.node.daemon.settings import resolve_config
-    from zlayer_native.node.identity.store import IdentityStore
-    from zlayer_native.system.files import private_files as files
-
     flags: dict[str, Any] = {
         "name": options.name,
         "advertise": options.advertise,
@@ -164,7 +160,7 @@ def _read(options: Namespace, *, is_start: bool) -> WorkerConfig | SimpleNamespa
     config = resolve_config(file, flags, options.settings, implied=WORKER_DEFAULTS).config
     settings = settings_of(config)
     if not is_start:
-        # Plain data, because the daemon may run an earlier release that lacks the current classes.
+        # Plain data, because the daemon may run another release, with other classes.
         return SimpleNamespace(values=to_values(config))
     check_known_cluster(config)
     settings = _with_piped_token(settings)
@@ -196,12 +192,6 @@ def settings_of(config: Config) -> Settings:
     Raises:
         NotSupported: the mode has no workers, or the role is a server's.
     """
-    from zlayer_native.node.config import WorkerTierWorker
-    from zlayer_native.node.config.private_paths import private_paths
-    from zlayer_native.node.config.service_settings import service_settings
-    from zlayer_native.node.worker.agent import Settings
-    from zlayer_native.node.worker.token_source import TokenSource
-
     cluster = config.cluster
     if cluster.is_worker_tier_server():
         raise NotSupported("this configuration is for a server: run `zlayerd server`")
@@ -227,11 +217,6 @@ def _with_piped_token(settings: Settings) -> Settings:
 
     The agent would read it on the event loop, blocking the loop until the writer closes the pipe.
     """
-    from zlayer_native.node.identity.store import IdentityStore
-    from zlayer_native.node.worker.token_source import TokenSource
-    from zlayer_native.system.files import private_files as files
-    from zlayer_native.system.files.token_file import read_token_file
-
     file = settings.token.file
     if file is None or not (
         str(file) == "-" or (presence.exists(file) and not presence.is_file(file))

@@ -1,7 +1,5 @@
 """Options of `zlayerd worker`, parsed with argparse because worker machines lack typer."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Finds this machine's daemons, and checks each under its own account."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

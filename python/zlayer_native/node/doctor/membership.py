@@ -1,7 +1,5 @@
 """The checks that need a daemon's configuration and keys. They run as the daemon's account."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator
@@ -12,7 +10,12 @@ from typing import Any
 
 from cryptography import x509
 
+from zlayer_native.enrollment.dial import Trust
+from zlayer_native.enrollment.retry import ClockSkew
+from zlayer_native.enrollment.server_list import ServerList
 from zlayer_native.errors import ApiError, ConfigError, IdentityError
+from zlayer_native.identity.authority_files import CA_PEM
+from zlayer_native.identity.store import IdentityStore
 from zlayer_native.node.config import Config, Raft, WorkerTierWorker
 from zlayer_native.node.config.load import Resolved
 from zlayer_native.node.daemon.start_checks import check_start
@@ -23,10 +26,6 @@ from zlayer_native.node.doctor.network import (
     check_peers,
     has_no_address,
 )
-from zlayer_native.node.enroll.dial import Trust
-from zlayer_native.node.enroll.retry import ClockSkew
-from zlayer_native.node.identity.authority_files import CA_PEM
-from zlayer_native.node.identity.store import IdentityStore
 from zlayer_native.node.setup.daemon import Daemon
 from zlayer_native.node.setup.joining import probe_servers
 from zlayer_native.node.setup.probes import why_closed
@@ -34,7 +33,6 @@ from zlayer_native.node.setup.readiness import known_servers, local_api, server_
 from zlayer_native.node.setup.server_addresses import own_peer
 from zlayer_native.node.setup.state import keys_folder, read_state
 from zlayer_native.node.setup.units import runs_replicas
-from zlayer_native.node.worker.server_list import ServerList
 from zlayer_native.replicas.checks.node import check_node
 from zlayer_native.replicas.checks.subject import Check, Subject, failed, passed, warned
 from zlayer_native.system.files import private_files as files
@@ -61,6 +59,7 @@ async def check_daemon(fields: dict[str, Any], pid: int) -> list[Check]:
         data_dir=str(config.data_dir),
         runs_replicas=runs_replicas(config),
         replica_user=config.services.user,
+        project_accounts=config.services.project_accounts,
         unit=daemon.unit if daemon.files else "",
         pid=pid,
         files=(*map(str, filter(None, [daemon.config_file])), *daemon.files),
@@ -92,7 +91,7 @@ async def _server_network_checks(subject: Subject, resolved: Resolved) -> list[C
     try:
         state = read_state("server", keys_folder(config))
         trust = Trust(state.cluster_id, (state.folder / CA_PEM).read_text())
-    except (OSError, IdentityError):
+    except OSError, IdentityError:
         return []  # Another check has reported it.
     peer = own_peer(resolved, state)
     checks = await check_addresses(subject, config, peer)

@@ -1,17 +1,15 @@
 """Checks the network connectivity between this daemon and the other machines of its cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
 from collections.abc import Mapping, Sequence
 
+from zlayer_native.enrollment.dial import Trust
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import covers, is_loopback, is_wildcard, split
 from zlayer_native.node.config import Config, RaftPeer, WorkerTierServer
 from zlayer_native.node.config.announced import api_address, worker_addresses
-from zlayer_native.node.enroll.dial import Trust
 from zlayer_native.node.serving.http.placement import machine_addresses
 from zlayer_native.node.setup.probes import LOWER_MTU, drops_large_packets, why_closed
 from zlayer_native.replicas.checks.subject import Check, Subject, failed, passed, warned

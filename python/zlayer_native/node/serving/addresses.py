@@ -1,11 +1,8 @@
 """Addresses of a running server, in a file that it writes for commands on this machine."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from zlayer_native.system.files import private_files as files
 
@@ -36,14 +33,8 @@ class Addresses:
         """Read the file of a data directory; None before its server listens."""
         try:
             return cls(**json.loads((data_dir / _FILE).read_text()))
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return None
-
-    def is_served_at(self, port: int) -> bool:
-        """Whether the server's process exists, and its HTTP API uses `port`."""
-        import psutil  # Imported late: the server only writes the file.
-
-        return urlsplit(self.api).port == port and psutil.pid_exists(self.pid)
 
     @staticmethod
     def withdraw(data_dir: Path) -> None:

@@ -7,8 +7,6 @@ The cluster records the hash, so that every server accepts the secret. This serv
 while there is no leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 
@@ -22,12 +20,13 @@ from zlayer_native.api.security.auth import (
     secret_hash,
 )
 from zlayer_native.errors import IdentityError, ZLayerError
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.token_file import bare_token
 from zlayer_native.system.log import get_logger
 
 #: Seconds before the first retry to record the secret, and between checks for a changed secret.
-_RETRY_SECS, _CHECK_SECS = 0.5, 10.0
+_RETRY_SECS, _CHECK_SECS = 1.0, 10.0
 
 _log = get_logger("zlayer.server")
 
@@ -78,24 +77,22 @@ class AdminSecret:
             own_id: id of this server.
         """
         shared: str | None = None
-        wait = _RETRY_SECS
+        delays = backoff(_RETRY_SECS, _CHECK_SECS)
         while not core.is_stopped:
             sha256 = await asyncio.to_thread(self.hash)
             try:
                 if sha256 != shared:
                     await core.propose({"type": "note_server_secret", "id": own_id, "hash": sha256})
                 shared = sha256
-                wait = _CHECK_SECS
             except ZLayerError as error:  # No leader yet, or it runs an earlier version.
                 _log.debug("the cluster does not know the admin secret yet", reason=str(error))
-                wait = min(2 * wait, _CHECK_SECS)
-            await asyncio.sleep(wait)
+            await asyncio.sleep(next(delays) if shared is None else _CHECK_SECS)
 
     def hash(self) -> str:
         """Return the secret's hash if this server accepts it as an admin token, otherwise ""."""
         try:
             secret = bare_token(files.read_private(self._path).decode(errors="replace"))
-        except (OSError, IdentityError):
+        except OSError, IdentityError:
             return ""
         token = self._tokens.authenticate(secret)
         return secret_hash(secret) if token is not None and token.scope is Scope.ADMIN else ""

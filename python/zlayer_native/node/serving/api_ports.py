@@ -1,7 +1,5 @@
 """Opens the HTTP API's ports when a server starts, and logs any problems with them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -9,7 +7,6 @@ from dataclasses import dataclass, replace
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 from zlayer_native.node.config import Config
-from zlayer_native.node.serving.addresses import Addresses
 from zlayer_native.node.serving.http.handover import Handover
 from zlayer_native.node.serving.http.issued_tls import IssuedTls
 from zlayer_native.node.serving.http.listener import HttpListener
@@ -62,7 +59,6 @@ class ApiPorts:
         try:
             listener = HttpListener.bind(config.http) if wanted.bind else listener
         except ConfigError as error:
-            _check_not_running(config)
             failure = error
             wanted = replace(wanted, bind="")
         closed_reason = ""
@@ -163,15 +159,6 @@ class ApiPorts:
         others = [member["api_addr"] for member in members if member["id"] != server.node_id]
         addresses = dict.fromkeys(filter(None, (*own_addresses, *others)))
         return [f"https://{address}" for address in addresses if not is_loopback(split(address)[0])]
-
-
-def _check_not_running(config: Config) -> None:
-    running = Addresses.read(config.data_dir)
-    if running is not None and running.is_served_at(split(config.http.bind)[1]):
-        raise ConfigError(
-            f"{config.data_dir} is in use by process {running.pid}, a server at {running.api}:"
-            " stop it first, or start this one with another --data-dir"
-        )
 
 
 def _warn_if_api_addr_unused(config: Config, placement: Placement) -> None:

@@ -1,12 +1,9 @@
 """Builds the ASGI application of the HTTP API for a running server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from starlette.applications import Starlette
 
@@ -18,9 +15,7 @@ from zlayer_native.node.serving.certificates import shown_certificates
 from zlayer_native.node.serving.host import Host
 from zlayer_native.node.serving.peer_notes import listed_servers, peer_notes
 from zlayer_native.node.serving.running_server import RunningServer
-
-if TYPE_CHECKING:
-    from zlayer_native.node.serving.served_api import ServedApi
+lazy from zlayer_native.node.serving.served_api import ServedApi
 
 
 def create_application(
@@ -29,7 +24,7 @@ def create_application(
     host: Host,
     served: ServedApi | None,
     *,
-    program: Authenticator | None,
+    program: Authenticator,
     scratch: Path,
     stopping: asyncio.Event,
     backup_metrics: Callable[[], Mapping[str, float]],
@@ -41,7 +36,7 @@ def create_application(
         server: the server.
         host: its process.
         served: the API's ports; None if only the program that embeds the server sends requests.
-        program: authenticates that program; None in the daemon.
+        program: authenticates that program, and the folder's guests.
         scratch: folder for temporary files.
         stopping: is set when the server stops.
         backup_metrics: returns the gauges of the scheduled backups.
@@ -74,7 +69,7 @@ def create_application(
             token_max_ttl=cluster.token_max_ttl,
             authority=authority,
         )
-    authenticators = [program] if program else []
+    authenticators = [program]
     if served is not None:
         options = _with_ports(options, config, server, served)
         authenticators.append(Callers(served.tokens, core, server.node_id))

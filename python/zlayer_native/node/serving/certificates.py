@@ -1,7 +1,5 @@
 """Collects the certificates that the cluster's servers present, as seen from one server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
@@ -11,14 +9,13 @@ from datetime import datetime
 from cryptography import x509
 
 from zlayer_native.errors import IdentityError, ZLayerError
+from zlayer_native.identity.certificate import is_issued_by
+from zlayer_native.identity.names import server_name
 from zlayer_native.model.certificates import Kind, ShownCertificate
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.identity.certificate import is_issued_by
-from zlayer_native.node.identity.names import server_name
 from zlayer_native.node.serving.running_server import RunningServer
 from zlayer_native.system.network.address_race import first_address
-from zlayer_native.system.time_limits import time_limit
 
 #: Timeout in seconds for fetching another server's certificate: twice a slow handshake.
 _HANDSHAKE_SECS = 3.0
@@ -134,7 +131,7 @@ async def _fetch_certificate(addr: str, name: str, context: ssl.SSLContext) -> x
         connections.push_async_callback(_close, writer)
         shown[ip] = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
 
-    async with connections, time_limit(_HANDSHAKE_SECS):
+    async with connections, asyncio.timeout(_HANDSHAKE_SECS):
         first = await first_address(host, port, handshake)
     return x509.load_der_x509_certificate(shown[first])
 
@@ -142,5 +139,5 @@ async def _fetch_certificate(addr: str, name: str, context: ssl.SSLContext) -> x
 async def _close(writer: asyncio.StreamWriter) -> None:
     writer.close()
     with contextlib.suppress(OSError, TimeoutError):
-        async with time_limit(_HANDSHAKE_SECS):
+        async with asyncio.timeout(_HANDSHAKE_SECS):
             await writer.wait_closed()

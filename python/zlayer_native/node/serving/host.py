@@ -1,7 +1,5 @@
 """What differs between the two kinds of process that run a server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -3,76 +3,45 @@
 `Cluster` and `connect` therefore share both the client's code and the handlers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import queue
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 from urllib.parse import unquote
 
-from zlayer_native.api.security.auth import ApiToken, Scope, new_secret, secret_hash
+lazy from starlette.types import Message
+
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS
 from zlayer_native.client.http.target import Address, Secret
 from zlayer_native.client.http.transport import Response, Transport, TransportError, request_target
-from zlayer_native.client.remote.backend import RemoteBackend
 from zlayer_native.errors import ApiError, Closed, CoreStopped
+from zlayer_native.node.folder.folder_backend import FolderBackend
 from zlayer_native.node.serving.operated_server import OperatedServer
+from zlayer_native.node.serving.program_token import ProgramToken
 from zlayer_native.system.supervision import start
-
-if TYPE_CHECKING:
-    from starlette.types import Message
 
 #: Number of a response's chunks that wait in memory for the calling thread.
 _CHUNKS_MAX = 8
 
 
-class ProgramToken:
-    """The admin token of a program that embeds a server. It exists only in that process."""
+class InProcessBackend(FolderBackend):
+    """The backend of `connect`, for the server in this process."""
 
-    def __init__(self) -> None:
-        self.secret = new_secret()
-        # The name appears in the audit log and in events. No API token can have `@` in its name.
-        self._token = ApiToken.of_secret(self.secret, name="program@server", scope=Scope.ADMIN)
-
-    def authenticate(self, secret: str) -> ApiToken | None:
-        """Return the token if this is its secret."""
-        return self._token if secret_hash(secret) == self._token.sha256 else None
-
-
-class InProcessBackend(RemoteBackend):
-    """The backend of `connect`, for the server in this process. Create it on the server's loop."""
-
-    def __init__(self, operated: OperatedServer, token: ProgramToken) -> None:
-        self._core = operated.server.core
+    def __init__(self, operated: OperatedServer) -> None:
+        token = operated.program
+        self._failed = operated.server.core.failed
         transport = _InProcessTransport(operated, token)
         operated.server.exits.push_async_callback(transport.end_requests)
         address = Address(operated.served.http.url if operated.served else "this server", True)
-        super().__init__(_InProcessApi(address, token, transport))
+        super().__init__(_InProcessApi(address, token, transport), operated.server.core)
 
-    @property
-    def state(self) -> str:
-        """The state of the core, such as `open`."""
-        return self._core.state
-
-    def check(self) -> None:
-        """Raise `Closed` after the cluster's `close`, and `ForkedProcess` in a forked child."""
-        self._core.check_open()
-
-    @contextlib.contextmanager
-    def errors(self) -> Iterator[None]:
-        """Raise the errors that the other calls of a `Cluster` raise."""
-        try:
-            with super().errors():
-                yield
-        except ApiError as error:
-            if error.code == "core_stopped":
-                failed = self._core.failed
-                raise CoreStopped(str(failed.result() if failed.done() else error)) from None
-            raise
+    def _cluster_error(self, error: ApiError) -> Exception | None:
+        if error.code != "core_stopped":
+            return None
+        return CoreStopped(str(self._failed.result() if self._failed.done() else error))
 
 
 class _InProcessApi(Api):
@@ -97,7 +66,7 @@ class _InProcessTransport:
             (b"authorization", f"Bearer {token.secret}".encode()),
             (b"content-type", b"application/json"),
         ]
-        self._loop = asyncio.get_running_loop()
+        self._loop = operated.loop
         self._handlers: set[asyncio.Task[None]] = set()
 
     @contextlib.contextmanager
@@ -140,7 +109,8 @@ class _InProcessTransport:
 
     def _start_handler(self, scope: dict[str, Any], exchange: _Exchange) -> None:
         async def handle() -> None:
-            await self._operated.application(scope, exchange.receive, exchange.send)
+            application = await self._operated.ready_application()
+            await application(scope, exchange.receive, exchange.send)
 
         handler = start(handle(), "administration")
         self._handlers.add(handler)

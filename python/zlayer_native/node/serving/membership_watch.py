@@ -1,7 +1,5 @@
 """Warns while a server has no leader, is not a member, or has an unreachable host name."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Notes for the operator when `cluster.peers` differs from the members, or between nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from zlayer_native.model.generated.admin import MembersView
@@ -83,9 +81,7 @@ def _static_notes(members: MembersView) -> list[str]:
     if lists["too_different"]:
         return [
             f"cluster.peers of {_format_nodes(lists['too_different'])} differs by more than one"
-            " node, or is that of an earlier release: this node changes nothing as the leader"
-            " until the"
-            " lists agree"
+            " node: this node changes nothing as the leader until the lists agree"
         ]
     return [
         f"cluster.peers differs on {_format_nodes(lists['different'])}: restart every node with"

@@ -3,8 +3,6 @@
 The core does the same for the connections of its own ports.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 

@@ -1,14 +1,12 @@
 """A started server, as each mode returns it."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
 from zlayer_native._bridge.server import Server
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.server_certificates import ServerCertificates
+lazy from zlayer_native.identity.authority import Authority
+lazy from zlayer_native.identity.server_certificates import ServerCertificates
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -19,18 +17,30 @@ class RunningServer:
         mode: name of the mode.
         node_id: id of this server.
         core: the running core.
-        authority: the cluster's CA and token signer.
-        certificates: the certificates of this server's ports.
+        load_certificates: returns `certificates`, which it may first have to load.
         exits: stops everything that runs, the core last.
         extra_metrics: returns counters and gauges to add to the core's, in the same form.
-        keep_replicas: call it before the stop to keep this node's replicas running afterwards.
+        keep_replicas_if: adds a condition. If one holds at the stop, this node's replicas keep
+            running for the next process.
+        need_node: if the server becomes a node only on demand, makes it one, and waits for that.
+            Await it before any call other than those on locks and values.
     """
 
     mode: str
     node_id: int
     core: Server
-    authority: Authority
-    certificates: ServerCertificates
+    load_certificates: "Callable[[], ServerCertificates]"
     exits: AsyncExitStack
     extra_metrics: Callable[[], dict[str, float]] = dict
-    keep_replicas: Callable[[], None] = lambda: None
+    keep_replicas_if: Callable[[Callable[[], bool]], None] = lambda _: None
+    need_node: Callable[[], Awaitable[None]] | None = None
+
+    @property
+    def certificates(self) -> ServerCertificates:
+        """The certificates of this server's ports."""
+        return self.load_certificates()
+
+    @property
+    def authority(self) -> Authority:
+        """The cluster's CA and token signer."""
+        return self.certificates.authority

@@ -1,7 +1,5 @@
 """The HTTP API on the network: its ports, and the admin secret of this machine."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Settings of a static node's HTTP API that its core needs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Reads a daemon's command line, account and environment from its systemd unit."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd

@@ -4,8 +4,6 @@ A server and a worker never share one: at each start, systemd gives everything b
 `StateDirectory=` to that unit's account.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping
@@ -13,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.identity.authority_files import has_authority
 from zlayer_native.node.daemon.settings import is_chosen
-from zlayer_native.node.identity.authority_files import has_authority
 from zlayer_native.node.setup.daemon import Daemon, account, installed
 from zlayer_native.node.setup.links import delete, ensure_folder, make_public_folder, without_links
 from zlayer_native.replicas.workdir import cache_folder

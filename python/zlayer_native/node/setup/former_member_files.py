@@ -1,7 +1,5 @@
 """Moves a former member's files into a subfolder, since the folder may be a mount point."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

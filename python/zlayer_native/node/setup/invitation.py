@@ -1,7 +1,5 @@
 """The commands with which workers, further servers and laptops join a server's cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator
@@ -10,10 +8,10 @@ from zlayer_native.client.http import ca_data
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.target import parse_address
 from zlayer_native.errors import ZLayerError
+from zlayer_native.identity.token import decode
 from zlayer_native.model.scalars.addresses import is_loopback, split
 from zlayer_native.node.config import Config, WorkerTierServer
 from zlayer_native.node.config.announced import worker_addresses
-from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup.folders import SERVER_DIR
 from zlayer_native.node.setup.links import make_public_folder
 from zlayer_native.node.setup.readiness import local_ca

@@ -1,7 +1,5 @@
 """Joins a cluster before the daemon's first start, so that no unit or file needs the token."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
@@ -10,24 +8,23 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Any
 
+from zlayer_native.enrollment import profile
+from zlayer_native.enrollment.client import Expectation, check_expectation
+from zlayer_native.enrollment.dial import Trust, check_server, normal_address
+from zlayer_native.enrollment.enroller import Enroller
+from zlayer_native.enrollment.error_codec import decode_error, encode_error
+from zlayer_native.enrollment.registrar import SubprocessRegistrar
+from zlayer_native.enrollment.token_source import TokenSource
 from zlayer_native.errors import EnrollmentError, NotSupported, TokenInvalid, ZLayerError
+from zlayer_native.identity import profiles
+from zlayer_native.identity.store import IdentityStore
+from zlayer_native.identity.token import decode
 from zlayer_native.node.config import WorkerTierServer
 from zlayer_native.node.daemon import join_cluster
 from zlayer_native.node.daemon.worker_config import settings_of
-from zlayer_native.node.enroll import profile
-from zlayer_native.node.enroll.client import Expectation, check_expectation
-from zlayer_native.node.enroll.dial import Trust, check_server, normal_address
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.store import IdentityStore
-from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup.daemon import Daemon
 from zlayer_native.node.setup.probes import LOWER_MTU, drops_large_packets, why_closed
-from zlayer_native.node.worker.enrollment import Enroller
-from zlayer_native.node.worker.error_codec import decode_error, encode_error
 from zlayer_native.node.worker.guard_folder import GuardFolder
-from zlayer_native.node.worker.registrar import SubprocessRegistrar
-from zlayer_native.node.worker.token_source import TokenSource
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for a TLS handshake with one server, and for an enrolment.
 _HANDSHAKE_SECS, _ENROL_SECS = 30, 120
@@ -66,7 +63,7 @@ async def probe_servers(servers: Sequence[str], trust: Trust) -> list[Enrollment
 
     async def probe_server(server: str) -> EnrollmentError | None:
         try:
-            async with time_limit(_HANDSHAKE_SECS):
+            async with asyncio.timeout(_HANDSHAKE_SECS):
                 await check_server(normal_address(server), trust)
         except TimeoutError:
             reason = f"{server}: no answer within {_HANDSHAKE_SECS} s; is a firewall in the way?"

@@ -4,8 +4,6 @@ Links owned by root are resolved once. The result is opened through a `Folder`, 
 links, so a link planted in the meantime is rejected too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Files that `zlayerd setup` writes. A checksum in the first line detects manual edits."""
 
-from __future__ import annotations
-
 import difflib
 import hashlib
 import itertools

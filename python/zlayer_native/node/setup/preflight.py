@@ -1,7 +1,5 @@
 """The checks that `zlayerd setup` runs before it changes anything."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl
@@ -11,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError, FolderInUse, IdentityError, NotSupported
+from zlayer_native.identity.token import decode
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.identity.token import decode
 from zlayer_native.node.serving.http.placement import Placement, machine_addresses
 from zlayer_native.node.serving.http.sockets import bind_all
 from zlayer_native.node.setup import folders, joining, systemctl

@@ -1,7 +1,5 @@
 """Probes of the network path to a server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -11,13 +9,12 @@ from functools import partial
 import grpc.aio
 from grpc_reflection.v1alpha import reflection_pb2  # type: ignore[import-untyped]  # no stubs
 
+from zlayer_native.enrollment.call import call_server
+from zlayer_native.enrollment.dial import Trust, normal_address
 from zlayer_native.errors import EnrollmentError
 from zlayer_native.model.scalars.addresses import split
-from zlayer_native.node.enroll import reflection
-from zlayer_native.node.enroll.call import call_server
-from zlayer_native.node.enroll.dial import Trust, normal_address
+from zlayer_native.node.admission import reflection
 from zlayer_native.system.network.address_race import first_address
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for a TCP connection, which allows for three lost packets, and for an echo.
 _CONNECT_SECS, _ECHO_SECS = 8, 15
@@ -39,7 +36,7 @@ async def why_closed(address: str) -> str:
         transport.abort()
 
     try:
-        async with time_limit(_CONNECT_SECS):
+        async with asyncio.timeout(_CONNECT_SECS):
             await first_address(host, port, connect)
     except TimeoutError:
         return "no answer"
@@ -55,7 +52,7 @@ async def drops_large_packets(server: str, trust: Trust) -> bool:
 
     async def times_out(size: int) -> bool:
         try:
-            async with time_limit(_ECHO_SECS):
+            async with asyncio.timeout(_ECHO_SECS):
                 await call_server(normal_address(server), trust, partial(_echo, size))
         except TimeoutError:
             return True

@@ -1,7 +1,5 @@
 """The proxy for a daemon's downloads. systemd passes none of the shell's variables to a unit."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

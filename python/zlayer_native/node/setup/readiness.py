@@ -1,7 +1,5 @@
 """Checks whether a daemon has joined its cluster, and waits until it has."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
@@ -13,10 +11,10 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.target import ADMIN_FILE, secret_in
 from zlayer_native.errors import ApiError, ConfigError, Unreachable, ZLayerError
+from zlayer_native.identity.authority_files import CA_PEM
 from zlayer_native.model.generated.admin import Member
 from zlayer_native.model.scalars.addresses import is_wildcard, split
 from zlayer_native.node.config import Config
-from zlayer_native.node.identity.authority_files import CA_PEM
 from zlayer_native.node.serving.addresses import Addresses
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.links import without_links

@@ -1,25 +1,23 @@
 """Decides whether a machine that already has an identity must join as a new member."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from dataclasses import asdict
 from typing import Any
 
+from zlayer_native.enrollment.member_client import change_name
+from zlayer_native.enrollment.reasons import Reason
+from zlayer_native.enrollment.retry import RetryPolicy
+from zlayer_native.enrollment.server_list import ServerList
 from zlayer_native.errors import ConfigError, IdentityError, WorkerRemoved, ZLayerError
+from zlayer_native.identity.store import IdentityStore
+from zlayer_native.identity.token import decode
 from zlayer_native.node.daemon.worker_config import settings_of
-from zlayer_native.node.enroll.member_client import change_name
-from zlayer_native.node.enroll.reasons import Reason
-from zlayer_native.node.enroll.retry import RetryPolicy
-from zlayer_native.node.identity.store import IdentityStore
-from zlayer_native.node.identity.token import decode
 from zlayer_native.node.setup import systemctl
 from zlayer_native.node.setup.daemon import Daemon
 from zlayer_native.node.setup.request import Request
 from zlayer_native.node.setup.target import Rejoin, Target
-from zlayer_native.node.worker.server_list import ServerList
 
 #: Seconds for a server to learn of its removal.
 _EXIT_SECS = 15

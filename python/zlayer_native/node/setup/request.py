@@ -1,7 +1,5 @@
 """The options of `zlayerd setup`."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The addresses that a server advertises and listens on, all derived from `--advertise`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

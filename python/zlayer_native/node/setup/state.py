@@ -1,7 +1,5 @@
 """Reads a daemon's cluster membership from its data folder, whichever account owns it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import pwd
@@ -10,10 +8,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from zlayer_native.errors import IdentityError
+from zlayer_native.identity.authority_files import CLUSTER, has_authority
+from zlayer_native.identity.store import Identity
+from zlayer_native.node.admission.joined_server import JoinedServer
 from zlayer_native.node.config import Config, WorkerTierWorker
-from zlayer_native.node.enroll.joined_server import JoinedServer
-from zlayer_native.node.identity.authority_files import CLUSTER, has_authority
-from zlayer_native.node.identity.store import Identity
 from zlayer_native.system.files import presence
 
 

@@ -4,8 +4,6 @@ An interrupted set-up therefore resumes where it stopped. The order makes a rebo
 steps safe: a unit is installed only once its daemon has its configuration and its identity.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import grp
@@ -33,6 +31,7 @@ from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.private_files import write_private
 from zlayer_native.system.machine.fstab import missing_mount
+lazy from zlayer_native.replicas.network.hub import remove_network
 
 #: The join token for workers that the set-up of a first server writes.
 JOIN_TOKEN = CONFIGS / "join.token"
@@ -246,12 +245,10 @@ def _remove_networks(role: str) -> Iterator[Step]:
         if (daemon := installed(role)) is None:
             return
         guard_folder = Subject(role=role, data_dir=str(folders.data_dir_of(daemon))).guard_folder
-    except (ConfigError, OSError):  # The units of a broken daemon can still be removed.
+    except ConfigError, OSError:  # The units of a broken daemon can still be removed.
         return
 
     def remove() -> None:
-        from zlayer_native.replicas.network.hub import remove_network
-
         if not _is_listening(guard_folder):  # A guard outside the units still has replicas.
             remove_network(guard_folder)
 

@@ -1,7 +1,5 @@
 """Runs systemctl and the other system tools that a set-up needs."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The desired state of a daemon: its former settings, overridden by this set-up's options."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import shlex

@@ -1,7 +1,5 @@
 """Text of a systemd unit for a daemon of this installation."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

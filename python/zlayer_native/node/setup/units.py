@@ -1,7 +1,5 @@
 """Builds a daemon's systemd units, for `zlayerd systemd print` and `zlayerd setup`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

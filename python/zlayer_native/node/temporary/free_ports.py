@@ -1,7 +1,5 @@
 """Finds free ports for servers whose addresses must be known before they start."""
 
-from __future__ import annotations
-
 import socket
 
 

@@ -1,7 +1,5 @@
 """The folder of `zlayerd dev --data-dir`, which keeps a cluster between runs."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -59,7 +57,7 @@ def read_ports(path: Path) -> dict[str, int]:
         return {}
     try:
         return {name: int(port) for name, port in json.loads(read_private(path / _PORTS)).items()}
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         return {}
 
 

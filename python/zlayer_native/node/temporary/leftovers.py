@@ -1,7 +1,5 @@
 """Owns a temporary cluster's folder, and cleans up even if the owning process is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl
@@ -22,7 +20,8 @@ from zlayer_native.replicas.guard import end_guard
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
-from zlayer_native.system.time_limits import time_limit
+from zlayer_native.system.machine.process_stat import start_ticks
+lazy from zlayer_native.replicas.network.hub import remove_network
 
 _PREFIX = "zlayer-"
 #: File with the pid of the folder's owner, which also holds a lock on this file.
@@ -74,9 +73,9 @@ class OwnedFolder:
 
     def adopt(self, pid: int) -> None:
         """Register a child whose process group is killed if this process dies."""
-        with contextlib.suppress(BrokenPipeError, psutil.NoSuchProcess):
+        with contextlib.suppress(OSError):
             if self._cleaner.stdin is not None:
-                self._cleaner.stdin.write(f"{pid} {_start_ticks(pid)}\n".encode())
+                self._cleaner.stdin.write(f"{pid} {start_ticks(pid)}\n".encode())
 
     def remove(self) -> None:
         """End the guards and remove the folder unless it is kept; the daemons must have ended."""
@@ -106,7 +105,7 @@ def end_guards(data_dirs: Iterable[Path]) -> None:
 
     async def end() -> None:
         with contextlib.suppress(TimeoutError):
-            async with time_limit(_END_SECS):
+            async with asyncio.timeout(_END_SECS):
                 await asyncio.gather(*(end_guard(folder, timeout_ms=0) for folder in folders))
 
     if folders:
@@ -120,8 +119,6 @@ def _remove_networks(guard_folders: Iterable[Path]) -> None:
     for guard_folder in guard_folders:
         with contextlib.suppress(OSError):
             if presence.exists(Places(guard_folder).folder):
-                from zlayer_native.replicas.network.hub import remove_network
-
                 remove_network(guard_folder)
 
 
@@ -131,7 +128,7 @@ def clean_up(folder: str, started: Iterable[str], *, is_kept: bool = False) -> N
     for line in started:
         pid, ticks = line.split()
         with contextlib.suppress(OSError, psutil.NoSuchProcess):
-            if _start_ticks(int(pid)) == ticks:  # Otherwise the pid has been reused.
+            if start_ticks(int(pid)) == int(ticks):  # Otherwise the pid has been reused.
                 killed.append(psutil.Process(int(pid)))
                 os.killpg(int(pid), signal.SIGKILL)
     # Wait only briefly: without an init process to reap them, they remain as zombies.
@@ -141,14 +138,6 @@ def clean_up(folder: str, started: Iterable[str], *, is_kept: bool = False) -> N
     finally:
         if not is_kept:
             try_delete_tree(folder)
-
-
-def _start_ticks(pid: int) -> str:
-    """Return when a process started. Unlike psutil's time, it does not move with the wall clock."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]
-    except OSError:
-        raise psutil.NoSuchProcess(pid) from None
 
 
 def remove_leftovers(temporary: Path) -> None:

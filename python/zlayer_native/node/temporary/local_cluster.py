@@ -1,18 +1,20 @@
 """Temporary servers and workers on this machine, for `dev`, `bench` and the pytest plugin."""
 
-from __future__ import annotations
-
+import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
-
-import httpx
 
 from zlayer_native.errors import CoreError
 from zlayer_native.node.serving.addresses import Addresses
 from zlayer_native.node.temporary import kept_folder
 from zlayer_native.node.temporary.leftovers import OwnedFolder
-from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer, LocalWorker
+from zlayer_native.node.temporary.local_daemons import (
+    Daemon,
+    LocalServer,
+    LocalWorker,
+    RequestFailed,
+)
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts, shared_block
 from zlayer_native.node.temporary.settling import wait_settled
 from zlayer_native.system.files import presence
@@ -136,11 +138,11 @@ class LocalCluster:
 
     def get(self, path: str, **query: Any) -> Any:
         """Send a GET request to the API, and return its JSON response."""
-        return self._request("GET", path, params=query).json()
+        return json.loads(self._request("GET", path, query))
 
     def metrics(self) -> dict[str, float]:
         """Get the samples of /metrics that have no labels."""
-        lines = (line.split() for line in self._request("GET", "/metrics").text.splitlines())
+        lines = (line.split() for line in self._request("GET", "/metrics").decode().splitlines())
         return {words[0]: float(words[1]) for words in lines if len(words) == 2}
 
     def worker_ports(self) -> list[str]:
@@ -150,7 +152,7 @@ class LocalCluster:
     def new_token(self, uses: int, *, role: str = "worker", grants: Sequence[str] = ()) -> str:
         """Create a bootstrap token, and return the token string."""
         document = {"uses": uses, "ttl_secs": 3600, "role": role, "grants": list(grants)}
-        return str(self._request("POST", "/api/v1/cluster/tokens", json=document).json()["token"])
+        return str(self.change("POST", "/api/v1/cluster/tokens", document)["token"])
 
     def load_options(self, workers: int) -> dict[str, Any]:
         """Return the load generator's options that enrol `workers` here, with a new token."""
@@ -165,29 +167,34 @@ class LocalCluster:
             "timeout_seconds": max(120.0, workers / 20),
         }
 
-    def change(self, method: str, path: str, document: object, **query: Any) -> Any:
+    def change(
+        self, method: str, path: str, document: Mapping[str, Any] | None, **query: Any
+    ) -> Any:
         """Send a request that changes something, and return its JSON response.
 
         Raises:
             CoreError: the server refused it.
         """
-        try:
-            return self._request(method, path, json=document, params=query).json()
-        except httpx.HTTPStatusError as error:
-            raise CoreError(f"{method} {path}: {error.response.text}") from error
+        return json.loads(self._request(method, path, query, document))
 
-    def _request(self, method: str, path: str, **options: Any) -> httpx.Response:
+    def _request(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, Any] | None = None,
+        body: Mapping[str, Any] | None = None,
+    ) -> bytes:
         """Send a request to the first server's API.
 
         Raises:
-            CoreError: the server does not respond. If it has exited, the message has the end of its
-                log.
+            CoreError: the server refused it, or does not respond. If it has exited, the message has
+                the end of its log.
         """
         try:
-            return self.server.client.request(method, path, **options).raise_for_status()
-        except httpx.TransportError as error:
+            return self.server.call_api(method, path, query, body)
+        except RequestFailed as error:
             if self.server.is_up:
-                raise CoreError(f"the server does not answer: {error}") from error
+                raise
             raise CoreError(f"the server exited:\n{self.server.log_tail()}") from error
 
     def start_workers(self, names: list[str]) -> None:
@@ -199,11 +206,12 @@ class LocalCluster:
     def start_worker(self, name: str, token: Path, settings: Mapping[str, object] = {}) -> None:
         """Start a worker with the token in a file, and with configuration by dotted key."""
         # Workers share one machine, so they need distinct ports. They all stop together, so there
-        # is nowhere to move replicas.
+        # is nowhere to move replicas. All their work comes from the user who has started them.
         worker_settings = {
             "services.ports": self._ports.block(f"{name}.replicas") or shared_block(),
             "services.network.port": self._ports.udp_port(f"{name}.network"),
             "services.stop_timeout": 0,
+            "services.project_accounts": "false",
             **settings,
         }
         worker = LocalWorker(
@@ -223,8 +231,6 @@ class LocalCluster:
     def close(self) -> None:
         """Stop the workers, then the servers, and remove the folder unless it is kept."""
         servers = list(self.servers.values())
-        for server in servers:
-            server.forget_client()
         for group in (self.workers.values(), servers[1:], servers[:1]):
             children = [daemon.process for daemon in group if daemon.process is not None]
             for child in children:

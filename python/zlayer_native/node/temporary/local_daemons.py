@@ -1,17 +1,18 @@
 """A server or worker on this machine: starting, killing and pausing it, and querying a server."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
-from collections.abc import Callable, Iterable, Sequence
+import ssl
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import httpx
 import psutil
 
+from zlayer_native.client.http.dialling import Dialler
+from zlayer_native.client.http.target import Address
+from zlayer_native.client.http.transport import Transport, TransportError
 from zlayer_native.errors import ConfigError, CoreError
 from zlayer_native.node.temporary.waiting import wait_until
 from zlayer_native.system.processes.child_process import ChildProcess, LoggedProcess
@@ -20,6 +21,12 @@ from zlayer_native.system.processes.child_process import ChildProcess, LoggedPro
 _SIGNAL_SECS = 30.0
 #: Timeout of a `/health` request in seconds, after which the process is checked again.
 _HEALTH_SECS = 2.0
+#: Default timeout of other requests in seconds.
+_REQUEST_SECS = 60.0
+
+
+class RequestFailed(CoreError):
+    """A server did not answer a request, or refused it. The message begins with the URL."""
 
 
 class Daemon:
@@ -143,13 +150,9 @@ class LocalServer(Daemon):
     `http`, `workers` and `raft` are the `host:port` of its three ports.
     """
 
-    #: Seconds for each request of `client`.
-    request_secs = 60.0
-
     def __init__(self, name: str, data: Path, log: Path, addresses: Iterable[str]) -> None:
         super().__init__(name, data, log)
         self.http, self.workers, self.raft = addresses
-        self._client: httpx.Client | None = None
 
     def flags(self, *more: str) -> list[str]:
         """Return the arguments that start it without a configuration file."""
@@ -166,43 +169,43 @@ class LocalServer(Daemon):
         """File with the local operator's API secret."""
         return self.data / "admin.token"
 
-    @property
-    def client(self) -> httpx.Client:
-        """A cached HTTP client, which is kept across restarts until `forget_client`."""
-        if self._client is None:
-            self._client = self.new_client(self.request_secs)
-        return self._client
+    def call_api(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, Any] | None = None,
+        body: Mapping[str, Any] | None = None,
+        timeout: float = _REQUEST_SECS,
+    ) -> bytes:
+        """Send a request with the secret that the server has now; raises `RequestFailed`."""
+        headers = {"Authorization": f"Bearer {self.admin_token.read_text().strip()}"}
+        return self.send(method, path, params=query, body=body, headers=headers, timeout=timeout)
 
-    def new_client(self, timeout: float) -> httpx.Client:
-        """Make a client with the secret that the server has now; `timeout` is in seconds."""
-        secret = self.admin_token.read_text().strip()
-        return self._connect(timeout, {"Authorization": f"Bearer {secret}"})
-
-    def forget_client(self) -> None:
-        """Close `client`; the next one reads the address and the secret again."""
-        if self._client is not None:
-            self._client.close()
-            self._client = None
-
-    def _connect(self, timeout: float, headers: dict[str, str]) -> httpx.Client:
-        return httpx.Client(
-            base_url=self.url,
-            headers=headers,
-            timeout=timeout,
-            transport=self.transport(),
-            trust_env=False,  # Never use a proxy for loopback.
-            verify=False,  # noqa: S501 - our own child on loopback; loading the CAs takes 50 ms
-        )
-
-    def transport(self) -> httpx.BaseTransport | None:
-        """Return a custom HTTP transport. Overridden for servers in another network namespace."""
-        return None
+    def send(self, method: str, path: str, **options: Any) -> bytes:
+        """Return the body of a response; raises `RequestFailed`. Takes `Transport`'s options."""
+        address, tls = Address(self.url, is_loopback=True), None
+        if address.is_tls:  # The server is this process's own child, so it is not verified.
+            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        try:
+            with (
+                contextlib.closing(Transport(Dialler(address, tls), {})) as transport,
+                transport.request(method, path, **options) as response,
+            ):
+                content = b"".join(response.iter_bytes())
+        except TransportError as error:
+            raise RequestFailed(f"{self.url}{path}: {error}") from error
+        if not response.is_success:
+            reason = content.decode(errors="replace")
+            raise RequestFailed(f"{self.url}{path}: status {response.status_code}: {reason}")
+        return content
 
     def answers(self) -> bool:
         """Whether its API answers; raises as `check_up`."""
         self.check_up()
-        with contextlib.suppress(httpx.HTTPError), self._connect(_HEALTH_SECS, {}) as client:
-            return client.get("/health").is_success
+        with contextlib.suppress(RequestFailed):
+            self.send("GET", "/health", timeout=_HEALTH_SECS)
+            return True
         return False
 
     def wait_answering(self, timeout: float) -> None:

@@ -1,7 +1,5 @@
 """Reserves ports for temporary servers and replicas, so that temporary clusters don't collide."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Mapping

@@ -1,18 +1,13 @@
 """Waiting until a cluster on this machine has a leader, and until it has settled."""
 
-from __future__ import annotations
-
 import contextlib
+import json
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeVar
-
-import httpx
+from typing import Any
 
 from zlayer_native._bridge.levels import feature_levels
-from zlayer_native.node.temporary.local_daemons import LocalServer, LocalWorker
+from zlayer_native.node.temporary.local_daemons import LocalServer, LocalWorker, RequestFailed
 from zlayer_native.node.temporary.waiting import WaitTimeout, polls, wait_until
-
-_Server = TypeVar("_Server", bound=LocalServer)
 
 #: The highest feature level that this version supports.
 LEVEL_MAX = feature_levels()[1]
@@ -23,14 +18,14 @@ _RESPONSE_SECS = 20.0
 _PAGE = 1000
 
 
-def wait_leader(servers: Sequence[_Server], timeout: float) -> _Server:
+def wait_leader[Server: LocalServer](servers: Sequence[Server], timeout: float) -> Server:
     """Wait until the responding servers agree that one of them is the leader; return it."""
 
-    def agreed_leader() -> _Server | None:
+    def agreed_leader() -> Server | None:
         statuses = {}
         for server in servers:
             if server.is_active:
-                with contextlib.suppress(httpx.HTTPError, FileNotFoundError):
+                with contextlib.suppress(RequestFailed, FileNotFoundError):
                     statuses[server] = _get(server, _STATUS)
         return _leader(statuses)
 
@@ -63,8 +58,8 @@ def wait_settled(
             daemon.check_up()
         try:
             missing = _unmet_condition(servers, workers, level)
-        except httpx.HTTPError as error:
-            missing = f"an answer from {error.request.url}: {error}"
+        except RequestFailed as error:
+            missing = f"an answer from {error}"
         if missing is None:
             return
     raise WaitTimeout.after(timeout, str(missing))
@@ -100,7 +95,7 @@ def _unmet_condition(
 
 
 def _nodes(server: LocalServer) -> list[dict[str, Any]]:
-    """Return all nodes as one server has them; raises httpx's errors."""
+    """Return all nodes as one server has them; raises `RequestFailed`."""
     nodes: list[dict[str, Any]] = []
     while True:
         after = nodes[-1]["id"] if nodes else 0
@@ -110,7 +105,7 @@ def _nodes(server: LocalServer) -> list[dict[str, Any]]:
             return nodes
 
 
-def _leader(statuses: Mapping[_Server, Mapping[str, Any]]) -> _Server | None:
+def _leader[Server: LocalServer](statuses: Mapping[Server, Mapping[str, Any]]) -> Server | None:
     leaders = {status["leader"] for status in statuses.values()}
     return next(
         (server for server, status in statuses.items() if leaders == {status["node_id"]}), None
@@ -118,6 +113,4 @@ def _leader(statuses: Mapping[_Server, Mapping[str, Any]]) -> _Server | None:
 
 
 def _get(server: LocalServer, path: str, **query: int) -> Any:
-    # Use a new client, because a restore may have changed the secret.
-    with server.new_client(_RESPONSE_SECS) as client:
-        return client.get(path, params=query).raise_for_status().json()
+    return json.loads(server.call_api("GET", path, query, timeout=_RESPONSE_SECS))

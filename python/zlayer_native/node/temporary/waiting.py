@@ -1,14 +1,9 @@
 """Waiting for a condition by polling it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from zlayer_native.errors import CoreError
-
-_Result = TypeVar("_Result")
 
 
 class WaitTimeout(CoreError, TimeoutError):
@@ -32,9 +27,9 @@ def polls(timeout: float, pause: float = 0) -> Iterator[None]:
         yield
 
 
-def wait_until(
-    check: Callable[[], _Result | None], timeout: float, what: str, pause: float = 0
-) -> _Result:
+def wait_until[Result](
+    check: Callable[[], Result | None], timeout: float, what: str, pause: float = 0
+) -> Result:
     """Return the first true result of `check`, or raise `WaitTimeout` after `timeout` seconds."""
     for _ in polls(timeout, pause):
         if result := check():

@@ -10,24 +10,30 @@ Runs on any event loop. Heartbeats are sent by Rust: a blocked loop delays log l
 samples and renewals, and no heartbeat.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
-from pathlib import Path
 from random import SystemRandom
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Protocol, cast
 
 from zlayer_native._bridge.session import Session
 from zlayer_native._bridge.version import BUILD
+from zlayer_native.enrollment import profile as machine
+from zlayer_native.enrollment.enroll_subprocess import FailureCallback
+from zlayer_native.enrollment.enroller import Enroller, LoadIdentity, Membership
+from zlayer_native.enrollment.instance_lock import InstanceLock
+from zlayer_native.enrollment.registrar import Registrar, SubprocessRegistrar
+from zlayer_native.enrollment.renewal import CertificateRenewer, Timing
+from zlayer_native.enrollment.server_list import ServerList
+from zlayer_native.enrollment.settings import EnrollmentSettings
 from zlayer_native.errors import (
     ForkedProcess,
     IdentityInUse,
     WorkerRemoved,
     ZLayerError,
 )
+from zlayer_native.identity.store import Identity, IdentityStore
 from zlayer_native.model.generated.session import (
     LogsAnswer,
     NodeReport,
@@ -38,19 +44,11 @@ from zlayer_native.model.generated.session import (
     StreamAsked,
     UsageOptions,
 )
-from zlayer_native.node.enroll import profile as machine
-from zlayer_native.node.identity.store import Identity, IdentityStore
-from zlayer_native.node.worker.enroll_subprocess import FailureCallback
-from zlayer_native.node.worker.enrollment import Enroller, LoadIdentity, Membership
 from zlayer_native.node.worker.guard_folder import GuardFolder
-from zlayer_native.node.worker.instance_lock import InstanceLock
-from zlayer_native.node.worker.registrar import Registrar, SubprocessRegistrar
-from zlayer_native.node.worker.renewal import CertificateRenewer, Timing
 from zlayer_native.node.worker.resources import ResourceSampler, ResourceUsage
-from zlayer_native.node.worker.server_list import ServerList
+from zlayer_native.node.worker.session_lifetime import SessionLifetime
 from zlayer_native.node.worker.session_monitor import SessionMonitor
 from zlayer_native.node.worker.state import Phase, WorkerState
-from zlayer_native.node.worker.token_source import TokenSource
 from zlayer_native.replicas.attached.attached_driver import AttachedDriver
 from zlayer_native.replicas.containers.support import find_support, keep_testing
 from zlayer_native.replicas.isolation.bulkhead import end_threads
@@ -61,11 +59,9 @@ from zlayer_native.replicas.settings import ServiceSettings, runnable
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.machine.gpus import FoundGpus, find_gpus
 from zlayer_native.system.supervision import start
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.client import Client
-    from zlayer_native.model.generated.inventory import ContainerSupport
-    from zlayer_native.node.cluster.access import ClusterAccess
+lazy from zlayer_native._bridge.client import Client
+lazy from zlayer_native.library.access import ClusterAccess
+lazy from zlayer_native.model.generated.inventory import ContainerSupport
 
 #: Time limit of one renewal call, in seconds. Later retries are scheduled separately.
 _RENEW_SECS = 60.0
@@ -79,32 +75,19 @@ _log = get_logger("zlayer_native.worker.agent")
 
 
 @dataclass(frozen=True, kw_only=True)
-class Settings:
+class Settings(EnrollmentSettings):
     """Settings of one worker.
 
     Attributes:
-        servers: `host:port` each; the other servers are learned from the cluster.
-        identity_dir: folder of cert.pem, key.pem and ca.pem.
-        data_dir: a folder on the disk whose usage is reported.
-        name: name of the node; None uses the host name.
         is_host_name: whether `name` was derived from the host name; such a name never renames the
             node.
         labels: requested at enrolment, and again whenever the configured labels change.
-        token: bootstrap token, used while there is no identity, or one that expired long ago.
-        enrol_secs: how long to retry an enrolment while servers can't be reached; None retries for
-            ever.
         leave_secs: how long to wait for the cluster to acknowledge the departure.
         services: how this worker runs services; None runs none.
     """
 
-    servers: tuple[str, ...]
-    identity_dir: Path
-    data_dir: Path
-    name: str | None = None
     is_host_name: bool = False
     labels: Mapping[str, str] = field(default_factory=dict)
-    token: TokenSource = field(default_factory=TokenSource)
-    enrol_secs: float | None = None
     leave_secs: float = 5.0
     services: ServiceSettings | None = None
 
@@ -187,6 +170,7 @@ class Agent:
         self._skips_handover = False
         self._on_change = on_change
         self._session: SessionLike | None = None
+        self._lifetime: SessionLifetime | None = None
         self._left_by_thread = False
         self.member: Membership | None = None
         self.enrolled = asyncio.Event()
@@ -236,6 +220,7 @@ class Agent:
                 await self._find_network(identity.node_id, self._settings.services)
             session = self._session = self._start_session(self._options(identity, usage))
             exits.callback(session.stop)
+            lifetime = self._lifetime = SessionLifetime(identity.node_id, session)
             try:
                 self.enrolled.set()
                 self._on_change()
@@ -245,6 +230,7 @@ class Agent:
                     group.create_task(self._renewer.run(identity))
                     group.create_task(sampler.report(session))
                     group.create_task(self._update_node(identity))
+                    group.create_task(lifetime.keep_values())
                     if self._containers is None:
                         folder = self._guard_folder.path.parent
                         group.create_task(keep_testing(folder, session.set_containers))
@@ -416,22 +402,22 @@ class Agent:
         is_connected = session.state()["state"] == Phase.CONNECTED.value
         return self._settings.leave_secs if is_connected else _LEAVE_DISCONNECTED_SECS
 
-    def access(self) -> ClusterAccess:
+    def access(self, timeout: float | None = None) -> ClusterAccess:
         """Return locks, values and nodes for the running loop, on the session's connection.
+
+        Args:
+            timeout: limit of each request in seconds; None for the defaults.
 
         Raises:
             ZLayerError: the worker has no session.
         """
-        from zlayer_native.client.coordination.lifetime import NodeLifetime
-        from zlayer_native.node.cluster.access import (
-            ClusterAccess,  # Imported late: the daemon never needs it.
-        )
-
-        session, member = self._session, self.member
-        if session is None or member is None:
+        session, member, lifetime = self._session, self.member, self._lifetime
+        if session is None or member is None or lifetime is None:
             raise ZLayerError("the worker has not enrolled yet")
         node_id = member.identity.node_id
-        return ClusterAccess(session.client(), node_id, NodeLifetime(node_id))
+        core = session.client()
+        core = core if timeout is None else core.with_timeout(timeout)
+        return ClusterAccess(core, node_id, lifetime.get())
 
     async def core_answers(self) -> None:
         """Wait until the session's thread responds. Returns immediately before enrolment."""

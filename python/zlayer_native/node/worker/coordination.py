@@ -1,87 +1,27 @@
 """The cluster API of a `Worker`: locks, elections, values and nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import weakref
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any, TypeVar
+lazy from datetime import datetime
 
-from zlayer_native import blocking
-from zlayer_native.blocking.access import LazyAccess
-from zlayer_native.client.coordination.lock import Duration, Lock
-from zlayer_native.client.library.endpoints import Endpoint
-from zlayer_native.client.library.events import EventsCompacted, NodeEvent
-from zlayer_native.client.library.service_watch import ServiceState
-from zlayer_native.client.replicated.opener import WorkerObject
-from zlayer_native.errors import LockNotHeld, ZLayerError
-from zlayer_native.model.generated.coordination import HeldLock
+from zlayer_native.errors import ZLayerError
+from zlayer_native.library import blocking
+from zlayer_native.library.access import ClusterAccess
+from zlayer_native.library.blocking.access import LazyAccess
+from zlayer_native.library.discovery.endpoints import Endpoint
+from zlayer_native.library.discovery.events import EventsCompacted, NodeEvent
+from zlayer_native.library.discovery.service_watch import ServiceState
+from zlayer_native.library.locks.acquisitions import semaphore_mode, shared_mode
+from zlayer_native.library.replicated.opener import WorkerObject
+from zlayer_native.library.values.kv import IfHeld
+from zlayer_native.model.scalars.arguments import Duration
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.model.views.nodes import Node
-from zlayer_native.node.cluster.access import ClusterAccess
+from zlayer_native.node.worker.worker_lock import WorkerLock
 from zlayer_native.system.process_bound import ProcessBound
-
-if TYPE_CHECKING:
-    from zlayer_native.client.replicated.model import Replicated
-
-_Model = TypeVar("_Model", bound="Replicated")
-
-
-class WorkerLock(ProcessBound):
-    """A lock of a worker, for `with`, or for `async with` in a coroutine."""
-
-    def __init__(
-        self, worker: WorkerCoordination, name: str, ttl: Duration, wait: Duration | None
-    ) -> None:
-        self._worker = worker
-        self._arguments = (name, ttl, wait)
-        self._blocking: blocking.Lock | None = None
-        self._lock: Lock | None = None
-
-    def _describe(self) -> str:
-        lock = self._blocking or self._lock
-        return f"{self._arguments[0]!r} not held" if lock is None else lock._describe()
-
-    @property
-    def held(self) -> HeldLock:
-        """The cluster's record of the lock, so that this object works as `if_held` too."""
-        return self._used_lock().held
-
-    @property
-    def _cluster_id(self) -> str:
-        return self._used_lock()._cluster_id
-
-    def _used_lock(self) -> blocking.Lock | Lock:
-        if (lock := self._blocking or self._lock) is None:
-            raise LockNotHeld(f"lock {self._arguments[0]} is not held")
-        return lock
-
-    def __enter__(self) -> blocking.Lock:
-        """Acquire the lock, blocking the caller. Raises as `Lock.__aenter__`."""
-        if self._blocking is None:  # Reuse one object, so that nested use is detected.
-            self._blocking = self._worker.in_threads().lock(*self._arguments)
-        return self._blocking.__enter__()
-
-    def __exit__(self, *outcome: Any) -> None:
-        """Release the lock.
-
-        Raises:
-            LockLost: the lock was lost while it was held.
-        """
-        if self._blocking is not None:
-            self._blocking.__exit__(*outcome)
-
-    async def __aenter__(self) -> Lock:
-        """Acquire the lock; its loss cancels the body. Raises as `Lock.__aenter__`."""
-        if self._lock is None:
-            self._lock = self._worker.client().lock(*self._arguments)
-        return await self._lock.__aenter__()
-
-    async def __aexit__(self, *outcome: Any) -> None:
-        """Release the lock; raises as `Lock.__aexit__`."""
-        if self._lock is not None:
-            await self._lock.__aexit__(*outcome)
+lazy from zlayer_native.library.replicated.model import Replicated
 
 
 class WorkerCoordination(ProcessBound, ABC):
@@ -136,22 +76,35 @@ class WorkerCoordination(ProcessBound, ABC):
         """Return the blocking counterpart of `client`; raises as `client`."""
         return self._blocking_access.get()
 
-    def lock(self, name: str, ttl: Duration = 30, wait: Duration | None = None) -> WorkerLock:
+    def lock(
+        self, name: str, ttl: Duration = 30, wait: Duration | None = None, *, shared: bool = False
+    ) -> WorkerLock:
         """Return a cluster-wide lock.
 
         `with worker.lock("demo/a", ttl=10, wait=5) as lock: …  # lock.fence, lock.lost`
 
         In a coroutine, use `async with`; losing the lock then cancels the block.
-
-        Args:
-            name: name of the lock; 1..256 bytes of printable ASCII.
-            ttl: how long the lock stays held if this process dies; seconds, or text such as `30s`.
-            wait: how long to wait for the lock, in the same format as `ttl`; None waits
-                indefinitely.
+        The arguments are those of `ClusterAccess.lock`.
         """
-        return WorkerLock(self, name, ttl, wait)
+        return WorkerLock(self.in_threads, self.client, name, ttl, wait, shared_mode(shared))
 
-    def elect(self, name: str, ttl: Duration = 15) -> blocking.ClosableIterator[blocking.Lock]:
+    def semaphore(
+        self, name: str, permits: int, ttl: Duration = 30, wait: Duration | None = None
+    ) -> WorkerLock:
+        """Return a lock for up to `permits` holders; see `lock` and `ClusterAccess.semaphore`."""
+        return WorkerLock(self.in_threads, self.client, name, ttl, wait, semaphore_mode(permits))
+
+    def once(self, name: str, *, every: Duration, at: datetime | float | None = None) -> bool:
+        """Return True for one caller in each period; see `ClusterAccess.once`."""
+        return self.in_threads().once(name, every=every, at=at)
+
+    def work_queue(self, name: str, *, attempts: int = 5) -> blocking.WorkQueue:
+        """Return a durable queue of work; see `ClusterAccess.work_queue`."""
+        return self.in_threads().work_queue(name, attempts=attempts)
+
+    def elect(
+        self, name: str, ttl: Duration = 15
+    ) -> blocking.ClosableIterator[blocking.Leadership]:
         """Campaign, and yield a term of leadership each time that this process is elected.
 
         `for term in worker.elect("reports"): while not term.lost.is_set(): …  # term.fence`
@@ -171,11 +124,18 @@ class WorkerCoordination(ProcessBound, ABC):
         """The replicated key-value store."""
         return self.in_threads().values
 
-    def replicated(self, name: str, kind: type[_Model]) -> WorkerObject[_Model]:
+    def replicated[Model: Replicated](
+        self,
+        name: str,
+        kind: type[Model],
+        *,
+        timeout: Duration | None = None,
+        if_held: IfHeld = None,
+    ) -> WorkerObject[Model]:
         """Open a replicated object, by `with` or `async with`; see `ClusterAccess.replicated`."""
         return WorkerObject(
-            lambda: self.in_threads().replicated(name, kind),
-            lambda: self.client().replicated(name, kind),
+            lambda: self.in_threads().replicated(name, kind, timeout=timeout, if_held=if_held),
+            lambda: self.client().replicated(name, kind, timeout=timeout, if_held=if_held),
         )
 
     def nodes(self, selector: str = "", *, stale: bool = False) -> list[Node]:

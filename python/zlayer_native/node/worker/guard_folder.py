@@ -1,12 +1,10 @@
 """The folder of a worker's guard (its process supervisor), used by one daemon at a time."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 
+from zlayer_native.enrollment.instance_lock import REPLICAS, InstanceLock
 from zlayer_native.errors import FolderInUse, IdentityError, ZLayerError
-from zlayer_native.node.worker.instance_lock import REPLICAS, InstanceLock
 from zlayer_native.replicas.guard import empty_guard
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import try_delete_tree

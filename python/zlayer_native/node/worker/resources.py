@@ -1,7 +1,5 @@
 """This machine's CPU, memory and disk usage, sampled periodically and sent with heartbeats."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading
@@ -12,7 +10,7 @@ from typing import Protocol
 
 import psutil
 
-from zlayer_native.node.enroll.profile import disk_bytes, usable_cores
+from zlayer_native.enrollment.profile import disk_bytes, usable_cores
 from zlayer_native.system.machine import cgroup
 
 #: Seconds until the second sample. Short, because CPU usage needs two samples.

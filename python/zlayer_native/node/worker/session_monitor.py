@@ -1,14 +1,12 @@
 """Turns a session's events into log lines, readiness, or the error that ends the worker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
+from zlayer_native.enrollment.enroller import advice_to_enroll_anew, in_use_error, removed_error
 from zlayer_native.model.generated.session import SessionEvent, SessionState
-from zlayer_native.node.worker.enrollment import advice_to_enroll_anew, in_use_error, removed_error
 from zlayer_native.system.log import RepeatFilter, get_logger
 
 #: Seconds between two checks of a session that is not connected.

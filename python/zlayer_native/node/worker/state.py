@@ -1,7 +1,5 @@
 """State of a worker, as its program sees it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum

@@ -3,8 +3,6 @@
 Nothing on this loop uses grpc.aio (see `enroll_subprocess`), so it can run beside any other loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

@@ -1,7 +1,5 @@
 """`Worker`: makes any Python process a member of a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os
@@ -9,12 +7,18 @@ import platform
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 from zlayer_native._public import public
 from zlayer_native.errors import ConfigError, ZLayerError
+from zlayer_native.library.access import ClusterAccess
+from zlayer_native.model.scalars.arguments import (
+    Duration,
+    optional_seconds,
+    request_timeout,
+    seconds,
+)
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
-from zlayer_native.node.cluster.access import ClusterAccess
 from zlayer_native.node.worker.agent import Agent, Settings
 from zlayer_native.node.worker.coordination import WorkerCoordination
 from zlayer_native.node.worker.options import parse_advertise, settings_of
@@ -29,8 +33,6 @@ from zlayer_native.system.supervision import spawn, start
 _JOIN_SECS = 5.0
 #: Seconds allowed for leaving the cluster at interpreter exit, if the worker was not stopped.
 _EXIT_SECS = 2.0
-
-_Handler = TypeVar("_Handler", bound=Handler)
 
 
 @public
@@ -67,15 +69,17 @@ class Worker(WorkerCoordination):
         name: name of the node; this host's name unless set.
         identity_dir: `<data_dir>/worker/identity` unless set. One worker at a time can use it.
         data_dir: `/var/lib/zlayerd` for root, `~/.local/share/zlayerd` for everybody else.
-        enrol_timeout: seconds to keep trying to enrol, or to renew an expired certificate, while
+        enrol_timeout: how long to keep trying to enrol, or to renew an expired certificate, while
             servers can't be reached; None retries indefinitely.
-        leave_timeout: seconds that `stop` waits for the cluster to acknowledge the departure.
+        leave_timeout: how long `stop` waits for the cluster to acknowledge the departure.
             If no server answers at all, `stop` gives up within 2 s.
         ports: first and last port that replicas of attached services are given. Workers on one
             machine need different ones.
-        drain_timeout: seconds that `stop` gives the cluster to move such replicas to other nodes.
+        drain_timeout: time that `stop` gives the cluster to move such replicas to other nodes.
         advertise: IP address at which others reach such replicas; None uses the local address of
             the route to the servers.
+        timeout: limit of each request. By default, a request is retried for 10 s, and a write that
+            was sent waits up to 20 s for its response.
 
     Raises:
         ConfigError: an address, a name, a label or the ports can't be used; or two tokens were
@@ -92,11 +96,12 @@ class Worker(WorkerCoordination):
         name: str | None = None,
         identity_dir: Path | str | None = None,
         data_dir: Path | str | None = None,
-        enrol_timeout: float | None = 60.0,
-        leave_timeout: float = 5.0,
+        enrol_timeout: Duration | None = 60.0,
+        leave_timeout: Duration = 5.0,
         ports: tuple[int, int] = (20_000, 29_999),
-        drain_timeout: float = 30.0,
+        drain_timeout: Duration = 30.0,
         advertise: str | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         super().__init__()
         self._settings: Settings = settings_of(
@@ -107,13 +112,14 @@ class Worker(WorkerCoordination):
             name=name,
             identity_dir=identity_dir,
             data_dir=data_dir,
-            enrol_secs=enrol_timeout,
-            leave_secs=leave_timeout,
+            enrol_secs=optional_seconds(enrol_timeout, "enrol_timeout"),
+            leave_secs=seconds(leave_timeout, "leave_timeout"),
             ports=ports,
         )
         self._ports = ports
         self._advertise = parse_advertise(advertise)
-        self._drain_secs = drain_timeout
+        self._drain_secs = seconds(drain_timeout, "drain_timeout")
+        self._timeout = None if timeout is None else request_timeout(timeout)
         self._handlers: dict[str, Handler] = {}
         self._process = 0
         self._agent: Agent | None = None
@@ -131,7 +137,7 @@ class Worker(WorkerCoordination):
 
     # --- for threads and coroutines -----------------------------------------------------------
 
-    def service(self, name: str) -> Callable[[_Handler], _Handler]:
+    def service[Function: Handler](self, name: str) -> Callable[[Function], Function]:
         """Register the decorated function to run replicas of an attached service on this node.
 
         It is called once for each replica, with an `Assignment`, and must return when its
@@ -156,7 +162,7 @@ class Worker(WorkerCoordination):
         if name in self._handlers:
             raise ZLayerError(f"service {name!r} already has a handler")
 
-        def register(handler: _Handler) -> _Handler:
+        def register(handler: Function) -> Function:
             self._handlers[name] = handler
             return handler
 
@@ -236,14 +242,15 @@ class Worker(WorkerCoordination):
         thread.join(_JOIN_SECS)
         self._finish()
 
-    def wait_ready(self, timeout: float | None = None) -> bool:
-        """Wait up to `timeout` seconds for a server to answer; return whether one did.
+    def wait_ready(self, timeout: Duration | None = None) -> bool:
+        """Wait up to `timeout` for a server to answer; return whether one did.
 
         Raises:
             EnrollmentError: the membership has ended; `state().last_error` says why.
             ZLayerError: it was not started.
             ForkedProcess: this is a forked child.
         """
+        timeout = optional_seconds(timeout, "timeout")
         agent, thread = self._agent, self._thread
         if agent is None or thread is None:
             raise ZLayerError("the worker was not started with `start` or `with`")
@@ -289,8 +296,9 @@ class Worker(WorkerCoordination):
         await asyncio.gather(self._task, return_exceptions=True)
         self._finish()
 
-    async def wait_ready_async(self, timeout: float | None = None) -> bool:
+    async def wait_ready_async(self, timeout: Duration | None = None) -> bool:
         """Asynchronous version of `wait_ready`."""
+        timeout = optional_seconds(timeout, "timeout")
         agent, task = self._agent, self._task
         if agent is None or task is None:
             raise ZLayerError("the worker was not started with `start_async` or `async with`")
@@ -336,7 +344,7 @@ class Worker(WorkerCoordination):
         if self._agent is None or (self._thread is None and self._task is None):
             raise ZLayerError("the worker is not running")
         self._check_process()
-        return self._agent.access()
+        return self._agent.access(self._timeout)
 
     def _finish(self) -> None:
         self._end_access()

@@ -3,19 +3,18 @@
 A worker's address is taken from its connection, but a server connects to itself over loopback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 
 from zlayer_native.model.scalars.addresses import is_loopback, split
-from zlayer_native.node.config import Config
 from zlayer_native.system.log import get_logger
+lazy from zlayer_native.node.config import Config
+lazy from zlayer_native.node.config.default_config import DefaultConfig
 
 _log = get_logger("zlayer_native.cluster.modes.own_address")
 
 
-async def own_address(config: Config, node_id: int) -> str | None:
+async def own_address(config: Config | DefaultConfig, node_id: int) -> str | None:
     """Return the IP address at which the other servers reach this one.
 
     None lets the core choose: the local address of its route to the other servers, if any.

@@ -1,49 +1,30 @@
 """Starts a server that is also a node and has no workers, as in `single-node` and `raft`."""
 
-from __future__ import annotations
-
 import contextlib
-import dataclasses
-import threading
-from pathlib import Path
-from typing import Any
+from collections.abc import Callable
 
 from zlayer_native._bridge.lease import AdaptiveTtlConfig
-from zlayer_native._bridge.server import Server
+from zlayer_native.identity.server_certificates import ServerCertificates
 from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions, StaticOptions
 from zlayer_native.node.cluster import server_runtime
 from zlayer_native.node.cluster.bootstrap import announce_address, bootstrap_single
 from zlayer_native.node.cluster.modes.own_address import own_address
+from zlayer_native.node.cluster.modes.peer_options import PEER_TTL, peer_options
+from zlayer_native.node.cluster.own_node import start_own_node
 from zlayer_native.node.cluster.port_identity import PortIdentity
-from zlayer_native.node.cluster.replica_material import serve_replica_material
-from zlayer_native.node.cluster.self_session import is_removed, run_self_session, stop_replicas
-from zlayer_native.node.config import Config
-from zlayer_native.node.config.private_paths import private_paths
-from zlayer_native.node.config.service_settings import service_settings
-from zlayer_native.node.identity.server_certificates import ServerCertificates
 from zlayer_native.node.serving.running_server import RunningServer
-from zlayer_native.replicas.isolation.bulkhead import end_threads
-from zlayer_native.replicas.settings import runnable
-
-_STOP_SECS = 5.0
-
-#: Only this process connects to the worker port, for its own session.
-_OWN_PORT = "127.0.0.1:0"
-
-#: Lease times for a server that is also a node. There are few servers, each with a session to
-#: itself, so frequent heartbeats are cheap. They also bound how long a new leader takes to notice
-#: that its predecessor has died.
-_TTL = AdaptiveTtlConfig(min_ttl_secs=5, max_ttl_secs=5, grace_secs=5, failover_ttl_secs=10)
+lazy from zlayer_native.node.config import Config
+lazy from zlayer_native.node.config.default_config import DefaultConfig
 
 
 async def start_peer_node(
-    config: Config,
+    config: Config | DefaultConfig,
     mode: str,
     node_id: int,
     *,
     raft: RaftOptions | None = None,
     static: StaticOptions | None = None,
-    ttl: AdaptiveTtlConfig = _TTL,
+    ttl: AdaptiveTtlConfig = PEER_TTL,
 ) -> RunningServer:
     """Start a server; raises as `Cluster.open`.
 
@@ -59,22 +40,16 @@ async def start_peer_node(
     others = (raft["members"] if raft else ()) or (static["peers"] if static else ())
     authority = await server_runtime.open_authority(folder, len(others), config.ca)
     certificates = ServerCertificates(authority, folder, node_id)
-    options = server_runtime.core_options(
-        config, node_id, authority, certificates, ttl, listen=_OWN_PORT
-    )
-    options["dns"] = config.dns.bind
+    options = peer_options(config, node_id, certificates.port_keys(), ttl)
     if raft is not None:
         options["raft"] = raft
     if static is not None:
         options["static_cluster"] = static
     async with contextlib.AsyncExitStack() as exits:
         core = await server_runtime.start_core(options)
-        exits.push_async_callback(core.stop, _STOP_SECS)
+        exits.push_async_callback(core.stop)
         server_runtime.use_cluster_clock(core, authority)
-        coroutines: list[Any] = [
-            server_runtime.rotate_certificates(PortIdentity(core, authority, certificates)),
-            serve_replica_material(core, authority),
-        ]
+        ports = PortIdentity(core, authority, certificates)
         if raft is not None:
             this_server: MemberOptions = {
                 "id": node_id,
@@ -83,36 +58,24 @@ async def start_peer_node(
             }
             if not raft["members"]:
                 await bootstrap_single(core, this_server)
-            coroutines.append(announce_address(core, this_server))
-        address = config.advertise or await own_address(config, node_id)
-        services = runnable(
-            service_settings(config.services, advertise=address, private=private_paths(config))
+            announcing = server_runtime.background_tasks(announce_address(core, this_server))
+            await exits.enter_async_context(announcing)
+        conditions: list[Callable[[], bool]] = []
+        await start_own_node(
+            exits,
+            config,
+            core,
+            authority,
+            ports,
+            address=config.advertise or await own_address(config, node_id),
+            is_alone=not others,
+            keep_replicas_if=conditions,
         )
-        if services is not None and not others:
-            # There is no other node that could take over what runs here.
-            services = dataclasses.replace(services, stop_secs=0.0)
-        replicas = config.data_dir.absolute() / "services"
-        exits.push_async_callback(end_threads)
-        exits.push_async_callback(_stop_if_removed, core, replicas, node_id)
-        keep_replicas = threading.Event()
-        coroutines.append(
-            run_self_session(
-                core, authority, node_id, config.name, services, replicas, keep_replicas.is_set
-            )
-        )
-        await exits.enter_async_context(server_runtime.background_tasks(*coroutines))
         return RunningServer(
             mode=mode,
             node_id=node_id,
             core=core,
-            authority=authority,
-            certificates=certificates,
+            load_certificates=lambda: certificates,
             exits=exits.pop_all(),
-            keep_replicas=keep_replicas.set,
+            keep_replicas_if=conditions.append,
         )
-
-
-async def _stop_if_removed(core: Server, replicas: Path, node_id: int) -> None:
-    """Stop the replicas of a server that learned of its removal before it adopted them."""
-    if is_removed(core):
-        await stop_replicas(replicas, node_id)

@@ -1,7 +1,5 @@
 """Start mode `raft`: one of several voters, without workers."""
 
-from __future__ import annotations
-
 from zlayer_native.node.cluster.bootstrap import raft_options
 from zlayer_native.node.cluster.modes.peer_node import start_peer_node
 from zlayer_native.node.config import Config, Raft

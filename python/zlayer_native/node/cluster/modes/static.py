@@ -1,7 +1,5 @@
 """Start mode `static`: a fixed list of nodes without consensus; the lowest healthy id leads."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 

@@ -4,15 +4,18 @@ Each part starts after its dependencies, so that nothing is reachable too early.
 reverse order.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from datetime import timedelta
 from typing import cast
 
 from zlayer_native._bridge.server import Server
+from zlayer_native.identity.server_certificates import ServerCertificates
 from zlayer_native.model.generated.server_options import MemberOptions, RaftOptions, ServerLimits
+from zlayer_native.node.admission.control_state import CoreControlState
+from zlayer_native.node.admission.joined_server import JoinedServer
+from zlayer_native.node.admission.serve import serve as serve_enrollment
+from zlayer_native.node.admission.service import EnrollmentPolicy, EnrollmentService, LeaseTerms
 from zlayer_native.node.cluster import server_runtime
 from zlayer_native.node.cluster.bootstrap import announce_address, bootstrap_single, raft_options
 from zlayer_native.node.cluster.ca_rotation import follow_ca_rotation
@@ -20,11 +23,6 @@ from zlayer_native.node.cluster.port_identity import PortIdentity
 from zlayer_native.node.cluster.replica_material import serve_replica_material
 from zlayer_native.node.config import Config, WorkerTierServer
 from zlayer_native.node.config.announced import worker_addresses
-from zlayer_native.node.enroll.control_state import CoreControlState
-from zlayer_native.node.enroll.joined_server import JoinedServer
-from zlayer_native.node.enroll.serve import serve as serve_enrollment
-from zlayer_native.node.enroll.service import EnrollmentPolicy, EnrollmentService, LeaseTerms
-from zlayer_native.node.identity.server_certificates import ServerCertificates
 from zlayer_native.node.serving.running_server import RunningServer
 from zlayer_native.system.files import private_files as files
 
@@ -63,8 +61,7 @@ async def start_worker_tier(
                 **server_runtime.core_options(
                     config,
                     cluster.node_id,
-                    authority,
-                    certificates,
+                    certificates.port_keys(),
                     cluster.adaptive_ttl_config(),
                     listen=cluster.worker_grpc_addr,
                 ),
@@ -107,8 +104,7 @@ async def start_worker_tier(
             mode="worker-tier",
             node_id=cluster.node_id,
             core=core,
-            authority=authority,
-            certificates=certificates,
+            load_certificates=lambda: certificates,
             exits=exits.pop_all(),
             extra_metrics=service.metrics,
         )

@@ -1,7 +1,5 @@
 """Descriptions of fields, from the docstrings of their classes."""
 
-from __future__ import annotations
-
 import inspect
 import re
 

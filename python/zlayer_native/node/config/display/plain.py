@@ -1,15 +1,13 @@
 """Conversion of a configuration to plain data, for writing, display and comparison."""
 
-from __future__ import annotations
-
 import pathlib
 from collections.abc import Mapping
-from typing import TypeAlias, cast
+from typing import cast
 
 from pydantic import BaseModel
 
 #: Blocks, lists and scalars, in the order of the fields.
-Data: TypeAlias = "dict[str, Data] | list[Data] | str | int | None"
+type Data = dict[str, Data] | list[Data] | str | int | None
 
 
 def to_data(value: object) -> Data:

@@ -1,7 +1,5 @@
 """Reference of the configuration: every key of every mode, as the models declare it."""
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,18 +1,16 @@
 """Rendering of a configuration as YAML, TOML or JSON that loads back unchanged."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from zlayer_native.model.reporting.origins import Path
 from zlayer_native.node.config.display.plain import Data, to_data
 from zlayer_native.node.config.document import Config
 
 #: Returns the trailing comment for the value at a path, or "" for none.
-Comment: TypeAlias = Callable[[Path], str]
+type Comment = Callable[[Path], str]
 
 _YAML_PLAIN = re.compile(r"[A-Za-z/][A-Za-z0-9_./-]*")
 #: Words that some YAML parsers read as a boolean or null.

@@ -1,7 +1,5 @@
 """Display of every value of a configuration with its origin."""
 
-from __future__ import annotations
-
 import json
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Accepts TCP connections, applies the limits of `HttpGate`, and passes them on to uvicorn."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -74,7 +72,7 @@ class HttpAcceptor:
         for _ in range(_BATCH):
             try:
                 accepted, address = self._socket.accept()
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return
             except OSError as error:
                 if error.errno in _EXHAUSTED:

@@ -5,8 +5,6 @@ new one, so that silent clients can't lock out active ones. If all connections a
 are admitted to the reserve, briefly and only for health checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections import Counter

@@ -1,7 +1,5 @@
 """Receives the connections that the core hands over when the API shares its port."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

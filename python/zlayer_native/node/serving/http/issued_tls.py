@@ -1,7 +1,5 @@
 """Server TLS with a certificate that the cluster's CA issues and renews automatically."""
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Callable
@@ -9,11 +7,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.certificate import parse_pem
-from zlayer_native.node.identity.keypair import KeyPair
-from zlayer_native.node.identity.next_ca import CROSS_PEM
+from zlayer_native.identity import profiles
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.certificate import parse_pem
+from zlayer_native.identity.keypair import KeyPair
+from zlayer_native.identity.next_ca import CROSS_PEM
 from zlayer_native.node.serving.http.tls_files import tls_context
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.log import get_logger

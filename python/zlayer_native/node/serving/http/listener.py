@@ -1,7 +1,5 @@
 """HTTP server of the API: its socket and uvicorn, as a part of a larger process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource
@@ -11,6 +9,7 @@ from datetime import datetime
 from typing import cast
 
 from starlette.applications import Starlette
+from starlette.types import ASGIApp
 from uvicorn.config import Config
 from uvicorn.server import Server, ServerState
 
@@ -26,7 +25,6 @@ from zlayer_native.node.serving.http.protocol import GatedProtocol
 from zlayer_native.node.serving.http.sockets import bind_all
 from zlayer_native.node.serving.http.tls_files import TlsFiles
 from zlayer_native.system.supervision import start
-from zlayer_native.system.time_limits import time_limit
 
 #: Minimum connection cap, however low the descriptor limit is.
 _TOTAL_MIN = 16
@@ -36,7 +34,7 @@ _SWEEP_SECS = 0.25
 _DATE_SECS = 1.0
 _KEEP_ALIVE_SECS = 15
 #: Seconds that requests in flight get to finish when the server stops.
-_GRACE_SECS = 2
+GRACE_SECS = 2
 #: Maximum size of a request's line and headers, in bytes.
 _HEAD_BYTES_MAX = 32 * 1024
 
@@ -44,6 +42,26 @@ _HEAD_BYTES_MAX = 32 * 1024
 class _UvicornConfig(Config):
     def configure_logging(self) -> None:
         """Change no logger: a program that embeds the server may run under uvicorn itself."""
+
+
+def uvicorn_config(app: ASGIApp) -> Config:
+    """Return the loaded settings of the HTTP server."""
+    config = _UvicornConfig(
+        app,
+        http="h11",
+        ws="none",  # `GatedProtocol` provides its own.
+        ws_max_size=FRAME_BYTES_MAX + 4,
+        ws_ping_interval=None,
+        ws_per_message_deflate=False,
+        lifespan="off",
+        server_header=False,
+        proxy_headers=False,
+        timeout_keep_alive=_KEEP_ALIVE_SECS,
+        timeout_graceful_shutdown=GRACE_SECS,
+        h11_max_incomplete_event_size=_HEAD_BYTES_MAX,
+    )
+    config.load()
+    return config
 
 
 class _Uvicorn(Server):
@@ -63,7 +81,7 @@ class _Uvicorn(Server):
         """
         while not await self.on_tick(0):
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_DATE_SECS):
+                async with asyncio.timeout(_DATE_SECS):
                     await self._stopping.wait()
 
     @contextlib.contextmanager
@@ -156,21 +174,7 @@ class HttpListener:
         Raises:
             ConfigError: certificate or key can't be used.
         """
-        config = _UvicornConfig(
-            app,
-            http="h11",
-            ws="none",  # `GatedProtocol` provides its own.
-            ws_max_size=FRAME_BYTES_MAX + 4,
-            ws_ping_interval=None,
-            ws_per_message_deflate=False,
-            lifespan="off",
-            server_header=False,
-            proxy_headers=False,
-            timeout_keep_alive=_KEEP_ALIVE_SECS,
-            timeout_graceful_shutdown=_GRACE_SECS,
-            h11_max_incomplete_event_size=_HEAD_BYTES_MAX,
-        )
-        config.load()
+        config = uvicorn_config(app)
         if self._config.cert_file and self._config.key_file:
             self._tls = TlsFiles(self._config.cert_file, self._config.key_file)
         else:

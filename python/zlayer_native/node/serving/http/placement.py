@@ -4,12 +4,12 @@
 commands, and at this server's `api_addr` for everybody else.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import platform
 import socket
 from dataclasses import dataclass
+
+lazy import psutil
 
 from zlayer_native.model.scalars.addresses import covers, is_loopback, is_wildcard, split
 from zlayer_native.node.config import Config, Static
@@ -48,7 +48,7 @@ class Placement:
         elif api_addr and "bind" not in http.model_fields_set and not http.advertise:
             if is_static:
                 return cls(bind=http.bind, api_addr=api_addr, shared=api_addr)
-            # Earlier releases did not listen at `api_addr`, so it may name one of the core's ports.
+            # `api_addr` may name one of the core's ports.
             taken = (getattr(cluster, key, None) for key in ("worker_grpc_addr", "raft_bind"))
             if not any(address and covers(address, api_addr) for address in taken):
                 return cls(bind=http.bind, api_addr=api_addr, extra=api_addr)
@@ -96,8 +96,6 @@ class Placement:
 
 def machine_addresses() -> list[str]:
     """Return the IP addresses at which other machines may reach this one, IPv4 first."""
-    import psutil  # Only a server that listens on every interface needs it.
-
     try:
         interfaces = psutil.net_if_addrs().values()
     except OSError:  # A sandbox may forbid it.

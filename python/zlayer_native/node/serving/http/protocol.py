@@ -1,7 +1,5 @@
 """uvicorn's HTTP/1.1 protocol, extended to report each connection's state to `HttpGate`."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Any, cast
@@ -11,6 +9,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
 from zlayer_native.node.serving.http.gate import Connection, HttpGate, Phase
+lazy from zlayer_native.node.serving.http.websocket import GatedSocket
 
 #: In place of `uvicorn.error`, which prints in a program that has not configured logging.
 UVICORN_LOGGER = logging.getLogger("zlayer.http")
@@ -34,10 +33,6 @@ class GatedProtocol(H11Protocol):
         self.ws_protocol_class = cast("Any", self._upgrade)
 
     def _upgrade(self, **arguments: Any) -> asyncio.Protocol:
-        from zlayer_native.node.serving.http.websocket import (
-            GatedSocket,  # Imported late: many servers never need it.
-        )
-
         self.refresh = (upgraded := GatedSocket(self._gate, self._connection, **arguments)).refresh  # type: ignore[method-assign]
         upgraded.logger = UVICORN_LOGGER
         return upgraded

@@ -1,13 +1,12 @@
 """Listening sockets of the HTTP API."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket
 from typing import Any
 
 from zlayer_native.model.scalars.addresses import is_loopback
+from zlayer_native.system.forks import closed_in_child
 
 _BACKLOG = 1024
 
@@ -46,7 +45,8 @@ def outward_addresses(host: str) -> list[str]:
 
 def _listen(family: int, address: Any, has_others: bool) -> socket.socket:
     with contextlib.ExitStack() as opened:
-        listening = opened.enter_context(socket.socket(family, socket.SOCK_STREAM))
+        # A forked child that kept the port would keep the next server from binding it.
+        listening = opened.enter_context(closed_in_child(lambda: socket.socket(family)))
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6 and has_others:
             # Otherwise `::` would also bind the IPv4 addresses.

@@ -1,7 +1,5 @@
 """Server TLS from a certificate file and a key file, which are read again when they change."""
 
-from __future__ import annotations
-
 import ssl
 import time
 from datetime import datetime
@@ -10,7 +8,7 @@ from pathlib import Path
 from cryptography import x509
 
 from zlayer_native.errors import ConfigError, IdentityError
-from zlayer_native.node.identity.certificate import parse_pem
+from zlayer_native.identity.certificate import parse_pem
 from zlayer_native.system.files.limited_input import PEM_BYTES_MAX, check_size, read_limited
 from zlayer_native.system.log import get_logger
 

@@ -1,7 +1,5 @@
 """uvicorn's WebSocket protocol, extended to report each connection's state to `HttpGate`."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from typing import Any

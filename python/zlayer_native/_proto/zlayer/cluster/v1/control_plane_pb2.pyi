@@ -268,6 +268,7 @@ class ReplicaReport(_message.Message):
     DAEMON_SILENT_FIELD_NUMBER: _builtins.int
     DEFERRED_DELETIONS_FIELD_NUMBER: _builtins.int
     NETWORK_FIELD_NUMBER: _builtins.int
+    WRITTEN_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """Revision of the assignments that the worker has applied: it has asked the replicas to stop that must stop, and has
     tried to start the new ones, successfully or not.
@@ -330,6 +331,12 @@ class ReplicaReport(_message.Message):
     def network(self) -> Global___NetworkReport:
         """The state of the node's private networks; absent while the worker follows no network map. From feature level 8."""
 
+    @_builtins.property
+    def written(self) -> _containers.RepeatedCompositeFieldContainer[Global___WrittenFiles]:
+        """The files that replicas of services have written into their own folders. Optional. A server reads the first 32 KiB, so
+        list the databases of running replicas first. From feature level 10.
+        """
+
     def __init__(
         self,
         *,
@@ -346,14 +353,65 @@ class ReplicaReport(_message.Message):
         daemon_silent: _builtins.bool = ...,
         deferred_deletions: _abc.Iterable[Global___DeferredDeletion] | None = ...,
         network: Global___NetworkReport | None = ...,
+        written: _abc.Iterable[Global___WrittenFiles] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["guard_death", b"guard_death", "network", b"network"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["daemon_silent", b"daemon_silent", "deferred_deletions", b"deferred_deletions", "draining", b"draining", "guard_death", b"guard_death", "guard_silent", b"guard_silent", "healthy", b"healthy", "left", b"left", "network", b"network", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["daemon_silent", b"daemon_silent", "deferred_deletions", b"deferred_deletions", "draining", b"draining", "guard_death", b"guard_death", "guard_silent", b"guard_silent", "healthy", b"healthy", "left", b"left", "network", b"network", "outcomes", b"outcomes", "replicas", b"replicas", "restarting", b"restarting", "revision", b"revision", "volumes", b"volumes", "written", b"written"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReplicaReport: _TypeAlias = ReplicaReport  # noqa: Y015
+
+@_typing.final
+class WrittenFiles(_message.Message):
+    """The files that one replica has created or changed in its copy of the artifact. Sent by the worker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    FENCE_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    DATABASES_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """Name of the service, as in its ServiceVersion."""
+    slot: _builtins.int
+    """Number of the replica's slot."""
+    fence: _builtins.int
+    """Fence of the replica."""
+    files: _builtins.int
+    """Number of files."""
+    folder: _builtins.str
+    """The folder on the node in which the files are set aside; empty while the replica has them."""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Relative paths of the largest files. A path with a control character is ignored."""
+
+    @_builtins.property
+    def databases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Relative paths of the SQLite databases. The servers refuse to replace a running replica that has one."""
+
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        slot: _builtins.int = ...,
+        fence: _builtins.int = ...,
+        files: _builtins.int = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        databases: _abc.Iterable[_builtins.str] | None = ...,
+        folder: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "fence", b"fence", "files", b"files", "folder", b"folder", "names", b"names", "service", b"service", "slot", b"slot"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WrittenFiles: _TypeAlias = WrittenFiles  # noqa: Y015
 
 @_typing.final
 class NetworkReport(_message.Message):
@@ -1638,6 +1696,8 @@ class ServiceVersion(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
+    PROJECT_UID_FIELD_NUMBER: _builtins.int
+    PROJECT_TRUSTED_FIELD_NUMBER: _builtins.int
     service_id: _builtins.int
     """Id of the service."""
     version: _builtins.int
@@ -1646,6 +1706,10 @@ class ServiceVersion(_message.Message):
     """Name of the service."""
     spec: _builtins.str
     """The declaration, as JSON: docs/reference/services.md."""
+    project_uid: _builtins.int
+    """The uid and gid that replicas without a `user` run as, which belong to the service's project; 0 below feature level 10."""
+    project_trusted: _builtins.bool
+    """A worker that can't switch accounts may run the replicas under its own. Meaningful only with `project_uid`."""
     def __init__(
         self,
         *,
@@ -1653,10 +1717,12 @@ class ServiceVersion(_message.Message):
         version: _builtins.int = ...,
         service: _builtins.str = ...,
         spec: _builtins.str = ...,
+        project_uid: _builtins.int = ...,
+        project_trusted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service", "service_id", b"service_id", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["project_trusted", b"project_trusted", "project_uid", b"project_uid", "service", b"service", "service_id", b"service_id", "spec", b"spec", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,7 +5,7 @@ import warnings
 
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as zlayer_dot_cluster_dot_v1_dot_enrollment__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in zlayer/cluster/v1/enrollment_pb2_grpc.py depends on'
+        + ' but the generated code in zlayer/cluster/v1/enrollment_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class EnrollmentServiceStub(object):
+class EnrollmentServiceStub:
     """Issues and renews certificates.
 
     Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,
@@ -61,7 +61,7 @@ class EnrollmentServiceStub(object):
                 _registered_method=True)
 
 
-class EnrollmentServiceServicer(object):
+class EnrollmentServiceServicer:
     """Issues and renews certificates.
 
     Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,
@@ -148,7 +148,7 @@ def add_EnrollmentServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class EnrollmentService(object):
+class EnrollmentService:
     """Issues and renews certificates.
 
     Errors common to all methods: RESOURCE_EXHAUSTED with a retry delay (a rate limit), UNAVAILABLE (there is no leader,

@@ -183,3 +183,58 @@ class ChangeNameResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeNameResponse: _TypeAlias = ChangeNameResponse  # noqa: Y015
+
+@_typing.final
+class GetTokenIdRequest(_message.Message):
+    """Set by the client that asks for the id of its token."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CERTIFICATE_DER_FIELD_NUMBER: _builtins.int
+    NONCE_FIELD_NUMBER: _builtins.int
+    SIGNATURE_FIELD_NUMBER: _builtins.int
+    certificate_der: _builtins.bytes
+    """The client's certificate, X.509, DER, as the cluster issued it."""
+    nonce: _builtins.bytes
+    """From a ChallengeResponse of this server, not expired."""
+    signature: _builtins.bytes
+    """ECDSA P-256 with SHA-256 (DER), made with the key of the certificate, over
+
+      "zlayer-get-token-id-v1" || 0x00 || cluster id || 0x00 || SHA-256(certificate_der) || SHA-256("") || nonce
+    """
+    def __init__(
+        self,
+        *,
+        certificate_der: _builtins.bytes = ...,
+        nonce: _builtins.bytes = ...,
+        signature: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_der", b"certificate_der", "nonce", b"nonce", "signature", b"signature"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetTokenIdRequest: _TypeAlias = GetTokenIdRequest  # noqa: Y015
+
+@_typing.final
+class GetTokenIdResponse(_message.Message):
+    """The token that enrolled the client. Set by the server."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOKEN_ID_FIELD_NUMBER: _builtins.int
+    token_id: _builtins.str
+    """The token's id, as `zlayerd token ls` shows it."""
+    def __init__(
+        self,
+        *,
+        token_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["token_id", b"token_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetTokenIdResponse: _TypeAlias = GetTokenIdResponse  # noqa: Y015

@@ -5,7 +5,7 @@ import warnings
 
 from zlayer_native._proto.zlayer.cluster.v1 import member_pb2 as zlayer_dot_cluster_dot_v1_dot_member__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,15 +18,15 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in zlayer/cluster/v1/member_pb2_grpc.py depends on'
+        + ' but the generated code in zlayer/cluster/v1/member_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class MemberServiceStub(object):
-    """Lets a worker change its own node.
+class MemberServiceStub:
+    """Lets a worker change its own node, and a client ask which token enrolled it.
     """
 
     def __init__(self, channel):
@@ -45,10 +45,15 @@ class MemberServiceStub(object):
                 request_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameRequest.SerializeToString,
                 response_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameResponse.FromString,
                 _registered_method=True)
+        self.GetTokenId = channel.unary_unary(
+                '/zlayer.cluster.v1.MemberService/GetTokenId',
+                request_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.GetTokenIdRequest.SerializeToString,
+                response_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.GetTokenIdResponse.FromString,
+                _registered_method=True)
 
 
-class MemberServiceServicer(object):
-    """Lets a worker change its own node.
+class MemberServiceServicer:
+    """Lets a worker change its own node, and a client ask which token enrolled it.
     """
 
     def ChangeLabels(self, request, context):
@@ -72,6 +77,15 @@ class MemberServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetTokenId(self, request, context):
+        """Returns the id of the token that enrolled a client. The certificate and the token may have expired.
+
+        Errors: PERMISSION_DENIED (there is no such client), UNAUTHENTICATED and ABORTED as ChangeLabels.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MemberServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -85,6 +99,11 @@ def add_MemberServiceServicer_to_server(servicer, server):
                     request_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameRequest.FromString,
                     response_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameResponse.SerializeToString,
             ),
+            'GetTokenId': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTokenId,
+                    request_deserializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.GetTokenIdRequest.FromString,
+                    response_serializer=zlayer_dot_cluster_dot_v1_dot_member__pb2.GetTokenIdResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'zlayer.cluster.v1.MemberService', rpc_method_handlers)
@@ -93,8 +112,8 @@ def add_MemberServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MemberService(object):
-    """Lets a worker change its own node.
+class MemberService:
+    """Lets a worker change its own node, and a client ask which token enrolled it.
     """
 
     @staticmethod
@@ -141,6 +160,33 @@ class MemberService(object):
             '/zlayer.cluster.v1.MemberService/ChangeName',
             zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameRequest.SerializeToString,
             zlayer_dot_cluster_dot_v1_dot_member__pb2.ChangeNameResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTokenId(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/zlayer.cluster.v1.MemberService/GetTokenId',
+            zlayer_dot_cluster_dot_v1_dot_member__pb2.GetTokenIdRequest.SerializeToString,
+            zlayer_dot_cluster_dot_v1_dot_member__pb2.GetTokenIdResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class MemberServiceStub:
-    """Lets a worker change its own node."""
+    """Lets a worker change its own node, and a client ask which token enrolled it."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -46,10 +46,15 @@ class MemberServiceStub:
 
     Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
     """
+    GetTokenId: _grpc.UnaryUnaryMultiCallable[_member_pb2.GetTokenIdRequest, _member_pb2.GetTokenIdResponse]
+    """Returns the id of the token that enrolled a client. The certificate and the token may have expired.
+
+    Errors: PERMISSION_DENIED (there is no such client), UNAUTHENTICATED and ABORTED as ChangeLabels.
+    """
 
 @_typing.type_check_only
 class MemberServiceAsyncStub(MemberServiceStub):
-    """Lets a worker change its own node."""
+    """Lets a worker change its own node, and a client ask which token enrolled it."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ChangeLabels: _aio.UnaryUnaryMultiCallable[_member_pb2.ChangeLabelsRequest, _member_pb2.ChangeLabelsResponse]  # type: ignore[assignment]
@@ -65,9 +70,14 @@ class MemberServiceAsyncStub(MemberServiceStub):
 
     Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
     """
+    GetTokenId: _aio.UnaryUnaryMultiCallable[_member_pb2.GetTokenIdRequest, _member_pb2.GetTokenIdResponse]  # type: ignore[assignment]
+    """Returns the id of the token that enrolled a client. The certificate and the token may have expired.
+
+    Errors: PERMISSION_DENIED (there is no such client), UNAUTHENTICATED and ABORTED as ChangeLabels.
+    """
 
 class MemberServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Lets a worker change its own node."""
+    """Lets a worker change its own node, and a client ask which token enrolled it."""
 
     @_abc_1.abstractmethod
     def ChangeLabels(
@@ -92,6 +102,17 @@ class MemberServiceServicer(metaclass=_abc_1.ABCMeta):
         """Renames the node. Any name is allowed, as at enrolment, unless the node's token was revoked. Idempotent.
 
         Errors: as ChangeLabels; INVALID_ARGUMENT for a malformed name.
+        """
+
+    @_abc_1.abstractmethod
+    def GetTokenId(
+        self,
+        request: _member_pb2.GetTokenIdRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_member_pb2.GetTokenIdResponse, _abc.Awaitable[_member_pb2.GetTokenIdResponse]]:
+        """Returns the id of the token that enrolled a client. The certificate and the token may have expired.
+
+        Errors: PERMISSION_DENIED (there is no such client), UNAUTHENTICATED and ABORTED as ChangeLabels.
         """
 
 def add_MemberServiceServicer_to_server(servicer: MemberServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -114,6 +114,12 @@ class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Reason.ValueTy
     """The replica is not assigned to the caller, or its service does not declare the requested item."""
     REASON_LOCK_NOT_HELD: _Reason.ValueType  # 86
     """The lock that a write requires is not held with that fence."""
+    REASON_INVALID_TTL: _Reason.ValueType  # 87
+    """The TTL of a key is out of range."""
+    REASON_NOT_A_COUNTER: _Reason.ValueType  # 88
+    """The key's value is not a decimal integer of 64 bits."""
+    REASON_COUNTER_OVERFLOW: _Reason.ValueType  # 89
+    """The counter would leave the range of 64 bits."""
 
 class Reason(_Reason, metaclass=_ReasonEnumTypeWrapper):
     """The names of the reasons."""
@@ -210,4 +216,10 @@ REASON_NOT_ASSIGNED: Reason.ValueType  # 85
 """The replica is not assigned to the caller, or its service does not declare the requested item."""
 REASON_LOCK_NOT_HELD: Reason.ValueType  # 86
 """The lock that a write requires is not held with that fence."""
+REASON_INVALID_TTL: Reason.ValueType  # 87
+"""The TTL of a key is out of range."""
+REASON_NOT_A_COUNTER: Reason.ValueType  # 88
+"""The key's value is not a decimal integer of 64 bits."""
+REASON_COUNTER_OVERFLOW: Reason.ValueType  # 89
+"""The counter would leave the range of 64 bits."""
 Global___Reason: _TypeAlias = Reason  # noqa: Y015

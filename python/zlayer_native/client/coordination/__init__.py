@@ -1,1 +1,0 @@
-"""Locks, elections and values as programs use them."""

@@ -1,0 +1,1 @@
+"""Reads and watches of nodes, replicas and endpoints."""

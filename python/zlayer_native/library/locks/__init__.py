@@ -1,0 +1,1 @@
+"""Locks and elections for asyncio, and the parts that their blocking versions share."""

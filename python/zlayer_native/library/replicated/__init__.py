@@ -1,0 +1,1 @@
+"""Replicated objects: a command runs in its caller, which stores the changed state as values."""

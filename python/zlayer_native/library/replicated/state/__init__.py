@@ -1,0 +1,1 @@
+"""An object's state as Python objects and as pieces of JSON. Nothing here does I/O."""
