@@ -1,7 +1,5 @@
 """The account that a replica runs as."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from collections.abc import Mapping, Sequence
@@ -42,11 +40,13 @@ class Account:
             variables.
         ids: the user and groups to switch to; None if the replica runs as the worker's account.
         root: the container's root; None outside a container.
+        warning: why the replica does not have the account that it should have.
     """
 
     variables: dict[str, str]
     ids: Ids | None
     root: Root | None = None
+    warning: str = ""
 
 
 def account_of(name: str | None) -> Account:

@@ -1,7 +1,5 @@
 """What is prepared for a replica before it starts, and the providers that add to it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from pathlib import Path
@@ -13,6 +11,14 @@ from zlayer_native.replicas.account import Account, Ids
 #: Providers pass the addresses of the services that a container needs under this key, as a JSON
 #: object by host name. The key can't be the name of a real environment variable.
 HOSTS = "=hosts"
+
+
+class Origin(NamedTuple):
+    """The folder in the cache from which a replica's copy of its artifact was made."""
+
+    folder: Path
+    #: Whether a build or an installation has made it, so that it belongs to the replica's account.
+    is_built: bool
 
 
 class Additions(NamedTuple):
@@ -30,6 +36,7 @@ class Additions(NamedTuple):
         first_data: for new volumes by name, the copies that were seeded from its image.
         private_address: its address in its networks.
         hostname: its host name, unless it keeps the node's.
+        origin: where `folder` was copied from.
     """
 
     folder: Path | None = None
@@ -43,6 +50,7 @@ class Additions(NamedTuple):
     anchors: Mapping[str, str] = {}
     private_address: str | None = None
     hostname: str | None = None
+    origin: Origin | None = None
 
 
 NOTHING = Additions()

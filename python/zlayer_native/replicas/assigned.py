@@ -1,9 +1,7 @@
 """Derives a replica's names, ports and variables from its assignment."""
 
-from __future__ import annotations
-
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.model.scalars.projects import PROJECT_VARIABLE, local_name
@@ -15,12 +13,17 @@ from zlayer_native.model.workload.variables import (
     device_variable,
     fill,
     port_variable,
+    script_like_positions,
+    unset_names,
 )
-from zlayer_native.replicas.lanes import task_variables
+from zlayer_native.replicas.cause import Unsupported
+from zlayer_native.replicas.lanes import filled_command, task_variables
 from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.system.machine.gpus import Gpus
 
 _VISIBLE = "CUDA_VISIBLE_DEVICES"
+#: Variables that the servers add to `env`, for a task whose size depends on its node.
+_GRANTED = ("TASK_CPUS", "TASK_MEMORY_MIB")
 
 
 def slot_of(replica: NewReplica) -> str:
@@ -64,12 +67,19 @@ def low_ports(replica: NewReplica, lowest_free: int = 1024) -> list[int]:
     return [port for port in declared if 0 < port < lowest_free]
 
 
+def keeps_low_ports(replica: NewReplica) -> bool:
+    """Return whether a replica may bind its low ports, since it did not choose its account."""
+    return "project_account" in replica and not replica["spec"]["user"] and bool(low_ports(replica))
+
+
 def variables_of(
     replica: NewReplica,
     node_id: int,
     gpus: Gpus,
     inherited: Mapping[str, str],
     prepared: Mapping[str, str] | None = None,
+    *,
+    is_isolated: bool = False,
 ) -> dict[str, str]:
     """Return a replica's environment: inherited, cluster-provided and declared variables.
 
@@ -79,6 +89,10 @@ def variables_of(
         gpus: all GPUs of this worker.
         inherited: variables of the replica's account and worker.
         prepared: its folders, and the variables of providers.
+        is_isolated: whether `NAME: ${NAME}` must not copy the worker's value, such as a credential.
+
+    Raises:
+        Unsupported: a value refers to a variable that is not set here.
     """
     visible = visible_gpus(replica, gpus)
     # An image sees only its own GPUs, numbered from 0.
@@ -94,13 +108,41 @@ def variables_of(
     # GPUs that are visible by default, as indices, which every program understands.
     special = {_VISIBLE: {GPU_INDICES: _indices(visible, gpus)}} if visible else {}
     declared: dict[str, str] = replica["spec"]["env"]
-    return variables | {
-        name: fill(
-            value,
-            {**given, **special.get(name, {}), name: variables.get(name, _worker_variable(name))},
+    given |= {name: declared[name] for name in _GRANTED if name in declared}
+    is_strict = replica["spec"].get("strict", False)
+    filled = {}
+    for name, value in declared.items():
+        former = variables.get(name, None if is_isolated else _worker_variable(name))
+        own = {} if former is None and is_strict else {name: former or ""}
+        known = {**given, **special.get(name, {}), **own}
+        if is_strict:
+            _check_variables(f"env.{name}", value, known)
+        filled[name] = fill(value, known, strict=is_strict)
+    return variables | filled
+
+
+def _check_variables(key: str, text: str, known: Mapping[str, str]) -> None:
+    """Raise `Unsupported` if a text refers to a variable that has no value on this node."""
+    for name in unset_names(text, known):
+        raise Unsupported(
+            f"{key}: ${{{name}}} is not set on this node: give it a value in `env` or"
+            f" `env_from_secret`, or write ${{{name}:-}} if it may be empty"
         )
-        for name, value in declared.items()
-    }
+
+
+def command_of(
+    replica: NewReplica, key: str, words: Sequence[str], env: Mapping[str, str]
+) -> list[str]:
+    """Return one of a replica's commands with its variables substituted.
+
+    Raises:
+        Unsupported: a word that is not a script refers to a variable that is not set here.
+    """
+    is_strict, scripts = replica["spec"].get("strict", False), script_like_positions(words)
+    for index, word in enumerate(words):
+        if is_strict and index not in scripts:
+            _check_variables(key, word, env)
+    return filled_command(words, env, strict=is_strict)
 
 
 def _cluster_variables(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[str, str]:
@@ -127,7 +169,7 @@ def _cluster_variables(replica: NewReplica, node_id: int, gpus: Gpus) -> dict[st
 
 
 def _indices(ids: Iterable[str], gpus: Gpus) -> str:
-    """List GPUs by index. An instance of a partitioned GPU has no index, so its id is used."""
+    """List GPUs by index. A GPU without an index is listed by its id."""
     return ",".join(gpu if gpus.get(gpu) is None else str(gpus[gpu]) for gpu in ids)
 
 
@@ -138,9 +180,9 @@ def _cuda_variables(visible: list[str], gpus: Gpus) -> dict[str, str]:
     return {_VISIBLE: ""} if gpus else {}
 
 
-def _worker_variable(name: str) -> str:
+def _worker_variable(name: str) -> str | None:
     """Return a variable of this process, unless it is one of the daemon's own settings."""
-    return "" if name.startswith("ZLAYER_") else os.environ.get(name, "")
+    return None if name.startswith("ZLAYER_") else os.environ.get(name)
 
 
 def volume_slot(replica: NewReplica, name: str) -> tuple[str, int]:

@@ -1,14 +1,10 @@
 """The cause of a replica's failure. The leader decides by this code, never by a message."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import ZLayerError
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import ReplicaCause
+lazy from zlayer_native.model.generated.session import ReplicaCause
 
 
 class Unsupported(ZLayerError):

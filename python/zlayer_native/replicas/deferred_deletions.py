@@ -4,14 +4,12 @@
 links too. Only a path that nothing will use again may be recorded there.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import hashlib
 
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.isolation.faults import printable
@@ -21,9 +19,7 @@ from zlayer_native.system.files.folders import MountInside
 from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import DeferredDeletion
+lazy from zlayer_native.model.generated.session import DeferredDeletion
 
 _RECORDS = "deferred"
 #: Seconds between two checks for unmounts.
@@ -46,8 +42,6 @@ def delete_or_defer(guard_folder: Path, path: Path) -> None:
 
 def defer(guard_folder: Path, path: Path) -> None:
     """Record a folder, to be deleted once nothing is mounted in it."""
-    import hashlib  # Imported late: an idle worker doesn't need it.
-
     (records := guard_folder / _RECORDS).mkdir(0o700, exist_ok=True)
     name = hashlib.blake2b(bytes(path), digest_size=8).hexdigest()
     with contextlib.suppress(FileExistsError):

@@ -1,26 +1,26 @@
 """The interface through which the runner runs replicas: by the guard, or by embedded handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import KeysView, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
+from zlayer_native.model.generated.session import (
+    AssignedLane,
+    LeftFiles,
+    LogsAnswer,
+    LogsAsked,
+    NewReplica,
+    ReplicaCause,
+    ReplicaStatus,
+    TaskOutcome,
+    WrittenFiles,
+)
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.isolation.faults import Faults, is_expected, log_if_unexpected, text_of
 from zlayer_native.replicas.status import NODE_FAULT
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import (
-        AssignedLane,
-        LeftFiles,
-        ReplicaCause,
-        TaskOutcome,
-    )
 
 
 def boot_ms() -> int:
@@ -109,6 +109,9 @@ class Driver(Protocol):
 
     def left_files(self) -> list[LeftFiles]:
         """Return the reports on the files that tasks have left."""
+
+    def written_files(self) -> list[WrittenFiles]:
+        """Return the reports on the files that replicas of services have written."""
 
     async def stop(self, fence: int) -> None:
         """Ask a replica to stop; it is done when its state is `ended`."""

@@ -1,12 +1,11 @@
 """Client of a worker's guard, which runs the replicas: `rust/zlayer-guard/README.md`."""
 
-from __future__ import annotations
-
 import asyncio
+import builtins
 import contextlib
 import itertools
 import os
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from operator import itemgetter
 from pathlib import Path
@@ -17,14 +16,13 @@ from zlayer_native.model.streams import frames
 from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.replicas.guard_program import start_guard
 from zlayer_native.system.supervision import spawn
-from zlayer_native.system.time_limits import time_limit
 
 #: Version of the protocol.
 VERSION = 1
-#: The first version of the guard's specification that supports `hold`, `exec` and `attach`.
-STREAMS_FROM = 3
 #: Timeout of a request in seconds. The guard never waits for a replica before it responds.
 ANSWER_SECS = 30.0
+#: Maximum subfolders in one request, which keeps it within a frame and the guard responsive.
+_SUBFOLDERS_MAX = 128
 _SOCKET = "guard.sock"
 #: The longest path that a socket's address holds, in bytes.
 _SOCKET_PATH_MAX = 107
@@ -130,9 +128,9 @@ class GuardClient:
         return int(self.hello.get("spec_version", 1))
 
     @property
-    def until_released_ms(self) -> int | None:
-        """The retention time that means "keep the log until `release`"; None for an old guard."""
-        return self.hello.get("until_released_ms")
+    def until_released_ms(self) -> int:
+        """The retention time that means "keep the log until `release`"."""
+        return int(self.hello["until_released_ms"])
 
     async def start(self, spec: Mapping[str, Any]) -> dict[str, Any]:
         """Start a replica and return its state. Repeating the request changes nothing."""
@@ -149,24 +147,37 @@ class GuardClient:
         """Replace the list of tasks that a job's replica is to run."""
         await self._ask("tasks", replica=replica, fence=fence, handed=handed)
 
+    async def mark_clean(
+        self, replica: str, fence: int, root: str, subfolders: Sequence[str], *, reset: bool
+    ) -> None:
+        """Have the guard watch subfolders of a lane's folder, and let the next task start.
+
+        With `reset`, the guard first drops the lane's other watches.
+        """
+        for first in range(0, len(subfolders), _SUBFOLDERS_MAX):
+            end = first + _SUBFOLDERS_MAX
+            part = {"root": root, "subfolders": subfolders[first:end]}
+            place = {"reset": reset and first == 0, "resume": end >= len(subfolders)}
+            await self._ask("clean", replica=replica, fence=fence, **part, **place)
+
     async def forget(self, replica: str, fence: int) -> None:
         """Drop an ended replica. Its logs stay as long as its policy says."""
         await self._ask("forget", replica=replica, fence=fence)
 
     async def release(self, replica: str, fence: int) -> None:
         """Delete the log of an ended replica, unless it has a retention time."""
-        if self.until_released_ms is not None:
-            await self._ask("release", replica=replica, fence=fence)
+        await self._ask("release", replica=replica, fence=fence)
 
     async def write(
         self, replica: str, fence: int, stream: str, text: str, keep_ms: int | None = None
     ) -> None:
         """Append to a replica's log, also before its start; then it is kept for `keep_ms`."""
         text = text.encode(errors="replace").decode()  # A file's name need not be UTF-8.
-        keep = {} if self.until_released_ms is None else {"keep_ms": keep_ms}
-        await self._ask("write", replica=replica, fence=fence, stream=stream, text=text, **keep)
+        await self._ask(
+            "write", replica=replica, fence=fence, stream=stream, text=text, keep_ms=keep_ms
+        )
 
-    async def list(self) -> list[dict[str, Any]]:
+    async def list(self) -> builtins.list[dict[str, Any]]:
         """Return the states of all replicas."""
         response: list[dict[str, Any]] = await self._ask("list")
         return response
@@ -213,8 +224,8 @@ class GuardClient:
             since_unix_ms=since_unix_ms,
             wait_ms=wait_ms,
             max_bytes=max_bytes,
-            **({} if task is None else {"task": task}),  # An older guard refuses these.
-            **({"hold": True} if hold and self.spec_version >= STREAMS_FROM else {}),
+            task=task,
+            hold=hold,
         )
         records = tuple(_records(head, data))
         paused = head.get("paused", False)
@@ -267,7 +278,7 @@ class GuardClient:
         self._waiting[number] = response
         try:
             self._stream.put(frame)
-            async with time_limit(ANSWER_SECS + fields.get("wait_ms", 0) / 1000):
+            async with asyncio.timeout(ANSWER_SECS + fields.get("wait_ms", 0) / 1000):
                 return await response
         except TimeoutError:
             raise GuardSilent from None
@@ -278,7 +289,7 @@ class GuardClient:
         try:
             while True:
                 self._handle_message(*frames.unpack(await self._stream.receive_frame()))
-        except (ZLayerError, ValueError):
+        except ZLayerError, ValueError:
             pass
         finally:
             self._gone = True

@@ -1,7 +1,5 @@
 """The worker's reports on the guard itself: that it does not respond, or that it has died."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -9,16 +7,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.guard import GuardClient, GuardRefused
-from zlayer_native.system.files.state_files import read_state
+from zlayer_native.system.files.state_files import read_state, replace_file
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import GuardDeath, NodeReport, Plan
+lazy from zlayer_native.model.generated.session import GuardDeath, NodeReport, Plan
 
 #: Seconds between probes, and the timeout of each.
 _PROBE_SECS = 5.0
@@ -68,9 +63,7 @@ class GuardHealth:
 
     def _save(self) -> None:
         with contextlib.suppress(OSError):  # On failure, the counts are only kept in memory.
-            new = self._file.with_suffix(".new")
-            new.write_text(json.dumps([*self._earlier_starts.items()]))
-            new.replace(self._file)
+            replace_file(self._file, json.dumps([*self._earlier_starts.items()]))
 
     def add_to(self, report: NodeReport, plan: Plan) -> None:
         """Add the guard's health and earlier restarts to the report on a plan."""
@@ -108,13 +101,13 @@ class GuardHealth:
         The probe uses a new connection, so that it does not queue behind requests for replicas.
         """
         try:
-            async with time_limit(_PROBE_SECS):
+            async with asyncio.timeout(_PROBE_SECS):
                 guard = await GuardClient.connect(self._folder)
-        except (FileNotFoundError, ConnectionRefusedError, GuardRefused):
+        except FileNotFoundError, ConnectionRefusedError, GuardRefused:
             return False  # There is no guard, or it responded with a refusal.
         except TimeoutError:
             return True
-        except (ZLayerError, OSError):
+        except ZLayerError, OSError:
             # An error such as a full listen backlog counts as a miss only if the previous probe was
             # missed too.
             return self._misses > 0

@@ -1,7 +1,5 @@
 """Finds the guard's executable, and starts a guard if none is listening."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -10,7 +8,6 @@ from pathlib import Path
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.processes import own_package, soft_limits
 from zlayer_native.system.supervision import end_process, start_process
-from zlayer_native.system.time_limits import time_limit
 
 #: Overrides the guard's path, for packagers that install programs elsewhere. It differs from
 #: ZLAYER_GUARD, in which replicas find their guard's name.
@@ -67,7 +64,7 @@ async def start_guard(folder: Path, *, cgroup: str = "auto") -> None:
             " processor: install zlayer-native again on this machine, without an emulator"
         ) from None
     try:
-        async with time_limit(_START_SECS):
+        async with asyncio.timeout(_START_SECS):
             _, stderr = await child.communicate()
     except TimeoutError:
         raise ZLayerError(f"the guard did not start within {_START_SECS} s") from None

@@ -1,13 +1,12 @@
 """What a replica inherits from its worker: a few variables, and for `python:` the interpreter."""
 
-from __future__ import annotations
-
 import os
 import site
 import sys
 from pathlib import Path
 
 from zlayer_native.replicas.isolation.faults import printable
+from zlayer_native.system.files import presence
 from zlayer_native.system.processes import utf8_mode
 from zlayer_native.system.processes.interpreter import find_interpreter
 
@@ -15,6 +14,9 @@ from zlayer_native.system.processes.interpreter import find_interpreter
 _NAMES = ("CUDA_DEVICE_ORDER", "CUDA_VISIBLE_DEVICES", "LANG", "LANGUAGE", "PATH", "TZ")
 #: Variables that an interpreter's environment depends on, besides its own (`PYTHON…`).
 _INTERPRETER_NAMES = ("CONDA_PREFIX", "LD_LIBRARY_PATH", "VIRTUAL_ENV")
+#: Names the Python of services and jobs, if that is not the daemon's. `zlayerd upgrade` points this
+#: link at the Python of the environment that it replaces.
+_LINK = Path(sys.prefix, "default-python")
 
 
 def worker_variables() -> dict[str, str]:
@@ -59,6 +61,17 @@ def module_folders() -> list[str]:
     """Return the folders of `PYTHONPATH`, and the user's site-packages if those are in use."""
     paths = only_utf8(interpreter_variables()).get("PYTHONPATH", "").split(os.pathsep)
     return [path for path in (*paths, *{site.USER_SITE} & {*sys.path}) if path and path != "/"]
+
+
+def daemon_python() -> str:
+    """Return the resolved path of the interpreter that this process runs."""
+    return os.path.realpath(find_interpreter())
+
+
+def linked_python() -> Path | None:
+    """Return the Python that the link `default-python` names, which may be an environment's."""
+    is_usable = presence.is_symlink(_LINK) and presence.is_file(_LINK)
+    return _LINK.parent / _LINK.readlink() if is_usable else None
 
 
 def interpreter_command() -> list[str]:

@@ -1,7 +1,5 @@
 """Checks whether the kernel supports what the guard needs."""
 
-from __future__ import annotations
-
 import errno
 import os
 

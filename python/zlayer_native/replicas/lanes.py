@@ -3,28 +3,22 @@
 Nothing here runs once per task. The guard is handed ranges, and reports ranges.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.model.scalars.projects import local_name
-from zlayer_native.model.workload.variables import fill, script_positions
+from zlayer_native.model.workload.variables import fill, script_like_positions, script_positions
 from zlayer_native.replicas.isolation.faults import Faults
 from zlayer_native.replicas.isolation.operations import Operations
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import AssignedLane, NewReplica, TaskOutcome
-    from zlayer_native.replicas.guard import GuardClient
+lazy from zlayer_native.model.generated.session import AssignedLane, NewReplica, TaskOutcome
+lazy from zlayer_native.replicas.guard import GuardClient
 
 #: Placeholders that the guard fills in for each task. They can't clash with users' text, which
 #: never contains NUL.
 _INDEX_MARK, _ATTEMPT_MARK = "\0index\0", "\0attempt\0"
 _INPUT_MARK = "\0input\0"
 _RESTARTS_MARK = "\0restarts\0"
-#: The version of the guard's specification that added the restart count.
-_RESTARTS_FROM = 5
 #: The variable in which the preparation passes the path of the file with the tasks' inputs. It is
 #: moved into the guard's specification, so tasks don't see it.
 INPUTS_FILE = "ZLAYER_INPUTS_FILE"
@@ -58,10 +52,9 @@ def task_variables(replica: NewReplica) -> dict[str, str]:
     return variables
 
 
-def restart_variables(replica: NewReplica, version: int) -> dict[str, str]:
-    """Return `TASK_RESTARTS` for a job's replica, if the guard's spec `version` supports it."""
-    is_known = replica.get("lane") is not None and version >= _RESTARTS_FROM
-    return {"TASK_RESTARTS": _RESTARTS_MARK} if is_known else {}
+def restart_variables(replica: NewReplica) -> dict[str, str]:
+    """Return `TASK_RESTARTS` for a job's replica."""
+    return {} if replica.get("lane") is None else {"TASK_RESTARTS": _RESTARTS_MARK}
 
 
 def keeps_changes(replica: NewReplica) -> bool:
@@ -74,14 +67,20 @@ def keeps_changes(replica: NewReplica) -> bool:
     return any(map(job.get, ("outputs", "checkpoint", "gang"))) or job.get("count") == 1
 
 
-def filled_command(words: Sequence[str], env: Mapping[str, str]) -> list[str]:
+def filled_command(
+    words: Sequence[str], env: Mapping[str, str], *, strict: bool = False
+) -> list[str]:
     """Substitute variables in a command.
 
     A task's input is not substituted into the text of a script, where it would run as code.
+    `strict` is that of `fill`. It never applies to a script, which has its own syntax.
     """
     safe = {name: value for name, value in env.items() if _INPUT_MARK not in value}
-    scripts = script_positions(words)
-    return [fill(word, safe if index in scripts else env) for index, word in enumerate(words)]
+    scripts, script_like = script_positions(words), script_like_positions(words)
+    return [
+        fill(word, safe if index in scripts else env, strict=strict and index not in script_like)
+        for index, word in enumerate(words)
+    ]
 
 
 def is_any_awaited(assigned: Sequence[AssignedLane], outcomes: Sequence[TaskOutcome]) -> bool:
@@ -142,12 +141,8 @@ class Lanes:
 
     async def _hand(self, guard: GuardClient, name: str, assigned: AssignedLane) -> None:
         lane = assigned["lane"]
-        ranges = [dict(tasks) for tasks in lane["tasks"]]
-        for tasks in ranges:
-            if "restarts" in tasks and guard.spec_version < _RESTARTS_FROM:
-                del tasks["restarts"]
         handed = {
-            "ranges": ranges,
+            "ranges": lane["tasks"],
             "next_seq": lane["next_seq"],
             "recall_below": lane["recall_below"],
         }
@@ -157,27 +152,4 @@ class Lanes:
         self._handed[assigned["fence"]] = assigned
 
     def _guard_outcomes(self, states: Mapping[int, Mapping[str, Any]]) -> dict[int, list[Any]]:
-        return {
-            fence: self._faults.call(fence, "reading its outcomes", _corrected_outcomes, state)
-            or []
-            for fence, state in states.items()
-            if "outcomes" in state
-        }
-
-
-def _corrected_outcomes(state: Mapping[str, Any]) -> list[Any]:
-    """Return a lane's outcomes, corrected for older guards.
-
-    An older guard counts a task that was stopped, but exited with code 0, as a success.
-    """
-    outcomes: list[Any] = state["outcomes"]
-    end = state["exit"] or {}
-    if end.get("reason") not in ("stopped", "fence") or end.get("exit_code") != 0:
-        return outcomes
-    last = next((outcome for outcome in reversed(outcomes) if outcome["end"] != "returned"), None)
-    if last is None or last["end"] != "succeeded":
-        return outcomes
-    done = last["count"] - 1
-    stopped = {"seq": last["seq"] + done, "first": last["first"] + done, "count": 1}
-    parts = [{**last, "count": done}, {**stopped, "end": "interrupted", "busy_ms": 0}]
-    return [outcome for outcome in (*outcomes, *parts) if outcome is not last and outcome["count"]]
+        return {fence: state["outcomes"] for fence, state in states.items() if "outcomes" in state}

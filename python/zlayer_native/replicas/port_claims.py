@@ -4,8 +4,6 @@ The guard refuses a port that a process listens on, but a program needs time bef
 another worker's replica took the port meanwhile, it would answer the health checks of both.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Collection, Iterator

@@ -7,12 +7,9 @@
 The link lets the next worker process find the folders: replicas outlive the daemon.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
-import re
 import stat
 import tempfile
 import threading
@@ -24,6 +21,7 @@ from zlayer_native.replicas.deferred_deletions import delete_or_defer
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
 from zlayer_native.replicas.workdir import has_mount, let_users_through, private_link
 from zlayer_native.system.files.deletion import delete_tree
+from zlayer_native.system.files.mount_points import read_mounts
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 
@@ -139,7 +137,7 @@ class PrivateFolders:
         for fence in fences:
             try:
                 self.replace(fence, name, content)
-            except (FileNotFoundError, IsADirectoryError, PermissionError):
+            except FileNotFoundError, IsADirectoryError, PermissionError:
                 continue  # The replica has ended, or has changed its own folder.
         return len(fences)
 
@@ -246,9 +244,7 @@ def _is_in_memory(path: Path) -> bool:
     """Whether the file system of a path keeps its files in memory."""
     try:
         device = path.stat().st_dev
-        mounts = Path("/proc/self/mountinfo").read_text(errors="replace")
     except OSError:
         return False
-    pattern = rf"^\d+ \d+ {os.major(device)}:{os.minor(device)} .* - (\S+) "
-    match = re.search(pattern, mounts, re.MULTILINE)
-    return match is not None and match[1] in _MEMORY_TYPES
+    numbers = f"{os.major(device)}:{os.minor(device)}"
+    return any(mount.device == numbers and mount.kind in _MEMORY_TYPES for mount in read_mounts())

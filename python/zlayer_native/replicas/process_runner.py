@@ -1,10 +1,8 @@
 """Assembles the runner for a node whose replicas are processes."""
 
-from __future__ import annotations
-
 import functools
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.replicas.additions import Provider
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
@@ -18,9 +16,7 @@ from zlayer_native.replicas.supplying.preparer import Preparer
 from zlayer_native.replicas.supplying.roots import Roots
 from zlayer_native.replicas.supplying.secrets import SecretsProvider
 from zlayer_native.system.machine.gpus import Gpus
-
-if TYPE_CHECKING:
-    from zlayer_native.replicas.preparing.programs import Programs
+lazy from zlayer_native.replicas.preparing.programs import Programs
 
 
 def process_runner(
@@ -44,14 +40,14 @@ def process_runner(
         services: how this node runs services; None if it only stops leftover replicas.
         tunnel_key: the private key of its tunnel to other nodes; empty if it has none.
     """
-    user = None if services is None else services.user
     settings = CacheSettings() if services is None else services.cache
     driver = GuardDriver(
         folder,
         node_id,
         gpus,
         data_dir=data_dir,
-        user=user,
+        user=None if services is None else services.user,
+        project_accounts=services is None or services.project_accounts,
         session=session,
         outputs_bytes=settings.unpacked_bytes,
         kept_bytes=settings.kept_bytes,
@@ -61,9 +57,6 @@ def process_runner(
 
     @functools.cache
     def programs() -> Programs:
-        # Created lazily, so that a node without artifacts or requirements doesn't import this code.
-        from zlayer_native.replicas.preparing.programs import Programs
-
         return Programs(folder, data_dir, settings, session.fetch_artifact, secrets.text)
 
     providers: list[Provider] = [
@@ -84,13 +77,12 @@ def process_runner(
         folder,
         programs,
         providers,
-        user=user,
         roots=roots,
         host_paths=paths,
         networks=networks,
         check_successor=secrets.check_successor,
     )
-    driver.kept.store.empty_caches = preparer.empty_caches
+    driver.kept.store.empty_caches = driver.copies.store.empty_caches = preparer.empty_caches
     return ServiceRunner(
         session,
         driver,

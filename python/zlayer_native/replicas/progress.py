@@ -1,7 +1,5 @@
 """Reports the progress of a preparation, in the replica's state and in its log."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable

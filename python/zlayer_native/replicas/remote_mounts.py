@@ -1,12 +1,10 @@
 """Detects paths on a file system that may hang, without accessing that file system."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import LINKS_MAX
-from zlayer_native.system.machine.mounts import Mount, read_mounts
+from zlayer_native.system.files.mount_points import Mount, read_mounts
 
 #: File system types that don't depend on another machine or on a process.
 _LOCAL = {"btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "rootfs", "tmpfs", "xfs", "zfs"}
@@ -16,7 +14,7 @@ class RemoteMounts:
     """A snapshot of this machine's mounts."""
 
     def __init__(self) -> None:
-        self._mounts = {mount.point: mount for mount in read_mounts(Path("/proc/self/mountinfo"))}
+        self._mounts = {mount.point: mount for mount in read_mounts()}
 
     def is_apart(self, path: str, folder: Path) -> bool:
         """Whether `path` is on a remote file system that holds neither `folder` nor its parents."""
@@ -33,7 +31,7 @@ class RemoteMounts:
                     if presence.is_symlink(part)
                 )
                 base, target = link.parent, link.readlink()
-            except (StopIteration, OSError):
+            except StopIteration, OSError:
                 break
             while target.parts[:1] == ("..",):
                 base, target = base.parent, Path(*target.parts[1:])

@@ -9,14 +9,13 @@ and a guard that died all trigger the next step, which compares what is running 
 assigned. A single replica can neither delay a step for long nor make it fail: see `isolation/`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from operator import itemgetter
+from typing import Protocol
 
 from zlayer_native.model.generated.session import (
     LogsAnswer,
@@ -36,21 +35,18 @@ from zlayer_native.replicas.isolation.bulkhead import slow_activities
 from zlayer_native.replicas.isolation.faults import NODE, printable
 from zlayer_native.replicas.isolation.operations import Operations
 from zlayer_native.replicas.lanes import is_any_awaited
-from zlayer_native.replicas.status import NODE_FAULT
-from zlayer_native.system.log import get_logger
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.replicas.deferred_deletions import DeferredDeletions
-    from zlayer_native.replicas.guard_health import GuardHealth
-    from zlayer_native.replicas.network.networks import Networks
-    from zlayer_native.replicas.storage.volume_disk import VolumeDisk
-    from zlayer_native.replicas.supplying.preparer import Preparer
 from zlayer_native.replicas.port_claims import PortClaims
 from zlayer_native.replicas.settings import STORE_AT_STOP_SECS
+from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
+from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import first_of, spawn, start
+lazy from zlayer_native.replicas.deferred_deletions import DeferredDeletions
+lazy from zlayer_native.replicas.guard_health import GuardHealth
+lazy from zlayer_native.replicas.network.networks import Networks
+lazy from zlayer_native.replicas.storage.volume_disk import VolumeDisk
+lazy from zlayer_native.replicas.supplying.preparer import Preparer
 
 #: Seconds between steps while something needs a retry, or the driver needs lease updates. A tenth
 #: of the shortest default TTL.
@@ -128,7 +124,7 @@ class ServiceRunner:
         self._stopping: set[int] = set()
         self._delays = StopDelays(self.wake)
         self._ports = PortClaims()
-        self._has_adopted_ports = False
+        self._has_adopted_assignments = False
         self._reported: NodeReport | None = None
         self._is_draining = False
 
@@ -164,7 +160,7 @@ class ServiceRunner:
             self._driver.changed.clear()
             must_retry = await self._try_step()
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_RETRY_SECS if must_retry else None):
+                async with asyncio.timeout(_RETRY_SECS if must_retry else None):
                     if in_progress := len(self._operations.fences):
                         await asyncio.sleep(min(in_progress * _PAUSE_SECS, _PAUSE_MAX_SECS))
                     await self._driver.changed.wait()
@@ -197,7 +193,7 @@ class ServiceRunner:
             secs: time allowed for the move; with 0 they are stopped at once.
         """
         with contextlib.suppress(TimeoutError):
-            async with time_limit(secs):
+            async with asyncio.timeout(secs):
                 if secs > 0 and self.has_replicas:
                     _log.info("moving replicas to other nodes before stopping", secs=secs)
                 self._is_draining = True
@@ -244,7 +240,7 @@ class ServiceRunner:
         """Wait for the cluster to record the last outcomes, before this node leaves it."""
         outcomes = self._driver.outcomes()
         with contextlib.suppress(TimeoutError):
-            async with time_limit(_RECORD_SECS):
+            async with asyncio.timeout(_RECORD_SECS):
                 while outcomes and (plan := self._session.plan([])) is not None:
                     if not is_any_awaited(plan.get("lanes", ()), outcomes):
                         return
@@ -266,7 +262,7 @@ class ServiceRunner:
         sent = self._session.state()["beats"]
         self._session.set_replicas({**self._reported, "restarting": True})
         with contextlib.suppress(TimeoutError):
-            async with time_limit(_ANNOUNCE_SECS):
+            async with asyncio.timeout(_ANNOUNCE_SECS):
                 acks = self._session.state()["acks"]
                 while (state := self._session.state())["state"] == "connected":
                     await asyncio.sleep(_ACK_POLL_SECS)
@@ -325,6 +321,7 @@ class ServiceRunner:
         await self._faults.wait(NODE, "handing out tasks", hand_out)
         knows_disk = await self._read_disk(plan)
         is_preparing = self._faults.call(NODE, "preparing", self._follow_preparations, plan)
+        self._faults.call(NODE, "adopting replicas", self._adopt_assignments)
         self._faults.call(NODE, "claiming ports", self._update_port_claims)
         # If the guard has died since the plan, this report would list its replicas as ended,
         # although the next step restarts them.
@@ -353,13 +350,18 @@ class ServiceRunner:
             await self._operations.settle()
         return self._disk.is_known
 
-    def _update_port_claims(self) -> None:
-        """Claim the ports of adopted replicas, and release those of replicas that have ended."""
-        if not self._has_adopted_ports:
-            self._has_adopted_ports = True
+    def _adopt_assignments(self) -> None:
+        """Claim the ports of adopted replicas, and tell the preparer their assignments, once."""
+        if not self._has_adopted_assignments:
+            self._has_adopted_assignments = True
             if self._driver.fences() and (plan := self._session.plan([])):
                 for replica in plan["start"]:
                     self._ports.claim(replica, is_running=True)
+                if self._preparer is not None:
+                    self._preparer.note_assignments(plan["start"])
+
+    def _update_port_claims(self) -> None:
+        """Release the ports of replicas that have ended."""
         if self._ports:
             self._ports.keep_only({*self._driver.live_names(), *self._starts_under_way()})
 
@@ -382,6 +384,7 @@ class ServiceRunner:
         if self._preparer is None:
             return False
         waiting = {fence for fence, status in self._unstarted.items() if status["state"] != "ended"}
+        self._preparer.note_assignments([*plan["start"], *plan.get("successors", ())])
         self._preparer.keep_only(waiting, self._driver.live_names().keys())
         return self._preparer.prepare_successors(plan.get("successors", ()))
 
@@ -504,6 +507,7 @@ class ServiceRunner:
         if self._networks is not None:
             replicas = self._networks.add_faults(replicas)
         replicas += [status for fence, status in self._unstarted.items() if fence not in statuses]
+        replicas.sort(key=itemgetter("fence"))  # Concurrent starts finish in any order.
         self._faults.keep_only(statuses)
         faults, slow = self._faults.by_fence(), slow_activities()
         report: NodeReport = {
@@ -515,6 +519,8 @@ class ServiceRunner:
             report["outcomes"] = outcomes
         if left := self._faults.call(NODE, "listing kept files", self._driver.left_files):
             report["left"] = left
+        if written := self._driver.written_files():
+            report["written"] = written
         if self._disk is not None and self._disk.copies:
             report["volumes"] = self._disk.copies
         if self._deletions is not None and self._deletions.waiting:

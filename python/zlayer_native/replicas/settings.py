@@ -1,7 +1,5 @@
 """How this machine runs services."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -59,7 +57,8 @@ class ServiceSettings:
     Attributes:
         ports: first and last port that replicas may be given.
         stop_secs: how long a stop lets the cluster move replicas before they are stopped.
-        user: account of the replicas whose service names none; None for this process's own.
+        user: account of the replicas that have neither a `user` nor their project's account.
+        project_accounts: whether each project runs under its own account.
         cache: limits of artifacts and environments.
         network: settings of private networks.
         advertise: IP address of the replicas; None to let the servers choose.
@@ -72,6 +71,7 @@ class ServiceSettings:
     ports: tuple[int, int]
     stop_secs: float
     user: str | None = None
+    project_accounts: bool = True
     advertise: str | None = None
     refuse: tuple[str, ...] = ()
     private: tuple[str, ...] = ()

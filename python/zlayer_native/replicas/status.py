@@ -1,16 +1,12 @@
 """Converts the guard's state of a replica into the status reported to the cluster."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.replicas.cause import cause_of
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import ReplicaStatus
+lazy from zlayer_native.model.generated.session import ReplicaStatus
 
 #: Prefix of the detail when a replica is down because of its machine. For people; never parsed.
 NODE_FAULT = "node fault: "
@@ -124,7 +120,7 @@ def detail_of(state: Mapping[str, Any]) -> str:
         return f"processes that do not end: {pids}"
     if phase == "finishing" and pids:
         return f"its main process has ended; waiting for processes {pids}"
-    cause = state.get("cause")  # Missing from an older guard that could not be upgraded.
+    cause = state.get("cause")
     if cause is not None:
         return "" if cause["reason"] == "stopped" else exit_text(cause)
     if (end := state["exit"]) is None:
@@ -167,7 +163,7 @@ def exit_text(end: Mapping[str, Any]) -> str:
             return "stopped: the worker's lease has ended"
         case "stopped":
             return "stopped"
-        case "spawn":  # A leader of 0.2.0 recognises a missing program by these first words.
+        case "spawn":
             return f"could not start: {end['detail']}"
         case "machine":
             return f"{NODE_FAULT}{end['detail']}"

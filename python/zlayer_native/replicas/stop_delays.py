@@ -1,7 +1,5 @@
 """`stop.unready_first`: a replica leaves the endpoints some time before it gets its stop signal."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

@@ -1,13 +1,11 @@
 """Packs and uploads the outputs or the checkpoint of one task from its folder to the servers."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import ArtifactError
 from zlayer_native.model.output.lines import OUTPUTS_WAIT
@@ -15,12 +13,10 @@ from zlayer_native.replicas.isolation.bulkhead import Bulkhead, Overdue
 from zlayer_native.replicas.isolation.faults import is_expected, printable
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.supervision import first_of
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.model.generated.session import TaskOutcome
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.model.generated.session import TaskOutcome
 
 #: Seconds allowed for packing, and for storing as a whole, before the task fails.
 PACK_SECS, STORE_SECS = 3600, 86_400
@@ -71,7 +67,7 @@ class Storing:
     async def run(self, session: Session | None, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Return the changes to the outcome. `arguments` are passed to the step `collect`."""
         try:
-            async with time_limit(STORE_SECS):
+            async with asyncio.timeout(STORE_SECS):
                 return await first_of(
                     self._store_with_retries(session, arguments), self._time_out_after_stop()
                 )
@@ -86,7 +82,7 @@ class Storing:
         self, session: Session | None, arguments: Mapping[str, Any]
     ) -> dict[str, Any]:
         began = time.monotonic()
-        pause = _RETRY_SECS_MIN
+        delays = backoff(_RETRY_SECS_MIN, _RETRY_SECS_MAX)
         has_logged = False
         fence = self._outcome["fence"]
         packed = None
@@ -117,8 +113,7 @@ class Storing:
                     has_logged = True
                     await self._write_log(f"{OUTPUTS_WAIT}{self._last_error}")
             waits = [] if self._stopped.is_set() else [self._stopped.wait()]
-            await first_of(asyncio.sleep(pause, True), *waits)
-            pause = min(2 * pause, _RETRY_SECS_MAX)
+            await first_of(asyncio.sleep(next(delays), True), *waits)
         for line in packed["left_out"]:
             await self._log_line(line)
         failure = await self._report_failure(packed["problem"]) if packed["problem"] else {}
@@ -130,7 +125,7 @@ class Storing:
         folder = arguments["folder"]
         await Bulkhead("", self._outcome["fence"]).look_up(folder, os.path.exists, folder)
         try:
-            async with time_limit(PACK_SECS):
+            async with asyncio.timeout(PACK_SECS):
                 extra["has_succeeded"] = self._has_succeeded
                 packing = run_step("collect", {**arguments, **extra})
                 return await first_of(packing, self._watch_after_stop(folder))

@@ -4,8 +4,6 @@ A link isn't safe just because root owns it: replicas may run as root, and can m
 links. What matters is whether replicas can write to the folder that contains it, or to an ancestor.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools
@@ -26,8 +24,6 @@ class Reach:
         folders: the folders given to replicas, each with whether those replicas have the worker's
             own rights there. Other replicas can write only where the permissions allow.
         ids: the account of the replica that is about to start; None for the worker's own.
-        is_complete: whether `folders` covers all projects. If not, a link is refused if it belongs
-            to the replica's account, even if that is also the worker's.
         has_hanging: whether one of `folders` is unresponsive. If so, folders on other remote file
             systems are skipped, since they can't contain the link.
     """
@@ -37,14 +33,11 @@ class Reach:
         folders: Iterable[tuple[str, bool]],
         ids: Ids | None,
         *,
-        is_complete: bool = True,
         has_hanging: bool = False,
     ) -> None:
         self._ids = None if ids is None or ids.uid == os.geteuid() else ids
         #: Links that belong to this uid are refused, whatever folder they are in.
-        self._untrusted_uid = (
-            self._ids.uid if self._ids else (None if is_complete else os.geteuid())
-        )
+        self._untrusted_uid = self._ids.uid if self._ids else None
         self._given = [*folders]
         self._remote = RemoteMounts() if has_hanging else None
         self._folders = functools.cache(self._identify)

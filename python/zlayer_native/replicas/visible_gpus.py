@@ -1,7 +1,5 @@
 """Which GPUs a replica sees: its own, and in a gang those of the other tasks on its node."""
 
-from __future__ import annotations
-
 import re
 
 from zlayer_native.model.generated.session import NewReplica
@@ -36,7 +34,7 @@ def visible_gpus(replica: NewReplica, gpus: Gpus) -> list[str]:
     visible = [gpu for gpu in dict.fromkeys([*own, *others]) if gpu != own[0]]
     rank = gang["local_rank"]
     if grants[0]["thousandths"] == _WHOLE and len(visible) < rank:
-        # Servers before 0.2.0 drop a task's GPUs when it ends; pad the list with other GPUs.
+        # An earlier task is not assigned any more, so pad the list with other GPUs.
         visible += [gpu for gpu in gpus if gpu not in (*own, *others)][: rank - len(visible)]
     visible.insert(rank % (len(visible) + 1), own[0])
     return visible

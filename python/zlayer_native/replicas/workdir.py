@@ -1,7 +1,5 @@
 """The folders of replicas without a `workdir`: one for each slot, below the guard's folder."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -18,6 +16,7 @@ from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.log import get_logger
 
 _WORK = "work"
+_HOMES = "homes"
 #: Lets others pass through a folder, but not list it.
 _PASS = stat.S_IXGRP | stat.S_IXOTH
 
@@ -68,6 +67,26 @@ def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
     ):
         give_tree(path, ids)
     return path
+
+
+def make_home(folder: Path, uid: int) -> Path:
+    """Create the home folder of a project's account, which all its replicas on this node share."""
+    homes = folder.absolute() / _WORK / _HOMES
+    home = homes / str(uid)
+    for level in (folder, homes.parent, homes, home):
+        level.mkdir(mode=0o700, parents=True, exist_ok=True)
+    homes.chmod(0o700 | _PASS)
+    give_tree(home, Ids(uid, uid, []))
+    return home
+
+
+def make_task_folder(folder: Path, name: int | str) -> str:
+    """Create a folder in which tasks start, unless it exists; return its real path."""
+    parent = folder / _WORK / "tasks"
+    parent.mkdir(exist_ok=True)
+    parent.chmod(0o711)
+    (parent / str(name)).mkdir(0o700, exist_ok=True)
+    return os.path.realpath(parent / str(name))
 
 
 def give_tree(path: Path, ids: Ids | None) -> None:
@@ -125,24 +144,32 @@ def has_mount(path: Path) -> bool:
     return bool(mounts_within(without_own_links(path)))
 
 
-def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> None:
+def closed_folder(data_dir: Path) -> Path | None:
+    """Return the outermost folder above the data folder that other accounts can't pass through."""
+    above = {*data_dir.absolute().parents, *data_dir.resolve().parents}
+    for path in sorted(filter(presence.is_dir, above)):
+        if not path.stat().st_mode & stat.S_IXOTH:
+            return path
+    return None
+
+
+def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> Path | None:
     """Let the replicas of other users reach their folders by the absolute path.
 
     Without `always`, this does nothing unless such a replica has a folder.
 
     Folders up to `data_dir` are made traversable, unless that would expose something else in them.
-    Folders above it are never changed. A folder that stays closed is logged.
+    Folders above it are never changed. A folder that stays closed is logged and returned.
     """
     work = folder / _WORK
     if not presence.is_dir(work):
-        return
+        return None
     # A replica with a `workdir` of its own has no slot folder, so also look at the owners of uv's
-    # caches and of volumes.
-    owned = itertools.chain(
-        work.iterdir(), cache_folder(folder).glob("uv/*"), work.glob("volumes/*/*")
-    )
+    # caches, of volumes and of homes.
+    patterns = ("*", "cache/uv/*", "volumes/*/*", f"{_HOMES}/*")
+    owned = itertools.chain.from_iterable(map(work.glob, patterns))
     if not always and all(status.st_uid == os.geteuid() for status in _statuses(owned)):
-        return
+        return None
     inner = None
     for path in (work, *work.parents):
         mode = stat.S_IMODE(path.stat().st_mode)
@@ -153,9 +180,10 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
                     " run `chmod a+x` on this folder, or give their services a workdir",
                     folder=str(path),
                 )
-                return
+                return path
             path.chmod(mode | _PASS)
         inner = path
+    return None
 
 
 def _has_open_entry(folder: Path, *, but: Path) -> bool:

@@ -6,8 +6,6 @@ alone loads rich). Records go to the host's own `logging` and carry their fields
 that configures no logging sees none of them.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

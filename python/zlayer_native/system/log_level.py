@@ -6,8 +6,6 @@
 Modules are loggers of Python or modules of the Rust core, with what is below them.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -1,18 +1,13 @@
 """Objects with threads or connections, which only work in the process that opened them."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, cast
 
 from zlayer_native.errors import Closed, ForkedProcess, ZLayerError
-
-_T = TypeVar("_T")
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 #: Errors whose library frames are dropped from tracebacks: deliberate errors, and Ctrl-C.
 _SHORTENED = (ZLayerError, KeyboardInterrupt)
@@ -36,6 +31,16 @@ def check_process(opened_in: int, way_out: str = "open another one there, after 
         )
 
 
+class _CachedAttribute(functools.cached_property[Any]):
+    """A cached property that `help` and `inspect` take for an attribute, and not for a method."""
+
+    def __set__(self, instance: object, value: object) -> None:
+        vars(instance)[str(self.attrname)] = value
+
+    def __delete__(self, instance: object) -> None:
+        vars(instance).pop(str(self.attrname), None)
+
+
 class ProcessBound:
     """Base of public objects that a program opens, as opposed to data that it is given.
 
@@ -53,6 +58,10 @@ class ProcessBound:
                     setattr(cls, name, short_traceback(value))
                 elif isinstance(value, property) and value.fget is not None:
                     setattr(cls, name, value.getter(short_traceback(value.fget)))
+                elif type(value) is functools.cached_property:
+                    attribute = _CachedAttribute(value.func)
+                    attribute.__set_name__(cls, name)
+                    setattr(cls, name, attribute)
 
     def _describe(self) -> str:
         """Return id and state for `repr`: no secrets, and no call that can fail."""
@@ -73,7 +82,7 @@ class ProcessBound:
         )
 
 
-def short_traceback(function: _Function) -> _Function:
+def short_traceback[Function: Callable[..., Any]](function: Function) -> Function:
     """Decorate a function so that tracebacks of `ZLayerError` and Ctrl-C omit the frames inside it.
 
     If the function is a generator, and the program closes the underlying object during the
@@ -118,10 +127,10 @@ def short_traceback(function: _Function) -> _Function:
                 error.__traceback__ = None
                 raise
 
-    return cast("_Function", functools.wraps(function)(call))
+    return cast("Function", functools.wraps(function)(call))
 
 
-async def each_awaited(read_list: Callable[[], Awaitable[list[_T]]]) -> AsyncIterator[_T]:
+async def each_awaited[T](read_list: Callable[[], Awaitable[list[T]]]) -> AsyncIterator[T]:
     """Yield the items of a list that is read at the first step, with short tracebacks.
 
     `short_traceback` around a generator would cost more for each item than reading it. And if the
@@ -136,7 +145,7 @@ async def each_awaited(read_list: Callable[[], Awaitable[list[_T]]]) -> AsyncIte
         yield item
 
 
-def each_returned(read_list: Callable[[], list[_T]]) -> Iterator[_T]:
+def each_returned[T](read_list: Callable[[], list[T]]) -> Iterator[T]:
     """Do as `each_awaited`, without asyncio."""
     try:
         items = read_list()
@@ -153,7 +162,7 @@ class _ShortTracebackIterator(AsyncIterator[Any]):
     error if one of them is closing another.
     """
 
-    def __init__(self, items: AsyncGenerator[Any, None]) -> None:
+    def __init__(self, items: AsyncGenerator[Any]) -> None:
         self._items = items
         self._has_begun = False
 

@@ -1,7 +1,5 @@
 """Whether a descriptor can be read. On Windows, it must be a socket's."""
 
-from __future__ import annotations
-
 import select
 import sys
 

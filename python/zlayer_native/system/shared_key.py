@@ -1,7 +1,5 @@
 """A key for TLS that the processes of one job share, and that trusts only itself."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from cryptography import x509

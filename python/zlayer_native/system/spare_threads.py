@@ -1,7 +1,5 @@
 """Reusable threads that never delay another call or the program's exit."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,32 +5,30 @@ therefore started here: their errors are logged when they happen, and those that
 are restarted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
 import os
 import signal
+import sys
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from os import PathLike
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from zlayer_native.errors import CoreStopped
+from zlayer_native.system.backoff import backoff
+from zlayer_native.system.forks import postponing_forks
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.time_limits import time_limit
 
 #: Initial and maximum seconds before a failed task is restarted.
 _RESTART_FIRST_SECS, _RESTART_MAX_SECS = 1.0, 60.0
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 _log = get_logger("zlayer_native.supervision")
 
 
-def spawn(work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]:
+def spawn[T](work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
     """Start a task whose error is logged when it ends; the caller keeps, awaits or cancels it.
 
     Args:
@@ -42,16 +40,16 @@ def spawn(work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]:
     return task
 
 
-def start(work: Coroutine[Any, Any, _T], name: str | None = None) -> asyncio.Task[_T]:
+def start[T](work: Coroutine[Any, Any, T], name: str | None = None) -> asyncio.Task[T]:
     """Start a task that the caller will await; its error is left to the caller."""
     task = asyncio.get_running_loop().create_task(work, name=name)
     task.add_done_callback(_mark_error_retrieved)
     return task
 
 
-def restarted(
+def restarted[**P](
     what: str, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
-) -> Callable[[Callable[_P, Coroutine[Any, Any, None]]], Callable[_P, Coroutine[Any, Any, None]]]:
+) -> Callable[[Callable[P, Coroutine[Any, Any, None]]], Callable[P, Coroutine[Any, Any, None]]]:
     """Decorate a background coroutine function to start again after an unexpected error.
 
     Each error is logged. It ends when the function returns, is cancelled or the core has stopped.
@@ -62,12 +60,11 @@ def restarted(
     """
 
     def decorate(
-        function: Callable[_P, Coroutine[Any, Any, None]],
-    ) -> Callable[_P, Coroutine[Any, Any, None]]:
+        function: Callable[P, Coroutine[Any, Any, None]],
+    ) -> Callable[P, Coroutine[Any, Any, None]]:
         @functools.wraps(function)
-        async def run(*args: _P.args, **kwargs: _P.kwargs) -> None:
-            wait = _RESTART_FIRST_SECS
-            while True:
+        async def run(*args: P.args, **kwargs: P.kwargs) -> None:
+            for wait in backoff(_RESTART_FIRST_SECS, _RESTART_MAX_SECS):
                 try:
                     return await function(*args, **kwargs)
                 except CoreStopped:
@@ -83,7 +80,6 @@ def restarted(
                     if task is not None and task.cancelling():
                         raise asyncio.CancelledError from error  # It failed while being cancelled.
                 await sleep(wait)
-                wait = min(wait * 2, _RESTART_MAX_SECS)
 
         return run
 
@@ -113,7 +109,7 @@ def _mark_error_retrieved(task: asyncio.Task[Any]) -> None:
         task.exception()
 
 
-async def first_of(*coroutines: Coroutine[Any, Any, _T]) -> _T:
+async def first_of[T](*coroutines: Coroutine[Any, Any, T]) -> T:
     """Run coroutines until one ends; cancel the others, and return or raise as that one did."""
     tasks = [start(work) for work in coroutines]
     try:
@@ -142,7 +138,11 @@ async def start_process(*command: str | PathLike[str], **options: Any) -> Proces
     `asyncio.run` cancels asyncio's own task that connects the pipes, and the start then waits
     forever unless it is cancelled a second time.
     """
-    starting = start(asyncio.create_subprocess_exec(*command, **options))
+    # The first step blocks the loop until a pipe closes, which a forked child would keep open.
+    with postponing_forks():
+        creating = asyncio.create_subprocess_exec(*command, **options)
+        starting = asyncio.Task(creating, loop=asyncio.get_running_loop(), eager_start=True)
+    starting.add_done_callback(_mark_error_retrieved)
     try:
         return await asyncio.shield(starting)
     except asyncio.CancelledError:
@@ -151,7 +151,11 @@ async def start_process(*command: str | PathLike[str], **options: Any) -> Proces
             _cancel_until_done(starting)
             await asyncio.wait([starting])
         if not starting.cancelled() and starting.exception() is None:
-            await end_process(starting.result())
+            try:
+                if options.get("start_new_session"):  # It may have started children already.
+                    await kill_group(starting.result())
+            finally:
+                await end_process(starting.result())
         raise
 
 
@@ -169,6 +173,16 @@ def _cancel_until_done(task: asyncio.Task[Any]) -> None:
 _SIGKILL = getattr(signal, "SIGKILL", signal.SIGTERM)
 
 
+async def kill_group(leader: Process) -> None:
+    """Kill the process group of a session's leader, and wait at most a second for its end."""
+    if sys.platform != "win32":
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(leader.pid, signal.SIGKILL)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(1):
+                await leader.communicate()  # Its pipes close when the last process has ended.
+
+
 async def end_process(child: Process) -> None:
     """Kill a process unless it has ended, and close its pipes.
 
@@ -180,7 +194,7 @@ async def end_process(child: Process) -> None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(child.pid, _SIGKILL)  # `kill` could reap it ahead of asyncio.
             with contextlib.suppress(TimeoutError):
-                async with time_limit(1):
+                async with asyncio.timeout(1):
                     await child.wait()
     finally:
         child._transport.close()  # type: ignore[attr-defined]

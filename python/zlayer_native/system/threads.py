@@ -1,24 +1,19 @@
 """Blocking calls off the event loop, which never delay a cancellation or the program's exit."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-_T = TypeVar("_T")
 
 
-async def in_thread(work: Callable[[], _T], discard: Callable[[_T], object] | None = None) -> _T:
+async def in_thread[T](work: Callable[[], T], discard: Callable[[T], object] | None = None) -> T:
     """Like `asyncio.to_thread`, but nothing waits for the thread after a cancellation.
 
     Args:
         work: the blocking call.
         discard: gets the result if the caller has been cancelled, for example to close it.
     """
-    result: Future[_T] = Future()
+    result: Future[T] = Future()
 
     def run() -> None:
         try:
@@ -26,7 +21,7 @@ async def in_thread(work: Callable[[], _T], discard: Callable[[_T], object] | No
         except BaseException as error:
             result.set_exception(error)
 
-    def abandon(done: Future[_T]) -> None:
+    def abandon(done: Future[T]) -> None:
         if discard is not None and done.exception() is None:
             discard(done.result())
 

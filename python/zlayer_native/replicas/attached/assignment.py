@@ -1,15 +1,11 @@
 """The argument of an attached service's handler: one replica to run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeAlias
 
 from zlayer_native._public import public
-from zlayer_native.system.time_limits import time_limit
 
 
 class StopRequest:
@@ -43,7 +39,7 @@ class StopRequest:
             self._wakers.add(wake)
         try:
             with contextlib.suppress(TimeoutError):
-                async with time_limit(timeout):
+                async with asyncio.timeout(timeout):
                     await woken.wait()
         finally:
             with self._lock:
@@ -116,4 +112,4 @@ class Assignment:
 
 #: Runs a replica until it returns. A coroutine function runs on the worker's event loop, any other
 #: in a thread of its own.
-Handler: TypeAlias = Callable[[Assignment], Awaitable[object] | object]
+Handler = Callable[[Assignment], Awaitable[object] | object]

@@ -1,12 +1,19 @@
 """Replicas of attached services: the program that embeds the worker runs them itself."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import KeysView, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from zlayer_native.model.generated.session import LogsAnswer, LogsAsked, NewReplica, ReplicaStatus
+from zlayer_native.model.generated.session import (
+    AssignedLane,
+    LeftFiles,
+    LogsAnswer,
+    LogsAsked,
+    NewReplica,
+    ReplicaStatus,
+    TaskOutcome,
+    WrittenFiles,
+)
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import variables_of
 from zlayer_native.replicas.attached.assignment import Handler
@@ -14,9 +21,6 @@ from zlayer_native.replicas.attached.attached_replica import AttachedReplica
 from zlayer_native.replicas.driver import CannotStart, boot_ms, no_logs
 from zlayer_native.replicas.isolation.faults import Faults
 from zlayer_native.system.machine.gpus import Gpus
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import AssignedLane, LeftFiles, TaskOutcome
 
 #: Extra seconds to wait after a handler's stop timeout. A coroutine handler is cancelled at that
 #: timeout, and needs time to end.
@@ -87,6 +91,7 @@ class AttachedDriver:
             present: NewReplica = {**replica, "address": self._address}
             return variables_of(present, self._node_id, self._gpus, {})
 
+        env()  # Fails the start if a variable is not set.
         self._replicas[replica["fence"]] = AttachedReplica(replica, handler, env, self.changed.set)
 
     async def hand_tasks(self, lanes: Sequence[AssignedLane]) -> None:
@@ -99,6 +104,9 @@ class AttachedDriver:
         """Do nothing: a handler runs no tasks."""
 
     def left_files(self) -> list[LeftFiles]:  # noqa: D102 - see Driver
+        return []
+
+    def written_files(self) -> list[WrittenFiles]:  # noqa: D102 - see Driver
         return []
 
     async def stop(self, fence: int) -> None:  # noqa: D102 - see Driver

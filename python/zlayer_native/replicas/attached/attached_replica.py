@@ -1,12 +1,10 @@
 """One replica that a handler of this program runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from zlayer_native._bridge.spec import fencing_of
 from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
@@ -16,12 +14,11 @@ from zlayer_native.replicas.attached.backoff import Backoff
 from zlayer_native.replicas.attached.handler_call import HandlerCall
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
-from zlayer_native.system.time_limits import time_limit
 
 #: Maximum characters of a status's detail; the cluster keeps 256 bytes.
 _DETAIL_MAX = 250
 
-_State: TypeAlias = Literal["starting", "healthy", "unhealthy", "stopping", "ended"]
+type _State = Literal["starting", "healthy", "unhealthy", "stopping", "ended"]
 
 _log = get_logger("zlayer_native.replicas.attached_replica")
 
@@ -106,7 +103,7 @@ class AttachedReplica:
             if wait is not None and not self._stopping.is_set():
                 self._set_state("unhealthy", end)
                 with contextlib.suppress(TimeoutError):
-                    async with time_limit(wait):
+                    async with asyncio.timeout(wait):
                         await self._stopping.wait()
             if wait is None or self._stopping.is_set():
                 self._set_state("ended", self._stop_reason or end)

@@ -1,7 +1,5 @@
 """Restart delays of an attached replica; mirrors `rust/zlayer-guard/src/policy/backoff.rs`."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """One call of a handler: a coroutine on this event loop, or a function in a thread of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

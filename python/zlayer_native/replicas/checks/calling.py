@@ -3,8 +3,6 @@
 The arguments go through a pipe, so a token among them is in no process list and no file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json
@@ -16,7 +14,6 @@ from typing import Any
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
-from zlayer_native.system.time_limits import time_limit
 
 #: Timeout of a call in seconds. The steps of a call have their own timeouts, so this one is long
 #: enough for an extremely slow machine.
@@ -44,7 +41,7 @@ async def call(
     except OSError as error:
         raise ZLayerError(f"{words[0]} can't be started: {error.strerror}") from None
     try:
-        async with time_limit(_CALL_SECS):
+        async with asyncio.timeout(_CALL_SECS):
             response, errors = await child.communicate(json.dumps(arguments).encode())
     except TimeoutError:
         raise ZLayerError(f"a helper process did not end within {_CALL_SECS} s") from None

@@ -1,7 +1,5 @@
 """Checks whether this account can run sandboxes and images, with the daemon's start-up tests."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

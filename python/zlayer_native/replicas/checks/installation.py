@@ -1,7 +1,5 @@
 """Checks that an account can run this installation, and that a daemon runs the current one."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd
@@ -15,6 +13,7 @@ from pathlib import Path
 
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
 from zlayer_native.system.files import presence
+from zlayer_native.system.machine.process_stat import start_ticks
 from zlayer_native.system.processes.interpreter import find_interpreter
 
 _PACKAGE = Path(__file__).parents[2]
@@ -23,8 +22,6 @@ _NOBODY = 65534
 _IMPORT_SECS = 600
 #: Tolerance for a process's start time, which the kernel rounds down to hundredths of a second.
 _SLACK_SECS = 0.02
-#: Index of the start time in /proc/PID/stat, counted after the name.
-_STARTED = 19
 
 
 def check_installation(user: str) -> Check:
@@ -86,10 +83,10 @@ def _newer_files(subject: Subject) -> Iterator[tuple[str, bool]]:
     """Yield what changed since the daemon started, each with whether it can harm the daemon."""
     now = time.time()
     try:
-        fields = Path(f"/proc/{subject.pid}/stat").read_text().rpartition(")")[2].split()
+        started = start_ticks(subject.pid) / os.sysconf("SC_CLK_TCK")
     except OSError:
         return
-    age = time.clock_gettime(time.CLOCK_BOOTTIME) - int(fields[_STARTED]) / os.sysconf("SC_CLK_TCK")
+    age = time.clock_gettime(time.CLOCK_BOOTTIME) - started
 
     def is_newer(path: str | Path, kind: str = "st_mtime") -> bool:
         # A time in the future comes from a clock that was set back.

@@ -1,7 +1,5 @@
 """Whether replicas can have a `network` here. That is optional, so these checks only warn."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterator

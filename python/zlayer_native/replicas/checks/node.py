@@ -1,7 +1,5 @@
 """The list of a node's checks. They run as the daemon's account, and change nothing."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil
@@ -17,6 +15,7 @@ from zlayer_native.replicas.checks.resources import check_gpus, check_limits
 from zlayer_native.replicas.checks.subject import Check, Subject, command, failed, passed, warned
 from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.kernel import why_no_pidfd
+from zlayer_native.replicas.workdir import closed_folder
 from zlayer_native.system.files import modes, presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.machine.durability import why_ephemeral
@@ -128,6 +127,12 @@ def _check_replica_account(subject: Subject) -> Check:
         return failed(
             name, str(error), "" if _account_exists(user) else command(*useradd(str(user)))
         )
+    if subject.project_accounts and os.geteuid() == 0:
+        if closed := closed_folder(Path(subject.data_dir)):
+            detail = f"projects get no accounts of their own, because those can't enter {closed}"
+            return warned(name, detail, command("chmod", "a+x", closed))
+        if user is None:
+            return passed(name, "replicas run as the accounts of their projects")
     if account.ids is None or account.ids.uid == os.geteuid():
         fix = command("zlayerd", "setup", subject.role, "--set", "services.user=zlayer-apps")
         detail = "replicas run as the daemon's account, and can read its keys"

@@ -1,7 +1,5 @@
 """Whether hard limits are enforced, and whether replicas can be given the machine's GPUs."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import sys
@@ -13,6 +11,7 @@ from zlayer_native.replicas.checks.subject import Check, Subject, command, faile
 from zlayer_native.replicas.guard import GuardClient
 from zlayer_native.system.files import presence
 from zlayer_native.system.machine import gpus, systemd_version
+lazy from zlayer_native.replicas.containers.devices import GENERATE, add_gpus
 
 _NEEDED = {"cpu", "memory"}
 _CONTROLLERS = Path("/sys/fs/cgroup/cgroup.controllers")
@@ -68,8 +67,6 @@ async def check_gpus(subject: Subject, *, runs_images: bool) -> Check:
             return failed("gpus", "NVIDIA's driver lists no GPU: check that `nvidia-smi` works")
         return passed("gpus", "this machine has no NVIDIA driver")
     if runs_images:
-        from zlayer_native.replicas.containers.devices import GENERATE, add_gpus
-
         try:
             add_gpus({"mounts": []}, list(usable), usable)
         except OSError as error:

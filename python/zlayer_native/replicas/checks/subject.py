@@ -1,7 +1,5 @@
 """The daemon whose machine is checked, and the result of one check."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from dataclasses import dataclass
@@ -54,6 +52,7 @@ class Subject:
         data_dir: its data folder.
         runs_replicas: whether services are placed on it.
         replica_user: `services.user`.
+        project_accounts: `services.project_accounts`.
         unit: name of its systemd unit; empty if it has none.
         pid: id of its process; 0 if it is not known to run.
         files: its configuration and unit, which it reads only when it starts.
@@ -66,6 +65,7 @@ class Subject:
     data_dir: str
     runs_replicas: bool = True
     replica_user: str | None = None
+    project_accounts: bool = True
     unit: str = ""
     pid: int = 0
     files: tuple[str, ...] = ()

@@ -1,7 +1,5 @@
 """The account of a replica in an image or a sandbox."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 from collections.abc import Mapping, Sequence
@@ -16,9 +14,8 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _TABLE_BYTES_MAX = 1 << 20
 
 
-def in_sandbox(name: str | None, private: Sequence[str]) -> Account:
+def in_sandbox(account: Account, private: Sequence[str]) -> Account:
     """Return an account of this machine, for a sandbox that hides `private`."""
-    account = account_of(name)
     user = account.ids or Ids(os.geteuid(), os.getegid(), os.getgroups())
     return dataclasses.replace(account, root=Root(user, private, (), {}))
 

@@ -5,8 +5,6 @@ folder. The archives are those of `streams/copying.py`. It enters the container'
 rights than the replica has, and must load no code from then on: the image would supply it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json
@@ -110,7 +108,7 @@ if __name__ == "__main__":
     try:
         try:
             _enter(sys.argv[1])
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             sys.exit("its program is not running")
         if sys.argv[2] == "from":
             sys.exit(_send(*sys.argv[3:]))

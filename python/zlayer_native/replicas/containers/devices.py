@@ -1,7 +1,5 @@
 """A container's GPUs, from the files of the Container Device Interface (CDI)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The configuration of a container, as crun reads it, and the call of the guard's launcher."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 The replica's folders have the same paths inside as on the host, so its variables hold in both.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -18,7 +16,7 @@ from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas import inherited
 from zlayer_native.replicas.account import Root, has_project_account
 from zlayer_native.replicas.additions import HOSTS, Additions
-from zlayer_native.replicas.assigned import folder_of, low_ports, name_of
+from zlayer_native.replicas.assigned import folder_of, keeps_low_ports, low_ports, name_of
 from zlayer_native.replicas.containers import oci, view
 from zlayer_native.replicas.lanes import keeps_changes
 from zlayer_native.replicas.network.places import Places
@@ -27,6 +25,7 @@ from zlayer_native.replicas.visible_gpus import visible_gpus
 from zlayer_native.replicas.workdir import container_folder, without_own_links, work_folder
 from zlayer_native.system.files import presence
 from zlayer_native.system.machine.gpus import Gpus
+lazy from zlayer_native.replicas.containers.devices import add_gpus
 
 #: Environment variables that hold the path of a folder which the worker has prepared for the
 #: replica. Each maps to the key of the service's spec that asks for that folder.
@@ -34,8 +33,6 @@ _PROVIDED = {"REPLICA_FILES": "files", "REPLICA_IDENTITY": "allow", "TASK_NEEDS"
 #: A task's `TMPDIR`. The path is short, since programs put Unix sockets there.
 _TASK_TMP = "/tmp/task"  # noqa: S108 - the container's own
 _CHANGES = "changes"
-#: Version of the guard's specification that introduced `hosts`.
-_HOSTS_FROM = 4
 
 
 def outputs_place(
@@ -73,7 +70,6 @@ def contain(
     *,
     folder: Path,
     gpus: Gpus,
-    version: int,
 ) -> None:
     """Add the container to `spec`; `folder` and `version` are the guard's. Blocks.
 
@@ -98,24 +94,21 @@ def contain(
     wanted = visible_gpus(replica, gpus)
     if wanted and not root.layers:
         mounts += map(oci.bind, Path("/dev").glob("nvidia*"))
-    network_keys, name_files = _network(replica, additions, folder, version)
+    network_keys, name_files = _network(replica, additions, folder)
     mounts = oci.anchored([*name_files, *mounts], additions.anchors)
     config = view.configuration(root, run_folder, cwd, mounts, declared["place"]["memory_bytes"])
     if additions.hostname:
-        # The guard of 0.4.0 ignores the annotation, so it can still restart this replica after a
-        # downgrade. It fails on the key `hostname`, instead of ignoring what the user has declared.
         config["annotations"] = {"zlayer.hostname": additions.hostname}
         if "hostname" in (declared.get("network") or ()):
             config["hostname"] = additions.hostname
-    if root.layers and spec["user"] and low_ports(replica) and not has_project_account(declared):
+    is_image_user = root.layers and low_ports(replica) and not has_project_account(declared)
+    if spec["user"] and (is_image_user or keeps_low_ports(replica)):
         oci.allow_low_ports(config)
     if "network" in network_keys:
         oci.allow_raw_sockets(config)
     if spec["umask"] is not None:
         config["process"]["user"]["umask"] = spec["umask"]
     if wanted and root.layers:
-        from zlayer_native.replicas.containers.devices import add_gpus
-
         spec["env"] |= add_gpus(config, wanted, gpus)
     spec["container"] = view.container(root, run_folder, config) | network_keys
     spec["container"] |= {} if declared.get("init", True) else {"init": False}
@@ -127,7 +120,7 @@ def contain(
 
 
 def _network(
-    replica: NewReplica, additions: Additions, folder: Path, version: int
+    replica: NewReplica, additions: Additions, folder: Path
 ) -> tuple[dict[str, Any], list[oci.Mount]]:
     """Return the container's keys for its network, and the files by which it resolves names."""
     if "network" in replica["spec"]:
@@ -142,7 +135,7 @@ def _network(
             overlay = oci.virtual_mount("overlay", "/etc", "ro", f"lowerdir={etc}:/etc")
             mounts.append(overlay | {"source": "/etc"})
         return {"network": str(places.namespace(fence))}, mounts
-    if version >= _HOSTS_FROM and (hosts := _hosts(replica, additions)):
+    if hosts := _hosts(replica, additions):
         file = container_folder(folder, name_of(replica)) / "bundle/hosts"
         return {"hosts": hosts}, [oci.bind(file, "/etc/hosts", read_only=True)]
     return {}, []

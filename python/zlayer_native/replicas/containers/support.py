@@ -1,23 +1,20 @@
 """Finds out which containers this node can run, by starting one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.account import Ids
-from zlayer_native.system.files.deletion import delete_tree
+from zlayer_native.system.backoff import backoff
+from zlayer_native.system.files.deletion import delete_tree, try_delete_tree
 from zlayer_native.system.log import get_logger
-from zlayer_native.system.supervision import end_process, start_process
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.inventory import ContainerSupport
+from zlayer_native.system.machine.fingerprint import boot_key
+from zlayer_native.system.supervision import end_process, kill_group, start_process
+lazy from zlayer_native.model.generated.inventory import ContainerSupport
+lazy from zlayer_native.replicas.containers import oci
 
 #: Initial and maximum timeout of a test container, in seconds.
 _TEST_SECS, _TEST_SECS_MAX = 30.0, 600.0
@@ -66,10 +63,10 @@ async def find_support(folder: Path, secs: float | None = None) -> ContainerSupp
 
 async def keep_testing(folder: Path, announce: Callable[[ContainerSupport], None]) -> None:
     """Repeat a test that timed out, doubling its timeout, and announce the result."""
-    secs = _TEST_SECS
+    timeouts = backoff(2 * _TEST_SECS, _TEST_SECS_MAX)
     support = None
     while support is None:
-        support = await find_support(folder, secs := min(2 * secs, _TEST_SECS_MAX))
+        support = await find_support(folder, next(timeouts))
     _log.info("the test container has ended in time", containers=support)
     announce(support)
 
@@ -94,7 +91,7 @@ async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
     marker = folder / ".containers-tested"
     cache_key = ""
     with contextlib.suppress(OSError, ValueError):
-        cache_key = f"{_boot_id()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
+        cache_key = f"{boot_key()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
         if marker.read_text() == cache_key:
             return ""
     with contextlib.suppress(OSError):
@@ -107,14 +104,8 @@ async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
     return reason
 
 
-def _boot_id() -> str:
-    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-
-
 async def try_container(folder: Path, *, with_overlay: bool, secs: float | None = None) -> str:
     """Return why a test container does not run; empty if it runs."""
-    from zlayer_native.replicas.containers import oci
-
     secs = secs or _TEST_SECS
     # The leading dot makes the check of the data folder ignore this folder, if a killed process
     # leaves it behind.
@@ -131,18 +122,19 @@ async def try_container(folder: Path, *, with_overlay: bool, secs: float | None 
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
+                start_new_session=True,
             )
         try:
-            async with time_limit(secs):
+            async with asyncio.timeout(secs):
                 _, stderr = await child.communicate()
-        except asyncio.CancelledError:
-            with contextlib.suppress(TimeoutError):  # It is about to delete its folder.
-                async with time_limit(1):
-                    await child.communicate()
+        except BaseException:
+            await kill_group(child)  # With crun, which would go on writing into the folder.
             raise
         finally:
             await end_process(child)
     except OSError as error:
         return str(error) or f"{_TOO_SLOW} {secs:g} s"
+    finally:
+        try_delete_tree(test_folder)  # A launcher that was killed has left it.
     last = stderr.decode(errors="replace").strip().rpartition("\n")[2]
     return last or f"exit code {child.returncode}" if child.returncode else ""

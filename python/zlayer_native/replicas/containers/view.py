@@ -1,7 +1,5 @@
 """What a container sees of its host: system folders, its own folders, and none of the daemon's."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat
@@ -12,6 +10,7 @@ from typing import Any
 
 from zlayer_native.replicas.account import Root
 from zlayer_native.replicas.containers import oci
+from zlayer_native.replicas.inherited import linked_python
 from zlayer_native.replicas.workdir import without_own_links
 from zlayer_native.system.files import presence
 from zlayer_native.system.processes import own_package
@@ -93,6 +92,8 @@ def _sandbox_mounts() -> list[oci.Mount]:
     system = oci.system_folders()
     seen = tuple(f"{mount['destination']}/" for mount in system)
     more = environment_mounts(os.path.realpath(sys.prefix))
+    if linked := linked_python():
+        more += environment_mounts(linked.parents[1])
     more += oci.read_only([sys.prefix, sys.base_prefix, str(package), resolver])
     return system + [mount for mount in more if not f"{mount['destination']}/".startswith(seen)]
 

@@ -9,8 +9,6 @@
 `tasks/FENCE.json` has the state that the next process of this worker needs to continue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json
@@ -19,30 +17,35 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import is_contained, name_of
 from zlayer_native.replicas.driver import CannotStart
+from zlayer_native.replicas.guarded.kept_links import kept_links_of, take_replacements
 from zlayer_native.replicas.guarded.lane_resume_file import LaneFacts, has_fresh_folders, read_facts
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
 from zlayer_native.replicas.isolation.faults import NODE, Faults, log_if_unexpected, text_of
 from zlayer_native.replicas.lanes import keeps_changes
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
+from zlayer_native.system.files.state_files import replace_file
+from zlayer_native.system.machine.fingerprint import boot_key
 from zlayer_native.system.supervision import first_of, spawn
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.model.generated.session import (
-        AssignedLane,
-        NewReplica,
-        ReplicaCause,
-        TaskOutcome,
-        TaskRange,
-    )
-    from zlayer_native.replicas.kept.lanes import KeptFiles
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.model.generated.session import (
+    AssignedLane,
+    NewReplica,
+    ReplicaCause,
+    TaskOutcome,
+    TaskRange,
+)
+lazy from zlayer_native.replicas.guarded import checkpoints
+lazy from zlayer_native.replicas.kept.lanes import KeptFiles
+lazy from zlayer_native.replicas.preparing.helper import copy_artifact
+lazy from zlayer_native.replicas.task_uploads import store_files
 
 #: Seconds that an interactive task waits for its caller; then the guard refuses to start it.
 CALLER_SECS = 30.0
@@ -109,7 +112,6 @@ class AttendedLanes:
         faults: Faults,
     ) -> None:
         self._files = folder / "tasks"
-        self._folders = workdir.work_folder(folder) / "tasks"
         self._session, self._kept, self._max_bytes = session, kept, max_bytes
         self._wake, self._write_log = wake, write_log
         self._lanes: dict[int, _Lane] = {}
@@ -161,10 +163,7 @@ class AttendedLanes:
         if not (outputs or job.get("interactive") or is_fresh):
             return shared
         if is_fresh:
-            self._folders.mkdir(exist_ok=True)
-            self._folders.chmod(0o711)
-            (self._folders / str(fence)).mkdir(0o700, exist_ok=True)
-            spec["workdir"] = os.path.realpath(self._folders / str(fence))
+            spec["workdir"] = workdir.make_task_folder(self._files.parent, fence)
         if checkpoint and self._recover_interrupted_task(replica):
             return None
         facts: LaneFacts = {
@@ -183,11 +182,13 @@ class AttendedLanes:
         }
         if anchor := spec.get("anchors", {}).get(spec["workdir"]):
             facts["anchor"] = anchor
+        if is_fresh and artifact and (links := kept_links_of(replica, self._files.parent)):
+            facts["kept"] = links
         if place:
             facts["below"] = place[1]
         if checkpoint:
             facts |= {"checkpoint": checkpoint, "is_gang": job["gang"], "layers": [*layers]}
-            facts |= {"boot": _boot_id()}
+            facts |= {"boot": boot_key()}
         self._lanes[fence] = _Lane(facts)
         self._save(fence)
         if job.get("interactive"):
@@ -203,7 +204,7 @@ class AttendedLanes:
         task = assigned["tasks"][0] if assigned and assigned["tasks"] else None
         if lane is None or task is None or lane.facts["clean_for"] != task["seq"]:
             return False
-        if lane.facts.get("boot") != _boot_id():
+        if lane.facts.get("boot") != boot_key():
             return False
         lane.facts["cut_short"] = {"seq": task["seq"], "first": task["first"]}
         lane.stopped.clear()
@@ -357,7 +358,7 @@ class AttendedLanes:
         lane = self._lanes[fence]
 
         async def until_done() -> bool:
-            pause = _RETRY_SECS_MIN
+            delays = backoff(_RETRY_SECS_MIN, _RETRY_SECS_MAX)
             while True:
                 try:
                     await self._make_folder(fence, task)
@@ -371,15 +372,11 @@ class AttendedLanes:
                     self._set_trouble(lane, "node", reason)
                 else:
                     return True
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, _RETRY_SECS_MAX)
+                await asyncio.sleep(next(delays))
 
         await first_of(until_done(), lane.stopped.wait())
 
     async def _make_folder(self, fence: int, task: TaskRange) -> None:
-        from zlayer_native.replicas.guarded import checkpoints
-        from zlayer_native.replicas.preparing.helper import run_step
-
         facts, bulkhead = self._lanes[fence].facts, self._lanes[fence].bulkhead(fence)
         folder, ids = Path(facts["folder"]), facts["ids"]
         saved = None
@@ -388,7 +385,7 @@ class AttendedLanes:
         self._kept.end_task(fence)
         await bulkhead.call("emptying a task's folder", _empty, folder, secs=BULK_SECS)
         if facts["artifact"]:
-            await run_step("clone", {"code": facts["artifact"], "target": folder, "ids": ids})
+            await copy_artifact(facts["artifact"], folder, ids, is_built=True)
         elif ids is not None:
             os.chown(folder, ids["uid"], ids["gid"])
         facts["has_resumed"] = saved is not None
@@ -425,6 +422,8 @@ class AttendedLanes:
             await self._write_log(fence, f"task {outcome['first']}: {text_of(error)}\n")
             if outcome["end"] == "succeeded" and facts["outputs"]:
                 additions = {"end": {"no_output": text_of(error)[:200]}}
+        if links := facts.get("kept"):
+            await take_replacements(self._kept.last_start_folder(facts["lane"]), links)
         stored = [*facts["outputs"]] if "output" in additions else []
         # A gang member's checkpoint is deleted from the servers if all members succeed.
         if "checkpoint" in additions and not facts.get("is_gang"):
@@ -437,8 +436,6 @@ class AttendedLanes:
         facts, fence = lane.facts, outcome["fence"]
         if not (facts["outputs"] or "checkpoint" in facts):
             return {}
-        from zlayer_native.replicas.task_uploads import store_files
-
         arguments = (
             self._files / f"{fence}.tar",
             lane.stopped,
@@ -450,9 +447,7 @@ class AttendedLanes:
 
     def _save(self, fence: int) -> None:
         self._files.mkdir(0o700, exist_ok=True)
-        new = self._files / f"{fence}.new"
-        new.write_text(json.dumps(self._lanes[fence].facts))
-        new.replace(new.with_suffix(".json"))
+        replace_file(self._files / f"{fence}.json", json.dumps(self._lanes[fence].facts))
 
     def _drop(self, fence: int) -> None:
         self.damaged.discard(fence)
@@ -474,7 +469,3 @@ class AttendedLanes:
 def _empty(folder: Path) -> None:
     delete_tree(folder)
     folder.mkdir(0o700)
-
-
-def _boot_id() -> str:
-    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()

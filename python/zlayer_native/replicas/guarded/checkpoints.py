@@ -1,21 +1,17 @@
 """Downloads a task's checkpoint from the servers into the folder where it is about to start."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import ArtifactError
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.preparing.helper import run_step
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.model.generated.session import TaskRange
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.model.generated.session import TaskRange
 
 #: Seconds without progress after which a download is reported and restarted.
 _PATIENCE_SECS = 3.0

@@ -1,10 +1,9 @@
 """`tasks/FENCE.json`: what a restarted worker needs to resume its work for a job's replica."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NotRequired, TypedDict
 
+from zlayer_native.replicas.guarded.kept_links import KeptLinks
 from zlayer_native.system.files.state_files import read_state
 
 
@@ -45,6 +44,7 @@ class LaneFacts(TypedDict):
     anchor: NotRequired[str]
     #: Where below `folder` the tasks in an image start.
     below: NotRequired[str]
+    kept: NotRequired[KeptLinks]
     #: Patterns of the checkpoint's files. The keys below only apply to a lane that has some.
     checkpoint: NotRequired[list[str]]
     is_gang: NotRequired[bool]

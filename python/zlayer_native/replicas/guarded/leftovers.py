@@ -9,15 +9,13 @@ down. Empty files in `leftovers/` record what exists:
 A folder without such a file is never deleted: it may have a service's data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
 from collections import OrderedDict
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
@@ -25,14 +23,13 @@ from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import slot_of
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, Overdue
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.folders import MountInside
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
+lazy from zlayer_native._bridge.session import Session
 
 _FOLDER = "folder"
 #: Placeholder for the unknown lane that left a folder. No replica has this fence.
@@ -194,29 +191,17 @@ class Leftovers:
                 self._is_loaded = True
 
     def _read_records(self) -> list[str]:
-        """Return the names of the records.
-
-        On first use, create them for what an old release left.
-        """
-        if not presence.is_dir(self._records):
-            from zlayer_native.replicas.compat import find_leftovers
-
-            lanes, folders = find_leftovers(self._folder)
-            new = self._records.with_suffix(".new")
-            delete_tree(new)
-            new.mkdir(0o700)
-            for name in (*lanes, *(f"{slot}.{_FOLDER}" for slot in folders)):
-                (new / name).touch(0o600)
-            new.rename(self._records)
+        """Return the names of the records, and create their folder if it is missing."""
+        self._records.mkdir(0o700, exist_ok=True)
         kept_records = presence.matching(self._folder / "kept", "*.json")
         kept = (path.name.partition("@")[0] for path in kept_records)
         return [*(path.name for path in self._records.iterdir()), *kept]
 
     @restarted("deleting what ended jobs have left")
     async def _run(self, session: Session) -> None:
-        retry_secs = 0.0
+        delays = backoff(_PERIOD_SECS_MIN, _RETRY_SECS_MAX)
         while True:
-            has_found = False
+            has_found, retry_secs = False, 0.0
             try:
                 await self._load()
                 self._host.make_room()
@@ -225,10 +210,10 @@ class Leftovers:
                     await self._has_lanes.wait()
                 elif session.state()["state"] == "connected":
                     has_found = await self._check(session, self._next_slots())
-                retry_secs = 0
-            except (ZLayerError, OSError) as error:  # Such as servers older than 0.2.0.
+                delays = backoff(_PERIOD_SECS_MIN, _RETRY_SECS_MAX)
+            except (ZLayerError, OSError) as error:
                 _log.debug("can't check what ended jobs have left", why=str(error))
-                retry_secs = min(2 * retry_secs + _PERIOD_SECS_MIN, _RETRY_SECS_MAX)
+                retry_secs = next(delays)
             if not has_found or len(self._fences) < _BATCH:
                 # The lease TTL grows with the number of workers, so a period based on it keeps the
                 # servers' load constant.

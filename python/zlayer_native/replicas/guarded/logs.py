@@ -1,7 +1,5 @@
 """Reads replicas' output for callers that request it through the cluster."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from typing import Any
@@ -26,7 +24,7 @@ def keep_ms(replica: NewReplica, guard: GuardClient) -> int:
     declared = replica["spec"]["logs"]["keep_stopped_ms"]
     if replica.get("lane") is None or declared != KEEP_DEFAULT_MS:
         return declared
-    return guard.until_released_ms or declared
+    return guard.until_released_ms
 
 
 async def read_logs(

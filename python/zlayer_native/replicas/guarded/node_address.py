@@ -1,11 +1,7 @@
 """Tells the guard where a specification has the node's address, which may change between starts."""
 
-from __future__ import annotations
-
 from typing import Any
 
-#: The first version of a specification with `address`.
-ADDRESS_FROM = 5
 #: Placeholder for the address while a specification is built. No user text has a NUL byte.
 MARK = "\0the node's address\0"
 

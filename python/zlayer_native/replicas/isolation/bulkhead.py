@@ -4,21 +4,16 @@ A call that is cancelled or passes its deadline is abandoned. It keeps its share
 its claims, until it actually ends. Its result is ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
 import time
 import weakref
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Self, TypeVar, TypeVarTuple
+from typing import Any, Self
 
 from zlayer_native.system import spare_threads
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import NewReplica
+lazy from zlayer_native.model.generated.session import NewReplica
 
 #: Timeouts in seconds: for looking up a path or an account, for other calls, and for calls whose
 #: time grows with a user's data. Each is far above the usual time, so only a hang reaches it.
@@ -35,8 +30,6 @@ _SHOWN_AFTER_SECS = 3.0
 #: Seconds that a node's shutdown waits for running calls.
 _CLOSE_SECS = 2.0
 
-_T = TypeVar("_T")
-_Arguments = TypeVarTuple("_Arguments")
 
 #: Semaphores by event loop and subject. Each exists while a call holds it or waits for it.
 _limits: weakref.WeakValueDictionary[Hashable, asyncio.Semaphore] = weakref.WeakValueDictionary()
@@ -73,13 +66,13 @@ class Bulkhead:
         fence = replica["fence"]
         return cls(replica["service"], fence, [f"replica {fence}", *claims])
 
-    async def call(
+    async def call[T, *Arguments](
         self,
         doing: str,
-        function: Callable[[*_Arguments], _T],
-        *arguments: *_Arguments,
+        function: Callable[[*Arguments], T],
+        *arguments: *Arguments,
         secs: float | None = None,
-    ) -> _T:
+    ) -> T:
         """Call a function in a thread. `doing`, such as "deleting its folder", is also its kind.
 
         Raises:
@@ -91,13 +84,13 @@ class Bulkhead:
         work = functools.partial(function, *arguments)
         return await self._run(doing, doing, work, limits, secs or CALL_SECS)
 
-    async def look_up(
+    async def look_up[T, *Arguments](
         self,
         subject: str,
-        function: Callable[[*_Arguments], _T],
-        *arguments: *_Arguments,
+        function: Callable[[*Arguments], T],
+        *arguments: *Arguments,
         secs: float | None = None,
-    ) -> _T:
+    ) -> T:
         """Like `call`, for a function that only reads about `subject`, a path or an account.
 
         It claims nothing, and counts against the subject instead of the job, so a job that no
@@ -108,23 +101,23 @@ class Bulkhead:
         kind = getattr(function, "__qualname__", "")
         return await self._run(kind, f"waiting for {subject}", work, limits, secs or LOOK_UP_SECS)
 
-    async def _run(
+    async def _run[T](
         self,
         kind: str,
         doing: str,
-        work: Callable[[], _T],
+        work: Callable[[], T],
         limits: list[asyncio.Semaphore],
         secs: float,
-    ) -> _T:
+    ) -> T:
         try:
             with activity(self._fence, doing):
-                async with time_limit(secs):
+                async with asyncio.timeout(secs):
                     result, error = await _in_thread(kind, work, limits)
         except TimeoutError:
             raise Overdue(f"timed out after {secs:g} s {doing}") from None
         if error is not None:
             raise error
-        value: _T = result
+        value: T = result
         return value
 
 

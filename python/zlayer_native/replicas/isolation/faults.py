@@ -1,9 +1,6 @@
 """Errors in the work for one replica: each goes into that replica's status, and no further."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Container
-from typing import TypeVar, TypeVarTuple
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.log import get_logger
@@ -11,8 +8,6 @@ from zlayer_native.system.log import get_logger
 #: Used instead of a fence for work that concerns no single replica. No replica has this fence.
 NODE = 0
 
-_T = TypeVar("_T")
-_Arguments = TypeVarTuple("_Arguments")
 
 _log = get_logger(__name__)
 
@@ -49,9 +44,9 @@ class Faults:
         #: Error messages, by fence and step.
         self._texts: dict[tuple[int, str], str] = {}
 
-    def call(
-        self, fence: int, doing: str, step: Callable[[*_Arguments], _T], *arguments: *_Arguments
-    ) -> _T | None:
+    def call[T, *Arguments](
+        self, fence: int, doing: str, step: Callable[[*Arguments], T], *arguments: *Arguments
+    ) -> T | None:
         """Return the result of a step for a replica; None if it has failed."""
         try:
             result = step(*arguments)
@@ -62,7 +57,7 @@ class Faults:
             self._texts.pop((fence, doing), None)
         return result
 
-    async def wait(self, fence: int, doing: str, step: Callable[[], Awaitable[_T]]) -> _T | None:
+    async def wait[T](self, fence: int, doing: str, step: Callable[[], Awaitable[T]]) -> T | None:
         """Like `call`, for a coroutine function."""
         try:
             result = await step()

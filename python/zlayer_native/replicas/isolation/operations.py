@@ -1,7 +1,5 @@
 """Runs each replica's start, stop or removal as its own task, so the runner need not wait."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, KeysView
 

@@ -4,8 +4,6 @@ Its argument is JSON: the descriptor of an open folder, a name without links in 
 account, and the patterns to exclude.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -4,31 +4,27 @@ A lane's files are counted when the lane has nothing to do, not after each task.
 waits for that, so that a run's end and its files are recorded together.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
+import dataclasses
 import itertools
 import os
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.replicas import workdir
 from zlayer_native.replicas.assigned import name_of, own_account_of, slot_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, activity
 from zlayer_native.replicas.kept import scans
-from zlayer_native.replicas.kept.record import Record
+from zlayer_native.replicas.kept.record import NO_TASK, Outcome, Record
 from zlayer_native.replicas.kept.store import KeptLane, Store
 from zlayer_native.system.supervision import spawn
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import LeftFiles, NewReplica, TaskOutcome
+lazy from zlayer_native.model.generated.session import LeftFiles, NewReplica, TaskOutcome
 
 #: Time limit in seconds for counting a task's files while its outcome waits. The files are counted
 #: again later.
@@ -88,18 +84,19 @@ class KeptFiles:
         #: The lanes whose file counts have changed, with the time of the change; the latest comes
         #: last.
         self._changes: dict[str, tuple[KeptLane, float]] = {}
-        self._is_adopted = False
+        #: Whether the records of the previous daemon process are loaded.
+        self.is_adopted = False
 
     async def adopt(self, live: Callable[[], Mapping[int, str]]) -> None:
         """Load the records that the previous daemon process left on disk.
 
         `live` returns the lanes that still run, by fence. All other lanes are marked as lost.
         """
-        if self._is_adopted:
+        if self.is_adopted:
             return
         for record in await self.store.load():
             self._lane(record.lane).records.append(record)
-        self._is_adopted = True
+        self.is_adopted = True
         running = live()
         for fence, lane in self._lanes.items():
             self._record_change(self.store.lanes[lane.name])
@@ -126,7 +123,7 @@ class KeptFiles:
         Args:
             replica: the assignment.
             spec: the guard's specification.
-            start: where its tasks start, if they share that folder and the worker has made it.
+            start: where its only task starts, if the worker has made that folder.
         """
         name, job, tasks = name_of(replica), replica["spec"].get("job"), replica.get("lane")
         if job is None or tasks is None:
@@ -139,13 +136,11 @@ class KeptFiles:
         known = {"ids": spec["user"], "version": replica["version"], "task": first}
         known["own_account"] = own_account_of(replica)
         slot = str(workdir.work_folder(self._folder.absolute()) / slot_of(replica))
-        is_copy = start is not None and bool(replica["spec"].get("artifact"))
         if replica["spec"].get("image") or not replica["spec"]["workdir"]:
-            inside = None if is_copy or start is None else ""
-            since_ns = scans.file_clock_ns()
-            await self._add(lane, kind="slot", path=slot, start=inside, since_ns=since_ns, **known)
-        if is_copy:
-            await self._add(lane, kind="copy", path=start, start="", has_copy=True, **known)
+            await self._add(lane, kind="slot", path=slot, since_ns=scans.file_clock_ns(), **known)
+        if start is not None:
+            has_copy = bool(replica["spec"].get("artifact"))
+            await self._add(lane, kind="copy", path=start, start="", has_copy=has_copy, **known)
 
     async def leave_earlier_runs(self, replica: NewReplica) -> None:
         """Move a slot's folder aside if it belongs to an earlier `run` or to another account.
@@ -168,7 +163,65 @@ class KeptFiles:
         """Register a folder that was made for one task of the lane `name`."""
         await self._add(self._lane(name), kind="fresh", **fields)
 
-    async def _add(self, lane: _Lane, *, has_copy: bool = False, **fields: Any) -> None:
+    async def begin_reused(self, name: str, **fields: Any) -> Record:
+        """Register a clean folder in which the tasks of the lane `name` start one after another."""
+        fields |= {"kind": "copy", "start": "", "task": NO_TASK, "is_counted": True}
+        return await self._add(self._lane(name), **fields)
+
+    def assign_reused(self, fence: int, task: int, end: object) -> Record | None:
+        """Note which task has changed the folder that a lane reuses; return the folder's record.
+
+        `end` is that of the task's outcome; None if it is unknown.
+        """
+        self.end_task(fence)
+        if record := self._reused(fence):
+            record.kind, record.task, record.is_counted = "fresh", task, False
+            record.outcome = _outcome_of(end)
+        return record
+
+    def unassign(self, record: Record) -> None:
+        """Note that the folder which a lane reuses has no files of a task any more.
+
+        Raises:
+            OSError: the record can't be written, and may still name the task.
+        """
+        record.kind, record.task, record.is_counted = "copy", NO_TASK, True
+        record.outcome = "unknown"
+        record.save(self.store.records)
+
+    def _reused(self, fence: int) -> Record | None:
+        records = self._lanes[fence].records if fence in self._lanes else ()
+        used = (record for record in records if record.state == "used")
+        return next((record for record in used if record.task == NO_TASK), None)
+
+    def last_start_folder(self, name: str) -> Record | None:
+        """Return the record of the folder in which the last task of the lane `name` started."""
+        lane = self.store.lanes.get(name)
+        records = lane.records.values() if lane else ()
+        folders = (item for item in records if item.kind != "slot" and item.state != "deleted")
+        return max(folders, key=lambda item: (item.state == "used", item.number), default=None)
+
+    async def keep_reused(self, fence: int) -> None:
+        """Keep the whole folder that a lane has reused, and wait until its files are counted."""
+        for record in [*self._lanes[fence].records] if fence in self._lanes else ():
+            if record.kind != "slot":
+                self.store.keep(record)
+                await self.store.settled(record)
+
+    async def keep_part(self, whole: Record, move: Callable[[Path], Awaitable[None]]) -> None:
+        """Keep the files of a task that `move` takes from the folder `whole` to an empty one."""
+        lane = self._lane(whole.lane)
+        lane.number += 1
+        record = dataclasses.replace(whole, number=lane.number)
+        record.path = str(target := self.store.place_of(record))
+        self.store.add(record)
+        lane.records.append(record)
+        target.mkdir(0o700)
+        await move(target)
+        self.store.keep(record)
+        await self.store.settled(record)
+
+    async def _add(self, lane: _Lane, *, has_copy: bool = False, **fields: Any) -> Record:
         lane.number += 1
         record = Record(lane.name, lane.number, **{"seen_as": fields["path"], **fields})
 
@@ -180,6 +233,7 @@ class KeptFiles:
             await record.read_with("listing its artifact", write_manifest, BULK_SECS)
         self.store.add(record)
         lane.records.append(record)
+        return record
 
     async def count_task(self, fence: int, stored: Sequence[str]) -> None:
         """Count the files that a task left in its own folder.
@@ -198,7 +252,7 @@ class KeptFiles:
             return record.count(root, self.store.records, stored, _COUNT_SECS)
 
         with contextlib.suppress(OSError):  # Includes the timeouts.
-            async with time_limit(_GIVE_UP_SECS):
+            async with asyncio.timeout(_GIVE_UP_SECS):
                 await self.store.settled(record)
             if record.state == "used":
                 figures = await record.read_with("counting its files", count, _GIVE_UP_SECS)
@@ -276,12 +330,10 @@ class KeptFiles:
         if end > lane.seen and outcome["end"] != "returned" and lane.is_array and lane.shared:
             with contextlib.suppress(OSError), self._tasks_file(lane.name).open("ab", 0) as file:
                 file.write(b"%d %d\n" % (outcome["first"], outcome["count"]))
-        if end > lane.seen and outcome["end"] not in ("returned", "interrupted"):
-            # If the outputs could not be stored, the folder has their only copy, so the task does
-            # not count as failed here.
-            has_failed = outcome["end"] != "succeeded" and "no_output" not in outcome["end"]
+        if end > lane.seen and (result := _outcome_of(outcome["end"])) != "unknown":
             for record in lane.records:
-                self.store.note_outcome(record, has_failed=has_failed)
+                if record.task != NO_TASK:
+                    self.store.note_outcome(record, result)
         lane.seen = max(lane.seen, end)
 
     def _start_counting_files(self, lane: _Lane) -> None:
@@ -290,9 +342,8 @@ class KeptFiles:
         if is_busy or lane.counted == lane.seen:
             return
         lane.counted = lane.seen
-        records = [
-            record for record in lane.shared if record.figures.files or not _is_empty(record)
-        ]
+        uncounted = (record for record in lane.shared if not record.is_counted)
+        records = [record for record in uncounted if record.figures.files or not _is_empty(record)]
 
         async def count() -> None:
             for record in records:
@@ -330,7 +381,7 @@ class KeptFiles:
         known = self.store.lanes.get(lane)
         records = sorted(known.records.values() if known else (), key=lambda record: -record.number)
         fresh = [record for record in records if record.kind == "fresh" and record.task == task]
-        shared = [record for record in records if record.kind != "fresh"]
+        shared = [record for record in records if record.kind != "fresh" and record.task != NO_TASK]
         has_run = (
             fresh or any(record.task == task for record in shared) or self._has_run_task(lane, task)
         )
@@ -345,6 +396,16 @@ class KeptFiles:
 
 def _fence_of(lane: str) -> int:
     return int(lane.rpartition(".")[2])
+
+
+def _outcome_of(end: object) -> Outcome:
+    """Return what the end of a task means for the eviction of its files."""
+    if end in (None, "returned", "interrupted"):
+        return "unknown"
+    # If the outputs could not be stored, the folder has their only copy, so the task does not count
+    # as failed here.
+    has_only_copy = isinstance(end, dict) and "no_output" in end
+    return "succeeded" if end == "succeeded" or has_only_copy else "failed"
 
 
 def _is_empty(record: Record) -> bool:

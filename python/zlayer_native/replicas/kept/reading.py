@@ -1,7 +1,5 @@
 """Finds a file that a task left on this node, by the path that the task used."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
@@ -70,7 +68,7 @@ def _open(records: list[Record], path: str, label: str) -> tuple[Folder, str, An
                 return top.folder(""), name, record.ids
         except LinkRefused:
             reason = "it leads outside the folder of the task, which has ended"
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError as error:
             reason = os.strerror(error.errno or 0)

@@ -1,7 +1,5 @@
 """The record of one folder in which tasks have run."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -9,17 +7,19 @@ import os
 import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Literal, Self, TypeAlias, TypeVar
+from typing import Any, Literal, Self
 
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.kept import scans
 from zlayer_native.replicas.kept.scans import FileStats
 from zlayer_native.system.files.folders import Entry, Folder
 from zlayer_native.system.files.state_files import read_state
+lazy from zlayer_native.system.archives.listing import matches
 
-_T = TypeVar("_T")
+#: The `task` of a folder that a lane reuses, for as long as no task has changed it.
+NO_TASK = -1
 
-Outcome: TypeAlias = Literal["unknown", "failed", "succeeded"]
+Outcome = Literal["unknown", "failed", "succeeded"]
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -29,8 +29,8 @@ class Record:
     Attributes:
         lane: `JOB.SLOT.FENCE`.
         number: distinguishes the records of a lane.
-        kind: `slot` is the folder of the lane's slot, which later runs share; `copy` is the lane's
-            copy of its artifact; `fresh` was made for one task.
+        kind: `slot` is the folder of the lane's slot, which later runs share; `copy` is the folder
+            in which the lane's tasks start; `fresh` has the files of one task.
         path: where the folder is now.
         seen_as: the path by which the tasks knew `top`.
         ids: the tasks' account, if that is not this process's.
@@ -72,6 +72,11 @@ class Record:
         """The base name of this record's files, and of its folder once that is moved aside."""
         return f"{self.lane}@{self.number}"
 
+    @property
+    def may_be_evicted(self) -> bool:
+        """Whether the folder may be deleted to make room."""
+        return True
+
     @classmethod
     def read(cls, file: Path) -> Self | None:
         """Return the record in a file, without fields of later releases; None if it is damaged."""
@@ -88,12 +93,17 @@ class Record:
         return None
 
     def save(self, records: Path) -> None:
-        """Write the record into the folder `records`."""
+        """Write the record into the folder `records`, unless it is there already."""
         fields = {
             attribute.name: getattr(self, attribute.name) for attribute in dataclasses.fields(self)
         }
-        (new := records / f"{self.name}.new").write_text(json.dumps(fields))
-        new.replace(records / f"{self.name}.json")
+        file, content = records / f"{self.name}.json", json.dumps(fields).encode()
+        # Replacing a file makes ext4 start to write it, which costs more than a short task.
+        with contextlib.suppress(OSError):
+            if file.read_bytes() == content:
+                return
+        (new := records / f"{self.name}.new").write_bytes(content)
+        new.replace(file)
 
     def manifest(self, records: Path) -> Path:
         """Return the path of the manifest, which lists the original files of an artifact's copy."""
@@ -105,12 +115,12 @@ class Record:
         with Folder.own(above) as parent:
             return parent.folder(name)
 
-    async def read_with(self, doing: str, work: Callable[[Folder], _T], secs: float) -> _T:
+    async def read_with[T](self, doing: str, work: Callable[[Folder], T], secs: float) -> T:
         """Call a function with the open folder in a thread. The folder may be moved meanwhile."""
         job, _, fence = self.lane.rsplit(".", 2)
         unused = [self.open()]
 
-        def run() -> _T:
+        def run() -> T:
             with unused.pop() as root:
                 return work(root)
 
@@ -136,8 +146,6 @@ class Record:
 
         Blocks.
         """
-        from zlayer_native.system.archives.listing import matches
-
         try:
             start = root.folder(f"{self.top}/{self.start or ''}".strip("/"))
         except OSError:  # A container has changed nothing there.

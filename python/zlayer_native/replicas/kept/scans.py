@@ -3,8 +3,6 @@
 A *manifest* has a short hash for each entry of an artifact's copy, as it was before any task ran.
 """
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import math
@@ -12,7 +10,9 @@ import os
 import stat
 import time
 from collections.abc import Callable, Container, Sequence
-from typing import NamedTuple, TypeAlias
+from io import BufferedReader
+from typing import NamedTuple, cast
+lazy import hashlib
 
 from zlayer_native.system.files.folders import Entry, Folder
 
@@ -42,7 +42,7 @@ _BY_TOOLS = frozenset(
     ]
 )
 
-IsNew: TypeAlias = Callable[[Entry], bool]
+type IsNew = Callable[[Entry], bool]
 
 
 class FileStats(NamedTuple):
@@ -60,8 +60,6 @@ def file_clock_ns() -> int:
 
 
 def _hash(entry: Entry) -> bytes:
-    import hashlib  # Imported late: an idle worker doesn't need it.
-
     status = entry.status
     facts = (
         () if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size, status.st_mtime_ns)
@@ -74,17 +72,28 @@ def _skip(*_: object) -> None:
     """Ignore an unreadable entry, which is neither counted nor deleted."""
 
 
-def manifest_of(root: Folder) -> bytes:
+def has_reliable_mtime(status: os.stat_result) -> bool:
+    """Return False for a recent entry of a file system whose timestamps are whole seconds.
+
+    Another write in the same second would go unnoticed there.
+    """
+    return bool(status.st_mtime_ns % 10**9) or status.st_mtime_ns < time.time_ns() - 2 * 10**9
+
+
+def digest(root: Folder, name: str) -> str:
+    """Return the SHA-256 of a regular file."""
+    with root.read(name) as file:
+        return hashlib.file_digest(cast("BufferedReader", file), "sha256").hexdigest()
+
+
+def manifest_of(root: Folder, is_listed: Callable[[Entry], bool] = lambda _: True) -> bytes:
     """Return a folder's manifest, after waiting until any write would change a file's mtime."""
     hashes = bytearray()
     newest = 0
-    for entry in root.walk(on_error=_skip):
-        changed = entry.status.st_mtime_ns
-        # On a file system with timestamps in whole seconds, another write in the same second would
-        # go unnoticed. Leave such a recent entry out, so that it counts as new.
-        if changed % 10**9 or changed < time.time_ns() - 2 * 10**9:
+    for entry in filter(is_listed, root.walk(on_error=_skip)):
+        if has_reliable_mtime(entry.status):  # Any other entry counts as new.
             hashes += _hash(entry)
-            newest = max(newest, changed)
+            newest = max(newest, entry.status.st_mtime_ns)
     if newest >= file_clock_ns():
         time.sleep(_TICK_NS / 1e9)
     return bytes(hashes)
@@ -138,7 +147,7 @@ def prune(root: Folder, is_new: IsNew) -> None:
 
 def disk_space(root: Folder) -> int | None:
     """Return the disk space below a folder; None if it is empty. Mounts take none."""
-    total = 0 if root.mounts() else None
+    total: int | None = None
     for entry in root.walk(crosses_mounts=False, on_error=_skip):
         total = (total or 0) + entry.status.st_blocks * 512
-    return total
+    return 0 if total is None and root.mounts() else total

@@ -9,8 +9,6 @@ work/kept/LANE@N/      the folder; that of a slot stays in `work/JOB.SLOT/`
 work/kept/.trash/      what is being deleted
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -31,7 +29,6 @@ from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Folder, LinkRefused
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
-from zlayer_native.system.time_limits import time_limit
 
 #: Minimum bytes that a folder counts as, so that their number is limited too.
 FOLDER_BYTES_MIN = 1 << 20
@@ -76,10 +73,14 @@ class Store:
         bytes_max: the size limit. The newest folder stays even if it is larger.
         may_delete: returns whether a slot's folder holds only the files of ended tasks.
         on_change: called with each lane whose figures have changed.
+        name: the name of the store's two folders.
+        record_type: the class of its records.
 
     Attributes:
         empty_caches: deletes what the node can fetch again; runs before files are evicted for a
             full disk.
+        is_awaited: returns whether a replica is about to take files from a folder, which is then
+            not evicted.
     """
 
     def __init__(
@@ -88,10 +89,12 @@ class Store:
         bytes_max: int,
         may_delete: Callable[[str], bool],
         on_change: Callable[[KeptLane], None],
+        name: str = "kept",
+        record_type: type[Record] = Record,
     ) -> None:
-        self._folder = folder
-        self.records = folder / "kept"
-        self._data = workdir.work_folder(folder.absolute()) / "kept"
+        self._folder, self._record_type = folder, record_type
+        self.records = folder / name
+        self._data = workdir.work_folder(folder.absolute()) / name
         self._bytes_max, self._may_delete, self._on_change = bytes_max, may_delete, on_change
         self.lanes: dict[str, KeptLane] = {}
         #: The records of each slot's folder, by its path; the newest comes last.
@@ -106,6 +109,7 @@ class Store:
         self._settling: dict[Record, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self.empty_caches: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
+        self.is_awaited: Callable[[Record], bool] = lambda _: False
         self._relieving: asyncio.Task[None] | None = None
         self._caches_due = 0.0
 
@@ -122,7 +126,8 @@ class Store:
         return [record for record in records if record.state == "used"]
 
     def _read(self) -> list[Record]:
-        return [*filter(None, map(Record.read, presence.matching(self.records, "*.json")))]
+        files = presence.matching(self.records, "*.json")
+        return [*filter(None, map(self._record_type.read, files))]
 
     def close(self) -> None:
         """Cancel the background work. The next process redoes it."""
@@ -166,9 +171,20 @@ class Store:
             self._save(record)
             self._on_change(lane)
 
+    def update(self, record: Record, figures: FileStats) -> None:
+        """Record that files were taken out of a kept folder, which has these figures now."""
+        if record.state == "kept":
+            self.set_figures(record, figures)
+            self._save(record)
+            self._add_to_eviction_queue(record)
+
     def _save(self, record: Record) -> None:
         with contextlib.suppress(OSError):  # Then only this process knows the change.
             record.save(self.records)
+
+    def place_of(self, record: Record) -> Path:
+        """Return the path that a folder has once it is moved aside."""
+        return self._data / record.name
 
     def keep(self, record: Record) -> None:
         """Keep a folder whose tasks have ended. It is moved at once, and pruned afterwards."""
@@ -176,12 +192,12 @@ class Store:
             return
         try:
             if record.kind != "slot":
-                target = self._data / record.name
+                target = self.place_of(record)
                 self._move(record.path, target)
                 record.path = str(target)
             with record.open() as root:
                 is_empty = root.is_empty()
-        except (FileNotFoundError, LinkRefused):
+        except FileNotFoundError, LinkRefused:
             is_empty = True
         except OSError as error:
             _log.warning("a task's folder can't be moved or read", lane=record.lane, why=str(error))
@@ -257,6 +273,8 @@ class Store:
 
     def _add_to_eviction_queue(self, record: Record) -> None:
         self._remove_from_eviction_queue(record.path)
+        if not record.may_be_evicted:
+            return
         size = max(record.disk, FOLDER_BYTES_MIN)
         is_wanted = record.kind == "slot" or record.figures.files > 0
         self._queues[is_wanted][record.path] = (size, record)
@@ -271,9 +289,8 @@ class Store:
         for queue in self._queues:
             self._total -= queue.pop(path, (0,))[0]
 
-    def note_outcome(self, record: Record, *, has_failed: bool) -> None:
+    def note_outcome(self, record: Record, outcome: Outcome) -> None:
         """Record how a task has ended in a folder. A later failure never overwrites a success."""
-        outcome: Outcome = "failed" if has_failed else "succeeded"
         if record.outcome not in (outcome, "succeeded") and record.state != "deleted":
             record.outcome = outcome
             self._save(record)
@@ -291,7 +308,7 @@ class Store:
         if self._victims_for_disk() or time.monotonic() >= self._caches_due:
             self._caches_due = time.monotonic() + _CACHES_SECS
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_CACHES_SECS):
+                async with asyncio.timeout(_CACHES_SECS):
                     await self.empty_caches()
             self._evict(self._victims_for_disk())
 
@@ -351,6 +368,8 @@ class Store:
                     yield size, record
 
     def _is_unused(self, record: Record) -> bool:
+        if self.is_awaited(record):
+            return False
         path = Path(record.path)
         return path.parent == self._data or self._may_delete(path.name)
 
@@ -410,7 +429,7 @@ class Store:
     async def _delete(self, name: str, within: str = ".trash/") -> None:
         self._deleting += 1
         try:
-            await workdir.remove_in(Bulkhead(""), self._folder, f"kept/{within}{name}")
+            await workdir.remove_in(Bulkhead(""), self._folder, f"{self._data.name}/{within}{name}")
         finally:
             self._deleting -= 1
 

@@ -4,8 +4,6 @@ The kernel chooses a flow's address translation at its first packet, and never a
 apply to a flow only once the kernel has forgotten it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

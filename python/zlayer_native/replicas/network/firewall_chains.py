@@ -1,7 +1,5 @@
 """Reads the listings of nftables and iptables, and finds the place for our rules in a chain."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple

@@ -5,8 +5,6 @@ chain's default denial, which is its policy or a rule for all packets. What an a
 denied explicitly stays denied.
 """
 
-from __future__ import annotations
-
 import functools
 import itertools
 import re

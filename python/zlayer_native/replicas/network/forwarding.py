@@ -5,11 +5,8 @@ value but 0 turns it on, and we write 2. Docker, libvirt and administrators writ
 through `ip_forward` to all, and thereby take the link over.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
-import json
 import socket
 from typing import NamedTuple
 
@@ -22,7 +19,7 @@ from zlayer_native.system.files.state_files import read_state
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.processes.interpreter import find_interpreter
 
-#: No link has this name. It tells our list of links from that of 0.4.0, which wrote 1 to them.
+#: No link has this name. A record with it lists links that are marked as ours already.
 _MARKED = "/marked"
 #: A shell script that starts its arguments as a program, and does not wait for it.
 _IN_BACKGROUND = 'cd /; "$@" >/dev/null 2>&1 &'
@@ -47,7 +44,7 @@ class Forwarding:
 
     def __init__(self, places: Places) -> None:
         self._link = places.name
-        #: Lists the borrowed links for 0.4.0, in case that release takes over again.
+        #: The links that an earlier release has borrowed since the boot. 0.4.0 wrote 1 to them.
         self._record = places.folder / "forwarding.json"
         #: The watcher holds a lock on this file for as long as it runs.
         self._watcher_lock = places.folder / "forwarding.lock"
@@ -55,12 +52,10 @@ class Forwarding:
 
     def survey(self) -> HostLinks:
         """Return the host's links as they are now."""
-        recorded = self._adopt_record()
+        self._adopt_record()
         links = _other_links()
-        borrowed = {index: name for index, name in links if read_setting(name) in (OFF, ON_FOR_US)}
-        if (names := [_MARKED, *borrowed.values()]) != recorded:
-            self._record.write_text(json.dumps(names))
-        return HostLinks([index for index, _ in links], [*borrowed])
+        borrowed = [index for index, name in links if read_setting(name) in (OFF, ON_FOR_US)]
+        return HostLinks([index for index, _ in links], borrowed)
 
     def turn_on(self, links: HostLinks) -> None:
         """Turn forwarding on for our link and the borrowed ones."""
@@ -75,7 +70,6 @@ class Forwarding:
         if not any(name.startswith(PREFIX) for name in kernel.links() - {self._link}):
             for _, name in _other_links():
                 _replace(name, ON_FOR_US, OFF)
-        self._record.unlink(missing_ok=True)
 
     def keep_watcher(self) -> None:
         """Start `forwarding_watcher` unless it runs. It outlives this process."""
@@ -91,13 +85,13 @@ class Forwarding:
                 _log.warning("only this daemon follows the forwarding settings", why=str(error))
             self._has_warned = True
 
-    def _adopt_record(self) -> list[str]:
-        """Return the recorded links, and mark them as ours if 0.4.0 has borrowed them."""
+    def _adopt_record(self) -> None:
+        """Mark the recorded links as ours, and delete the record."""
         recorded: list[str] = read_state(self._record, list[str]) or []
         if _MARKED not in recorded and read_setting("all") == OFF:
             for name in recorded:
                 _replace(name, ON, ON_FOR_US)
-        return recorded
+        self._record.unlink(missing_ok=True)
 
 
 def _other_links() -> list[tuple[int, str]]:

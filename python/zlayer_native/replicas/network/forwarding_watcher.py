@@ -5,8 +5,6 @@ may be down when they change, so this is a process of its own. It runs as
 `python -I -S FILE NFT LINK`, so it can import only the standard library.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

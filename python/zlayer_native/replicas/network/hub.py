@@ -1,7 +1,5 @@
 """Applies a node's network map to the kernel. The result outlives this process. All calls block."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Mapping, Sequence
@@ -24,7 +22,7 @@ from zlayer_native.replicas.network.tunnel import Tunnel
 from zlayer_native.replicas.network.uplink import Uplink
 from zlayer_native.replicas.settings import NetworkSettings
 from zlayer_native.system.files.deletion import delete_tree
-from zlayer_native.system.files.state_files import read_state
+from zlayer_native.system.files.state_files import read_state, replace_file
 
 #: Settings that a new namespace inherits from the host, with the values that we need.
 _INHERITED_SYSCTLS = {
@@ -198,9 +196,7 @@ class Hub:
                     _become_router()
                 self._rules = rules
         self._lingering_in_rules = lingering
-        new = self._file.with_suffix(".new")
-        new.write_text(json.dumps(wanted))
-        new.replace(self._file)
+        replace_file(self._file, json.dumps(wanted))
         self._applied = wanted
 
     def _reach_peers(

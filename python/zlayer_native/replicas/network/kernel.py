@@ -1,13 +1,11 @@
 """Network namespaces, and calls that act on this thread's namespace. All may block."""
 
-from __future__ import annotations
-
 import contextlib
+import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
 
-from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.network import netlink
 from zlayer_native.replicas.network.support import run
 from zlayer_native.system.files import presence
@@ -21,12 +19,12 @@ _NFT_GET_GENERATION, _GENERATION_ID = 0xA10, 1
 def inside(namespace: Path) -> Iterator[None]:
     """Move this thread into a namespace. Sockets and processes that it creates stay there."""
     with _OWN_NAMESPACE.open("rb") as original, namespace.open("rb") as target:
-        syscalls.setns(original.fileno())  # Check that we can come back before we leave.
-        syscalls.setns(target.fileno())
+        os.setns(original.fileno())  # Check that we can come back before we leave.
+        os.setns(target.fileno())
         try:
             yield
         finally:
-            syscalls.setns(original.fileno())
+            os.setns(original.fileno())
 
 
 def is_namespace(path: Path) -> bool:

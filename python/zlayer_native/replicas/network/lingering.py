@@ -5,8 +5,6 @@ then the replica has left the network maps. Each hub on the path sees from its o
 that the connection has not finished, so the nodes need no agreement.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time

@@ -1,7 +1,5 @@
 """Translates the node's loopback addresses for replicas that have a loopback of their own."""
 
-from __future__ import annotations
-
 import re
 
 _LOOPBACK = re.compile(r"(127\.\d+\.\d+\.\d+)|localhost|0\.0\.0\.0|\[::1?\]|::1")

@@ -1,7 +1,5 @@
 """Polls the servers for the node's network map, and applies it to the hub."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -9,7 +7,7 @@ import json
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import Protocol
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.replicas.driver import CannotStart, Driver
@@ -24,15 +22,13 @@ from zlayer_native.replicas.network.reachability import (
 )
 from zlayer_native.replicas.network.rules import LoopbackPort
 from zlayer_native.replicas.status import NODE_FAULT
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.model.generated.network_map import NetworkMap
-    from zlayer_native.model.generated.session import NetworkReport
-    from zlayer_native.replicas.settings import NetworkSettings
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.model.generated.network_map import NetworkMap
+lazy from zlayer_native.model.generated.session import NetworkReport
+lazy from zlayer_native.replicas.settings import NetworkSettings
 
 #: Seconds between checks of the host's rules and of the tunnel. This bounds the outage after those
 #: rules are flushed; each check starts a few processes.
@@ -49,7 +45,6 @@ _STALE_SECS = 30.0
 #: ends.
 _APPLY_SECS, _END_SECS = 120.0, 20.0
 
-_T = TypeVar("_T")
 
 _log = get_logger("zlayer_native.replicas.network.keeper")
 
@@ -58,7 +53,7 @@ class ProcessDriver(Driver, Protocol):
     """A driver whose replicas are processes; `folder` is its guard's."""
 
     folder: Path
-    network: NetworkSettings
+    network: "NetworkSettings"
 
     def main_pids(self) -> dict[int, int]:
         """Return the id of the main process of each replica that has one, by fence."""
@@ -167,10 +162,10 @@ class Keeper:
             self._avoided = {*saved.get("avoided", ())}
             self._needed = saved["needed"] | self._needed
         check_at = time.monotonic() + CHECK_SECS
-        confirm_secs = _CONFIRM_SECS
+        confirm_delays = backoff(_CONFIRM_SECS, CHECK_SECS)
         while True:
             if self._is_due.is_set() or not self._outcome.unanswered:
-                confirm_secs = _CONFIRM_SECS
+                confirm_delays = backoff(_CONFIRM_SECS, CHECK_SECS)
             self._is_due.clear()
             if is_check := time.monotonic() >= check_at:
                 check_at = time.monotonic() + CHECK_SECS
@@ -178,10 +173,9 @@ class Keeper:
                 await self._apply(self._map, is_check=is_check)
             pause_secs = max(0.0, check_at - time.monotonic())
             if self._outcome.unanswered:
-                pause_secs = min(pause_secs, confirm_secs)
-                confirm_secs = min(2 * confirm_secs, CHECK_SECS)
+                pause_secs = min(pause_secs, next(confirm_delays))
             with contextlib.suppress(TimeoutError):
-                async with time_limit(pause_secs):
+                async with asyncio.timeout(pause_secs):
                     await self._is_due.wait()
 
     async def _apply(self, network_map: NetworkMap, *, is_check: bool) -> None:
@@ -234,7 +228,7 @@ class Keeper:
         pids = self._driver.main_pids()
         return {fence: pids.get(fence) for fence in self._driver.live_names()}
 
-    async def _call(self, work: Callable[[], _T], secs: float = _APPLY_SECS) -> _T:
+    async def _call[T](self, work: Callable[[], T], secs: float = _APPLY_SECS) -> T:
         bulkhead = Bulkhead("", claims=[f"hub {self._driver.folder}"])
         return await bulkhead.call("changing the private networks", work, secs=secs)
 

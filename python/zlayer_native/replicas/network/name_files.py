@@ -1,19 +1,14 @@
 """The contents of a replica's /etc/hosts and /etc/resolv.conf, and of its resolver's files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
 import socket
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network.places import NODE_NAME, RESOLVER_ADDRESS
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import LocalReplica, NetworkMap, NetworkMembers
+lazy from zlayer_native.model.generated.network_map import LocalReplica, NetworkMap, NetworkMembers
 
 #: A name and its address.
 _Entry = tuple[str, str]

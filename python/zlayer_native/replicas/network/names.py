@@ -1,27 +1,23 @@
 """Keeps the name files and the resolvers of a node's replicas up to date. All calls block."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import name_files, resolver
 from zlayer_native.replicas.network.name_files import NameFiles
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import delete_tree
+from zlayer_native.system.files.state_files import replace_file
 from zlayer_native.system.log import get_logger
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import LocalReplica
+lazy from zlayer_native.model.generated.network_map import LocalReplica
 
 #: Seconds until a resolver that could not start is tried again.
 _RETRY_SECS = 30.0
-#: Marks a replica that 0.4.0 started. It keeps its node's host name, and its service's name still
-#: leads to the service's address.
-_LEGACY = "legacy"
+#: Marks a running replica that has no host name of its own, because 0.4.0 started it. It keeps its
+#: node's host name, and its service's name leads to the service's address.
+_NODES_HOSTNAME = "legacy"
 
 _log = get_logger(__name__)
 
@@ -67,10 +63,10 @@ class _ReplicaNames:
                 path.mkdir(exist_ok=True)
                 path.chmod(0o755)
             if presence.exists(self._hosts):
-                (folder / _LEGACY).touch()
+                (folder / _NODES_HOSTNAME).touch()
             name_files.rewrite(etc / "hostname", f"{hostname}\n")
             (etc / "hosts").touch()  # A mount point.
-        self._is_legacy = presence.exists(folder / _LEGACY)
+        self._has_nodes_hostname = presence.exists(folder / _NODES_HOSTNAME)
         self._first_hostname = (etc / "hostname").read_text().strip()
         #: The hash of each file's text. Every start on the node waits for all replicas' updates.
         self._written: dict[Path, int] = {}
@@ -78,10 +74,10 @@ class _ReplicaNames:
         self._retry_at = 0.0
 
     def update(self, replica: LocalReplica, files: NameFiles, needed: Mapping[str, str]) -> None:
-        if self._is_legacy:
+        if self._has_nodes_hostname:
             replica = {"fence": replica["fence"], "address": replica["address"]}
         elif files.hostname(replica) != self._first_hostname:
-            # Maps from servers of 0.4.0 have no host names, but a running replica keeps its name.
+            # A running replica keeps its host name.
             needed = {self._first_hostname: replica["address"], **needed}
         self._write(name_files.rewrite, self._hosts, files.hosts(replica, needed))
         self._write(_replace, self._names, files.resolver_names(replica, needed))
@@ -111,7 +107,4 @@ class _ReplicaNames:
 
 def _replace(file: Path, text: str) -> None:
     """Replace a file atomically, with one that any user may read."""
-    new = file.with_suffix(".new")
-    new.write_bytes(text.encode())
-    new.chmod(0o644)
-    new.replace(file)
+    replace_file(file, text, 0o644)

@@ -1,7 +1,5 @@
 """Requests to netfilter in this thread's network namespace, as in linux/netfilter/nfnetlink.h."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

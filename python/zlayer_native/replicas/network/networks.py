@@ -1,10 +1,7 @@
 """The runner's interface to private networks. The rest is imported only if a node has one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from zlayer_native.model.generated.session import NetworkReport, NewReplica, ReplicaStatus
 from zlayer_native.replicas.additions import HOSTS, Additions
@@ -12,10 +9,9 @@ from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import activity
 from zlayer_native.replicas.network.loopback import from_inside
 from zlayer_native.replicas.network.places import Places
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.replicas.network.map_poller import Keeper, ProcessDriver
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.replicas.network.hub import Hub
+lazy from zlayer_native.replicas.network.map_poller import Keeper, ProcessDriver
 
 
 class Networks:
@@ -87,9 +83,6 @@ class Networks:
 
     def _open(self) -> Keeper:
         if self._keeper is None:
-            from zlayer_native.replicas.network.hub import Hub
-            from zlayer_native.replicas.network.map_poller import Keeper
-
             hub = Hub(self._places, self._driver.network, self._private_key)
             self._keeper = Keeper(self._session, self._driver, hub)
         return self._keeper

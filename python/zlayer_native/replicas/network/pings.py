@@ -1,19 +1,14 @@
 """The pings that show which of the tunnel's peers answer. No call waits for an answer."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import kernel
 from zlayer_native.replicas.network.places import Places
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import TunnelPeer
+lazy from zlayer_native.model.generated.network_map import TunnelPeer
 
 #: Checks without an answer after which a peer counts as cut off. WireGuard has tried three
 #: handshakes by then.
@@ -39,7 +34,7 @@ class _PeerState:
         misses: checks since that answer.
     """
 
-    peer: TunnelPeer
+    peer: "(TunnelPeer)"
     awaited: int
     answered: int = 0
     misses: int = 0

@@ -1,7 +1,5 @@
 """The names of one daemon's network resources. Several daemons may share a machine."""
 
-from __future__ import annotations
-
 import binascii
 import os
 from pathlib import Path

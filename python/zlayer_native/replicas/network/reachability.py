@@ -4,16 +4,11 @@ Peers are named by the addresses of their hubs. `unanswered` has the missed chec
 is not known to answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network.pings import MISSES_MAX
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import NetworkMap, ServiceAddress
-    from zlayer_native.model.generated.session import NetworkReport
+lazy from zlayer_native.model.generated.network_map import NetworkMap, ServiceAddress
+lazy from zlayer_native.model.generated.session import NetworkReport
 
 #: Missed checks after which a peer gets no new connections. A mistake costs little here, so this
 #: comes before the tunnel counts as dead.
@@ -21,7 +16,7 @@ AVOID_AFTER_MISSES = 2
 
 
 def network_report(network_map: NetworkMap, unanswered: Mapping[str, int]) -> NetworkReport | None:
-    """Return the report on a loaded map; None if the map is empty, or from a server of 0.4.0."""
+    """Return the report on a loaded map; None if the map is empty."""
     if (newest_fence := network_map.get("newest_fence")) is None:
         return None
     unconfirmed: list[int] = []

@@ -1,15 +1,11 @@
 """Reserves published ports, so that no other program binds one and loses its traffic to us."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import OpenPort
-    from zlayer_native.model.generated.spec import PublishedPort
+lazy from zlayer_native.model.generated.network_map import OpenPort
+lazy from zlayer_native.model.generated.spec import PublishedPort
 
 _Key = tuple[str, int, bool]
 #: From linux/in.h.

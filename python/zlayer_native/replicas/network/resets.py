@@ -4,21 +4,16 @@ The hub answers each packet of a marked flow with a reset. An idle socket sends 
 hand it a keep-alive probe, which it must acknowledge.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct
 from collections import defaultdict
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import conntrack, kernel
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.network.rules import RESET_MARK
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import NetworkMap
+lazy from zlayer_native.model.generated.network_map import NetworkMap
 
 #: A socket answers a segment outside its window, and no window contains both of these.
 _SEQUENCE_NUMBERS = (0, 1 << 31)

@@ -1,7 +1,5 @@
 """Starts and stops the DNS server of one replica, `zlayer-guard resolve`. All calls block."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

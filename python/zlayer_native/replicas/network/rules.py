@@ -8,19 +8,15 @@ The hub's rules alone decide who reaches whom. The host's only translate address
 opens no private port.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from zlayer_native.replicas.network.forwarding_watcher import ROUTING_SET
 from zlayer_native.replicas.network.places import REPLICA_LINK, UPLINK
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
-    from zlayer_native.model.generated.spec import PublishedPort
-    from zlayer_native.replicas.network.forwarding import HostLinks
+lazy from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
+lazy from zlayer_native.model.generated.spec import PublishedPort
+lazy from zlayer_native.replicas.network.forwarding import HostLinks
 
 #: Masks for the conntrack mark of a flow in the hub: the last 16 bits of the replica's address, and
 #: one bit that is set for UDP.

@@ -1,18 +1,13 @@
 """Ends the hub's flows that lead to a replica that is gone, lost or no longer a target."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import conntrack, kernel
 from zlayer_native.replicas.network.pings import MISSES_MAX
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.network.resets import reset_connections
 from zlayer_native.replicas.network.rules import RESET_MARK, flows_of, stale_udp_flows
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import NetworkMap
+lazy from zlayer_native.model.generated.network_map import NetworkMap
 
 
 class StaleFlows:

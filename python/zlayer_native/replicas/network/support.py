@@ -1,7 +1,5 @@
 """Detects this node's support for private networks, and generates its tunnel key."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import os
@@ -10,16 +8,15 @@ import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from zlayer_native.replicas.isolation.bulkhead import LOOK_UP_SECS, Bulkhead
 from zlayer_native.replicas.network.places import PREFIX, Places
 from zlayer_native.replicas.settings import NetworkSettings
 from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.inventory import NetworkSupport, NodeNetwork
+from zlayer_native.system.machine.fingerprint import boot_key
+lazy from zlayer_native.model.generated.inventory import NetworkSupport, NodeNetwork
 
 #: CAP_NET_ADMIN and CAP_SYS_ADMIN, which root in a container may lack.
 _CAPABILITIES = 1 << 12 | 1 << 21
@@ -34,7 +31,7 @@ _log = get_logger(__name__)
 class NetworkOffer(NamedTuple):
     """What a node tells the cluster, and the private key that it keeps to itself."""
 
-    announced: NodeNetwork | None = None
+    announced: "NodeNetwork | None" = None
     private_key: str = ""
 
 
@@ -141,7 +138,7 @@ def _keys(file: Path, node_id: int) -> tuple[str, str]:
 
     They are replaced at each boot, so a clone or a backup of this machine can't use them.
     """
-    owner = f"{Path('/proc/sys/kernel/random/boot_id').read_text().strip()}/{node_id}"
+    owner = f"{boot_key()}/{node_id}"
     with contextlib.suppress(OSError, ValueError):
         private, public, stored_owner = file.read_text().split()
         if stored_owner == owner:

@@ -4,15 +4,12 @@ The link is created on the host and then moved, so its UDP socket stays on the h
 block.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import subprocess
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import kernel
 from zlayer_native.replicas.network.pings import MISSES_MAX, Pings
@@ -20,9 +17,7 @@ from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.network.support import find_program, run
 from zlayer_native.replicas.settings import NetworkSettings
 from zlayer_native.system.files import presence
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import TunnelPeer
+lazy from zlayer_native.model.generated.network_map import TunnelPeer
 
 #: IP_MTU and IPV6_MTU, from linux/in.h and linux/in6.h.
 _PATH_MTU_OPTION = {

@@ -3,12 +3,9 @@
 The link carries outbound traffic, and inbound traffic to published ports. All calls block.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.network import conntrack, firewalls, kernel
 from zlayer_native.replicas.network.forwarding import Forwarding
@@ -16,10 +13,8 @@ from zlayer_native.replicas.network.places import UPLINK, Places
 from zlayer_native.replicas.network.rules import LoopbackPort, host_rules, is_on_loopback, range_of
 from zlayer_native.replicas.network.support import routes, run
 from zlayer_native.system.network.own_addresses import is_own
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
-    from zlayer_native.model.generated.spec import PublishedPort
+lazy from zlayer_native.model.generated.network_map import NetworkMap, NodeAddresses
+lazy from zlayer_native.model.generated.spec import PublishedPort
 
 
 class Uplink:

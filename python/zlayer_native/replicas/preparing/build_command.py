@@ -1,7 +1,5 @@
 """Runs a service's `build` as the replica's user, in a copy of the artifact. Runs in the helper."""
 
-from __future__ import annotations
-
 import base64
 import errno
 import os
@@ -13,9 +11,9 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
 from zlayer_native.model.workload.private_parts import program_name
-from zlayer_native.model.workload.variables import fill
 from zlayer_native.replicas.account import Ids, Root
 from zlayer_native.replicas.containers import oci, view
+from zlayer_native.replicas.lanes import filled_command
 from zlayer_native.replicas.preparing import trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.files import presence
@@ -48,6 +46,8 @@ class BuildOrder(TypedDict):
     variables: dict[str, str]
     #: Values that the output must not show.
     hidden: list[str]
+    #: As in the spec.
+    strict: bool
 
 
 def build(order: BuildOrder, output: Callable[[str], None]) -> int:
@@ -69,7 +69,7 @@ def build(order: BuildOrder, output: Callable[[str], None]) -> int:
     with trees.as_user(ids):
         env = _variables(order)
     start = _start_contained if "root" in order else _start
-    child = start(order, [fill(word, env) for word in order["command"]], env, source)
+    child = start(order, filled_command(order["command"], env, strict=order["strict"]), env, source)
     code = _follow(child, order["hidden"], output)
     if code and shutil.disk_usage(target).free < _FULL_BYTES:
         raise Failure("the build failed on a full disk", "disk")

@@ -1,7 +1,6 @@
 """Finds the result of a service's `build` in the cache, or runs the build."""
 
-from __future__ import annotations
-
+import asyncio
 import dataclasses
 import os
 import re
@@ -18,7 +17,6 @@ from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.recipe import hash_of
 from zlayer_native.replicas.progress import Progress
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds that a build may take, the same as an installation.
 _BUILD_SECS = 3600
@@ -51,7 +49,7 @@ class Build:
         secrets = spec.get("env_from_secret", {})
         self._declared = {name: spec["env"][name] for name in sorted(named & spec["env"].keys())}
         self._secrets = {name: secrets[name] for name in sorted(named & secrets.keys())}
-        self._account = account
+        self._account, self._is_strict = account, spec.get("strict", False)
         self._inputs = {
             "command": spec["build"],
             "tree": tree and str(tree),
@@ -80,16 +78,17 @@ class Build:
         if self._account.root and self._account.root.layers:
             base = {name: value for name, value in base.items() if not value.startswith("/")}
         base |= only_utf8(worker_variables()) | self._account.variables | secrets
-        variables = base | {name: fill(value, base) for name, value in self._declared.items()}
+        strict, declared = self._is_strict, self._declared.items()
+        variables = base | {name: fill(value, base, strict=strict) for name, value in declared}
         await progress.note("running the build")
         with (
             cache.new_folder("scratch", 0o700) as scratch,
             cache.new_folder(self.key, 0o700) as target,
         ):
             order = self._inputs | {"target": target.resolve(), "scratch": scratch}
-            order |= {"variables": variables, "hidden": [*secrets.values()]}
+            order |= {"variables": variables, "hidden": [*secrets.values()], "strict": strict}
             try:
-                async with time_limit(_BUILD_SECS):
+                async with asyncio.timeout(_BUILD_SECS):
                     size = await run_step("build", {"order": order}, progress.output)
             except TimeoutError:
                 message = f"the build did not finish within {_BUILD_SECS} s"

@@ -3,14 +3,12 @@
     entries/KEY.RANDOM/   made in place: an environment can't be moved
     entries/KEY.json      names that folder, and is written last: only then does the entry exist
     replicas/FENCE.uses   the keys that a replica needs, which are not collected
-    replicas/FENCE.RANDOM/  its own copy of its artifact
+    replicas/FENCE.copy-RANDOM/  its own copy of its artifact; 0.6.0 wrote no `copy-`
     downloads/, uv/UID/, trash/
 
 A start does not wait for the disk. Until the collector has synced an entry, it is valid only until
 the machine restarts.
 """
-
-from __future__ import annotations
 
 import contextlib
 import json
@@ -24,7 +22,8 @@ from typing import Any, NotRequired, TypedDict
 from zlayer_native.replicas.deferred_deletions import defer
 from zlayer_native.replicas.workdir import has_mount
 from zlayer_native.system.files import presence
-from zlayer_native.system.files.state_files import read_state
+from zlayer_native.system.files.state_files import read_state, replace_file
+from zlayer_native.system.machine.fingerprint import boot_key
 
 #: Minimum and maximum seconds that an entry is kept after its last use.
 _KEPT_MIN_SECS, _KEPT_MAX_SECS = 60, 7 * 86_400
@@ -56,7 +55,7 @@ class Cache:
         self._bytes_max = bytes_max
         self._entries, self._replicas = root / "entries", root / "replicas"
         self.downloads, self.trash = root / "downloads", root / "trash"
-        self._boot = _boot_id()
+        self._boot = boot_key()
         #: Paths that are in use, which the collector must keep. A path is listed once for each
         #: user.
         self._busy: list[Path] = []
@@ -81,6 +80,13 @@ class Cache:
         if key not in uses.read_text(errors="replace").split():
             with uses.open("a") as file:
                 file.write(f"\n{key}")
+
+    def claimed_by(self, fence: int) -> list[Path]:
+        """Return the folders of the entries that a replica has claimed, in that order."""
+        uses = self._replicas / f"{fence}.uses"
+        keys = uses.read_text(errors="replace").split() if presence.exists(uses) else []
+        records = (read_state(self._entries / f"{key}.json", _Record) for key in keys)
+        return [self._entries / record["folder"] for record in records if record]
 
     def find(self, key: str) -> Path | None:
         """Return the folder of an entry, if it is complete."""
@@ -122,7 +128,7 @@ class Cache:
         for former in self._replicas.glob(f"{fence}.*/"):
             if presence.is_dir(former):
                 self.discard(former)
-        folder = self._replicas / f"{fence}.{os.urandom(8).hex()}"
+        folder = self._replicas / f"{fence}.copy-{os.urandom(6).hex()}"
         folder.mkdir(0o700)
         return folder
 
@@ -247,14 +253,4 @@ class Cache:
         return record if is_intact and presence.is_dir(self._entries / record["folder"]) else None
 
     def _write(self, key: str, record: _Record) -> None:
-        new = self._entries / f"{key}.new"
-        new.touch(0o600)
-        new.write_text(json.dumps(record))
-        new.rename(self._entries / f"{key}.json")
-
-
-def _boot_id() -> str:
-    try:
-        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    except OSError:
-        return os.urandom(16).hex()
+        replace_file(self._entries / f"{key}.json", json.dumps(record), 0o600)

@@ -4,8 +4,6 @@ Only targets within the task's folder count. A link is stored as a link, because
 replace it as one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import posixpath
 import stat

@@ -1,7 +1,5 @@
 """Cleans the cache in the background: soon after a change, and hourly."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Set as AbstractSet
@@ -12,7 +10,6 @@ from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds from a change until the cache is cleaned, so that a start has the disk to itself.
 _DELAY_SECS = 5.0
@@ -67,7 +64,7 @@ class Collector:
     async def _run(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_OVER_SECS if self._is_over_limit else _INTERVAL_SECS):
+                async with asyncio.timeout(_OVER_SECS if self._is_over_limit else _INTERVAL_SECS):
                     await self._due.wait()
             await asyncio.sleep(_DELAY_SECS)
             self._due.clear()

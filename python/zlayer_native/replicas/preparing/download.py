@@ -1,7 +1,5 @@
 """Downloads an artifact from a URL, resuming after interruptions. Runs in the helper process."""
 
-from __future__ import annotations
-
 import hashlib
 import http.client
 from collections.abc import Iterable

@@ -1,32 +1,30 @@
 """Finds the packages of a service in the cache, or installs them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
 import os
 import re
 import shutil
-import sys
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+
+lazy import uv
 
 from zlayer_native.model.workload.variables import fill
 from zlayer_native.replicas.account import Ids, is_kept_apart
+from zlayer_native.replicas.inherited import daemon_python
 from zlayer_native.replicas.preparing.cache import Cache
+from zlayer_native.replicas.preparing.default_python import Python
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.preparing.index_settings import IndexSettings, without_credentials
 from zlayer_native.replicas.preparing.recipe import Recipe, hash_of
 from zlayer_native.replicas.progress import Progress
-from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import start
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.replicas.preparing.install import Installed
+lazy from zlayer_native.replicas.preparing import inexact_requirements
+lazy from zlayer_native.replicas.preparing.install import Installed
 
 #: Seconds that an installation may take: enough for large packages over a slow link.
 _INSTALL_SECS = 3600
@@ -62,21 +60,20 @@ class Wanted:
         secrets: the same for its `env_from_secret`.
     """
 
-    def __init__(self, spec: Mapping[str, Any], tree: Path | None, ids: Ids | None) -> None:
+    def __init__(
+        self, spec: Mapping[str, Any], tree: Path | None, ids: Ids | None, default: Python
+    ) -> None:
         self.spec, self.tree, self.ids = spec, tree, ids
-        # Resolved, since an upgrade may replace the link in the worker's own environment.
-        self.python = os.environ.get("UV_PYTHON") or str(Path(find_interpreter()).resolve())
+        self.python = os.environ.get("UV_PYTHON") or default.path
         self.uid = os.geteuid() if ids is None else ids.uid
         self.variables: dict[str, str] = {}
         self.secrets: dict[str, str] = {}
         recipe = Recipe(spec, tree)
-        context = [self.python, sys.version, self.uid]
+        context = [self.python, default.version, self.uid]
         # Projects may have different secrets with the same name.
         context += filter(None, [spec.get("project")])
         if not recipe.is_exact:
-            from zlayer_native.replicas.preparing import compat
-
-            self.family = self.key = compat.key_of(spec, recipe, context)
+            self.family = self.key = inexact_requirements.key_of(spec, recipe, context)
             return
         named = recipe.variables()
         visible = {} if is_kept_apart(spec, ids) else os.environ
@@ -92,7 +89,7 @@ class Wanted:
                 or _INDEX_VARIABLES.fullmatch(name)
                 or _BUILD_VARIABLES.fullmatch(name)
             ):
-                self.variables[name] = fill(value, self.variables)
+                self.variables[name] = fill(value, self.variables, strict=spec.get("strict", False))
         for name, secret in spec.get("env_from_secret", {}).items():
             if name in named or _INDEX_VARIABLES.fullmatch(name):
                 self.secrets[name] = secret
@@ -164,7 +161,7 @@ async def install(
     ):
         kept = ("artifact", "requirements", "extra_requirements", "exact_requirements")
         order = {
-            "spec": {name: wanted.spec.get(name) for name in (*kept, "python_version")},
+            "spec": {name: wanted.spec.get(name) for name in (*kept, "python_version", "strict")},
             "tree": wanted.tree,
             "target": target,
             "scratch": scratch,
@@ -172,6 +169,7 @@ async def install(
             **({"code": code} if code else {}),
             "uv": _find_uv(),
             "python": wanted.python,
+            "daemon_python": daemon_python(),
             "ids": None if wanted.ids is None else dataclasses.asdict(wanted.ids),
             "variables": wanted.variables,
             "secrets": secrets,
@@ -181,7 +179,7 @@ async def install(
         ]
         reminder = start(_log_still_running(progress), "zlayer-install")
         try:
-            async with time_limit(_INSTALL_SECS):
+            async with asyncio.timeout(_INSTALL_SECS):
                 arguments = {"order": order, "known": environments}
                 done: Installed = await run_step("install", arguments, progress.output)
         except TimeoutError:
@@ -209,8 +207,6 @@ async def _log_still_running(progress: Progress) -> None:
 
 def _find_uv() -> str:
     with contextlib.suppress(ImportError, FileNotFoundError):
-        import uv
-
         return str(uv.find_uv_bin())
     if path := shutil.which("uv"):
         return path

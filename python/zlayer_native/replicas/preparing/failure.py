@@ -1,7 +1,5 @@
 """A failed step of a preparation, and what is to blame."""
 
-from __future__ import annotations
-
 import errno
 from typing import Literal
 

@@ -1,10 +1,7 @@
 """Archive formats: their file names, and how they are decompressed."""
 
-from __future__ import annotations
-
 import errno
 import importlib
-import sys
 from typing import IO
 
 from zlayer_native.replicas.preparing.failure import Failure
@@ -15,15 +12,14 @@ TARS = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz")
 KEPT_TARS = (".tar.zst", ".tar.zstd", ".tzst", ".tbz", ".tb2", ".tz2", ".tar.lzma")
 ZIPS = (".zip", ".whl")
 
-_ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
 #: The module for each format, by its magic bytes. pzstd output begins with a skippable frame.
 _MODULES = {
     b"\x1f\x8b": "gzip",
     **{b"BZh%d" % level: "bz2" for level in range(1, 10)},
     b"\xfd7zXZ\0": "lzma",
     b"\x5d\0\0": "lzma",
-    b"\x28\xb5\x2f\xfd": _ZSTD,
-    b"\x50\x2a\x4d\x18": _ZSTD,
+    b"\x28\xb5\x2f\xfd": "compression.zstd",
+    b"\x50\x2a\x4d\x18": "compression.zstd",
 }
 
 

@@ -1,20 +1,19 @@
 """Runs a step in a helper process, which keeps its memory and CPU use out of the daemon."""
 
-from __future__ import annotations
-
+import asyncio
 import contextlib
 import json
 import os
 import signal
 import subprocess
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
 from typing import Any
 
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
-from zlayer_native.system.time_limits import time_limit
 
 #: The helper's program. It imports the package from the same `sys.path` as this process.
 _BOOT = (
@@ -71,10 +70,28 @@ async def run_step(
                 os.killpg(child.pid, signal.SIGKILL)
         child.stdin.close()
         try:
-            async with time_limit(_KILL_SECS):
+            async with asyncio.timeout(_KILL_SECS):
                 await child.wait()
         except TimeoutError:
             await end_process(child)
     raise Failure(
         f"the helper process for '{step}' exited ({child.returncode}) {last_line}", "node"
     )
+
+
+async def copy_artifact(
+    source: str | Path, target: Path, ids: Mapping[str, Any] | None, *, is_built: bool
+) -> None:
+    """Fill an empty folder for the user with these `ids`; raises as `run_step`.
+
+    Args:
+        source: an unpacked artifact, or the cache entry of a built one.
+        target: the empty folder.
+        ids: the user's `uid`, `gid` and `groups`; None for this process's user.
+        is_built: `source` has installed packages, whose paths must lead into the copy.
+    """
+    if is_built:
+        await run_step("clone", {"code": source, "target": target, "ids": ids})
+    else:
+        owner = [ids["uid"], ids["gid"]] if ids else None
+        await run_step("copy", {"source": source, "target": target, "owner": owner})

@@ -1,7 +1,5 @@
 """The helper process: reads one step from standard input, and answers in JSON lines."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import json

@@ -1,7 +1,5 @@
 """A GET request as `curl -L --netrc-optional` makes it: redirects, logins, proxies and CAs."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import netrc
@@ -40,7 +38,7 @@ def get(first: str, headers: dict[str, str]) -> urllib3.BaseHTTPResponse:
             origin = (parts.scheme, parts.hostname, parts.port or usual_port)
             url = parts._replace(netloc=parts.netloc.rpartition("@")[2], fragment="").geturl()
             urllib3.util.parse_url(url)
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             message = f"{shown(first)} is not a valid HTTP URL, or redirects to one that is not"
             raise Failure(message, "version") from None
         if parts.username is not None:

@@ -8,8 +8,6 @@
 Podman doesn't know about our containers, so it would remove an image that they are using.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -31,10 +29,9 @@ from zlayer_native.replicas.preparing.podman import health_check_of, prepare_sto
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.status import NODE_FAULT
 from zlayer_native.system.files import presence
-from zlayer_native.system.files.state_files import read_state
+from zlayer_native.system.files.state_files import read_state, replace_file
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import restarted, spawn
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds after its last use at which an image is removed, and between checks for that.
 _UNUSED_SECS, _CHECK_SECS = 30 * 86400, 86400
@@ -135,9 +132,7 @@ class Images:
                 record.unlink()
             (self._folder / "former").mkdir(0o700, exist_ok=True)
             store.rename(self._folder / "former" / os.urandom(8).hex())
-        new = marker.with_suffix(".new")
-        new.write_text(current)
-        new.replace(marker)
+        replace_file(marker, current)
 
     def _with_absolute_layers(self, record: dict[str, Any]) -> dict[str, Any]:
         return record | {"layers": [f"{self._folder}/store/{layer}" for layer in record["layers"]]}
@@ -190,7 +185,7 @@ class Images:
             self._changed.clear()
             await self._evict_between_pulls()
             with contextlib.suppress(TimeoutError):
-                async with time_limit(_CHECK_SECS):
+                async with asyncio.timeout(_CHECK_SECS):
                     await self._changed.wait()
 
     async def _evict_between_pulls(self) -> None:

@@ -1,7 +1,5 @@
 """Reads the worker's settings for package indexes, so that uv gets them under any user."""
 
-from __future__ import annotations
-
 import configparser
 import contextlib
 import importlib.util

@@ -7,15 +7,13 @@
 This way, a change to the code doesn't change the environment.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import NotRequired, TypedDict
 
-from zlayer_native.replicas.preparing import compat, trees
+from zlayer_native.replicas.preparing import inexact_requirements, trees
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.index_settings import without_credentials
 from zlayer_native.replicas.preparing.installation import Installation, Order
@@ -68,7 +66,7 @@ def install(order: Order, known: list[Environment], output: Callable[[str], None
     recipe = Recipe(order["spec"], None if order["tree"] is None else Path(order["tree"]))
     target = Path(order["target"])
     if not recipe.is_exact:
-        compat.install(order, recipe, output)
+        inexact_requirements.install(order, recipe, output)
         return {"bytes": trees.size_of(target), "warnings": []}
     parent = target if recipe.is_opaque() else Path(order.get("code") or order["scratch"])
     installation = Installation(order, recipe, parent, output)

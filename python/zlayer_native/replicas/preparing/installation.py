@@ -1,7 +1,5 @@
 """The folders and the uv setup of one installation. Runs in the helper process."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os
@@ -43,7 +41,9 @@ class Order(TypedDict):
     #: The cache of uv.
     cache: str
     uv: str
+    #: The node's default interpreter, and the daemon's, which a service may also ask for.
     python: str
+    daemon_python: str
     #: `uid`, `gid` and `groups` of the replica; None for this process's own.
     ids: dict[str, Any] | None
     #: The service's variables for the installation: the plain ones, and the secret ones.

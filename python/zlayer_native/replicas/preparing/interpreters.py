@@ -1,7 +1,5 @@
 """Chooses the interpreter of an environment. Runs in the helper process."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re
@@ -18,14 +16,14 @@ _NUMBER = re.compile(r"[0-9.]+")
 
 
 def choose_python(installation: Installation, poetry_ranges: Sequence[str] = ()) -> str:
-    """Return the interpreter that the service or its files ask for; by default the worker's.
+    """Return the interpreter that the service or its files ask for; or else the node's default.
 
     Args:
         installation: the installation to choose for.
         poetry_ranges: the ranges of versions that `poetry.lock` allows; any one of them will do.
 
     Raises:
-        Failure: the node lacks the version that `python_version` or a project demands.
+        Failure: the node lacks the version that `python_version` or a file asks for.
     """
     recipe, node = installation.recipe, _Interpreters(installation)
     if version := recipe.python_version:
@@ -43,10 +41,13 @@ def choose_python(installation: Installation, poetry_ranges: Sequence[str] = ())
         raise node.lacking(f"the project needs Python {' or '.join(ranges)}")
     if wish is not None or python is None:
         file, version = wish or ("pyproject.toml", ranges[0])
-        used = node.version_of(python or node.own)
+        if recipe.is_strict and version != "system":  # pyenv's name for the machine's own Python.
+            demand = f"{file} asks for Python {version}"
+            raise node.lacking(demand, ", or choose another with `python_version`")
+        used = node.version_of(python or node.default)
         installation.python_warning = f"{file} asks for Python {version}; this node uses {used}"
         installation.warnings.append(installation.python_warning)
-    return python or node.own
+    return python or node.default
 
 
 def _wished(node: _Interpreters, wish: PythonWish, ranges: Sequence[str]) -> str | None:
@@ -66,26 +67,26 @@ def _as_range(version: str) -> str:
 
 
 class _Interpreters:
-    """The worker's own interpreter, and those on its `PATH`."""
+    """The node's default interpreter, those on the daemon's `PATH`, and the daemon's own."""
 
     def __init__(self, installation: Installation) -> None:
         self._installation, self._uv = installation, installation.uv
 
     @functools.cached_property
-    def own(self) -> str:
-        """The worker's interpreter."""
+    def default(self) -> str:
+        """The node's default interpreter."""
         installation = self._installation
         request = installation.order["python"]
         found = self._uv.run(*_FIND, request, workdir=installation.scratch, blame="unsupported")
         return str(Path(found.strip()).resolve())
 
     def find(self, request: str) -> str | None:
-        """Return the worker's interpreter if it matches, and otherwise the oldest one that does.
+        """Return the default interpreter if it matches, and otherwise the oldest one that does.
 
         Locked packages are more likely to have wheels for an older version.
         """
-        python = self._first(request) if request else self.own
-        while python not in (None, self.own) and request[0] in "<>=!~":
+        python = self._first(request) if request else self.default
+        while python not in (None, self.default) and request[0] in "<>=!~":
             major, minor, *_ = self.version_of(str(python)).split(".")
             if (older := self._first(f"{request},<{major}.{minor}")) in (None, python):
                 break
@@ -97,11 +98,11 @@ class _Interpreters:
         scratch = self._installation.scratch
         return self._uv.run(*_FIND, "--show-version", python, workdir=scratch).strip()
 
-    def lacking(self, demand: str) -> Failure:
+    def lacking(self, demand: str, alternative: str = "") -> Failure:
         """Return the failure for a demand that no interpreter of this node meets."""
-        version = self.version_of(self.own)
+        version = self.version_of(self.default)
         message = f"{demand}, and this node has {version}: put one on the worker's PATH"
-        return Failure(message, "unsupported")
+        return Failure(message + alternative, "unsupported")
 
     def _first(self, request: str) -> str | None:
         # Shims such as pyenv's follow the `.python-version` in the project's folder, and fail there
@@ -117,15 +118,17 @@ class _Interpreters:
 
     @functools.cached_property
     def _variables(self) -> dict[str, str]:
-        """Variables with which uv finds the worker's interpreter first."""
-        folder = self._installation.scratch / "bin"
-        own = self.own
-        with trees.as_user(self._installation.order["ids"]):
-            folder.mkdir()
-            (folder / "python3").symlink_to(own)
+        """Variables with which uv finds the default interpreter first, and the daemon's last."""
+        order, scratch = self._installation.order, self._installation.scratch
+        first, last = scratch / "bin", scratch / "daemon-bin"
+        interpreters = {first: self.default, last: order["daemon_python"]}
+        with trees.as_user(order["ids"]):
+            for folder, python in interpreters.items():
+                folder.mkdir()
+                (folder / "python3").symlink_to(python)
         if os.environ.get("UV_PYTHON"):
-            search = {"UV_PYTHON_PREFERENCE": "only-system", "PATH": str(folder)}
+            search = {"UV_PYTHON_PREFERENCE": "only-system", "PATH": str(first)}
         else:
-            path = f"{folder}:{os.environ.get('PATH', os.defpath)}"
+            path = f"{first}:{os.environ.get('PATH', os.defpath)}:{last}"
             search = {"UV_PYTHON_PREFERENCE": "system", "PATH": path}
         return self._uv.variables | search

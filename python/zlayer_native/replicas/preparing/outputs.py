@@ -1,13 +1,11 @@
 """Packs the outputs or the checkpoint of a task. Runs in the helper process."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib
 import stat
-from collections.abc import Callable, Iterable, Mapping
-from pathlib import Path
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path, PurePosixPath
 from typing import Any, BinaryIO
 
 from zlayer_native.errors import Refused
@@ -41,7 +39,7 @@ def collect(
 
     Returns None if there is nothing to store. The task started in `folder/below`, which was a copy
     of the folder `artifact` if there is one. In the result, `left_out` has a line for each entry
-    that couldn't be packed, and `problem` names a missing non-wildcard output, if any.
+    that couldn't be packed, and `problem` names an output that is missing or incomplete.
 
     With an `anchor`, the path from there to `folder` is also opened with the task's rights.
 
@@ -132,26 +130,20 @@ class _Packer:
     """Finds and packs the outputs in a folder."""
 
     def __init__(
-        self, root: Folder, patterns: Iterable[str], max_bytes: int, entries: _Entries
+        self, root: Folder, patterns: list[str], max_bytes: int, entries: _Entries
     ) -> None:
-        self._root, self._max_bytes = root, max_bytes
+        self._root, self._patterns, self._max_bytes = root, patterns, max_bytes
         self.left_out: LeftOut = {}
-        #: Of the patterns without wildcards: `_missing` has those that matched nothing, and
-        #: `_required` the files and folders that the others matched.
+        #: The patterns without wildcards that matched nothing.
         self._missing: list[str] = []
-        self._required: list[str] = []
         names: dict[str, str] = {}
         for pattern in patterns:
             outside: LeftOut = {}
             matched = listing.matches(root, pattern, outside)
             names |= matched
             self.left_out |= outside
-            if not listing.has_wildcard(pattern):
-                if not (matched or outside):
-                    self._missing.append(pattern)
-                self._required += (
-                    name for name, real in matched.items() if not self._is_link(real)
-                )
+            if not (listing.has_wildcard(pattern) or matched or outside):
+                self._missing.append(pattern)
         self.found = entries(root, names, self.left_out)
         self._check_size(sum(item.size for item in self.found.values()))
 
@@ -176,11 +168,35 @@ class _Packer:
         return [f"{name} can't be read: {reason}" for name, reason in left_out]
 
     def problems(self) -> list[str]:
-        """Describe the non-wildcard outputs that the task has not delivered."""
-        unread = [name for name in self._required if name in self.left_out]
-        return [f"the task did not write {name}" for name in self._missing] + [
-            f"{name or '.'} can't be read: {self.left_out[name]}" for name in unread
+        """Describe the outputs that the task has not delivered, or that can't be stored whole."""
+        advice = "remove it, or name outputs without it"
+        return [
+            *(f"the task did not write {name}" for name in self._missing),
+            *(
+                f"{name or '.'} can't be stored ({advice}): {reason}"
+                for name, reason in self.left_out.items()
+                if not self._is_link_to_log(name)
+            ),
+            *(
+                f"{name} is a link to {target}, which is not among the outputs: add it to them"
+                for name, target in self._links_without_target()
+            ),
         ]
+
+    def _is_link_to_log(self, name: str) -> bool:
+        """Whether an entry is a link to a log, which tools such as wandb make on their own."""
+        return name.endswith(".log") and name not in self._patterns and self._is_link(name)
+
+    def _links_without_target(self) -> Iterator[tuple[str, str]]:
+        """Yield each link whose target exists and would not be stored, with that target."""
+        links = {name: item.real for name, item in self.found.items() if item.target}
+        paths = (PurePosixPath(item.real) for item in self.found.values()) if links else ()
+        stored = {str(path) for real in paths for path in (real, *real.parents)}
+        for name, real in links.items():
+            with contextlib.suppress(OSError):  # A dangling link has no data.
+                self._root.status(target := self._root.resolve(real))
+                if (target or ".") not in stored:
+                    yield name, target
 
     def write(self, archive: BinaryIO, shipped: Folder | None, fence: int) -> str:
         """Write the archive, and return its hash."""
@@ -194,8 +210,7 @@ class _Packer:
             for chunk in packing.pack(self._root, self.found, self.left_out, unchanged=unchanged):
                 digest.update(chunk)
                 archive.write(chunk)
-            # Repack: earlier releases would mistake a file that shrank and was padded for a
-            # complete one.
+            # Repack: a file that shrank and was padded must not pass for a complete one.
             if not (torn := [name for name in self.found if self.left_out.get(name) == SHRANK]):
                 break
             self.found = {name: item for name, item in self.found.items() if name not in torn}

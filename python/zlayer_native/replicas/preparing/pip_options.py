@@ -1,10 +1,12 @@
-"""Makes uv choose packages as pip would. uv reads neither pip's settings nor all of its options."""
+"""Makes uv choose packages as pip would. uv reads neither pip's settings nor all of its options.
 
-from __future__ import annotations
+There is one exception. pip takes the highest version on any index, so anybody can replace a private
+package by publishing its name. Here a package comes from the first index that has its name.
+"""
 
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from zlayer_native.replicas.preparing.index_settings import (
@@ -17,6 +19,8 @@ from zlayer_native.replicas.preparing.index_settings import (
 FILE_OPTIONS = re.compile(
     r"(?:^|\s)(?:(-i|--index-url|--trusted-host)[\s=]*(\S+)|(--pre|--require-hashes|--hash)\b(?!-))"
 )
+_EXTRA_INDEX = re.compile(r"--extra-index-url[\s=]*[\"']?(\w+://[^\s\"']+)")
+_PYPI = re.compile(r"https?://([^/]*@)?(test\.)?pypi\.(python\.)?org(/|$)")
 _VARIABLES = {
     "index-url": "UV_DEFAULT_INDEX",
     "extra-index-url": "UV_EXTRA_INDEX_URL",
@@ -41,6 +45,7 @@ class Translation(NamedTuple):
         arguments: for the commands that resolve requirements; includes `index_arguments`.
         needs_hashes: every package must have a hash.
         has_own_index: the worker, rather than the project, decides where packages come from.
+        has_ordered_indexes: there are several indexes, and no setting says how uv chooses one.
         ignored: the settings of pip that have no effect.
     """
 
@@ -49,13 +54,14 @@ class Translation(NamedTuple):
     arguments: list[str]
     needs_hashes: bool
     has_own_index: bool
+    has_ordered_indexes: bool
     ignored: list[str]
 
 
 def translate(
     worker: IndexSettings,
     of_service: Mapping[str, str],
-    lines: Iterable[str],
+    lines: Sequence[str],
     of_project: Sequence[Mapping[str, Any]],
 ) -> Translation:
     """Combine the settings. The artifact's index has the highest priority, the worker's the lowest.
@@ -92,7 +98,7 @@ def translate(
             if indexes_of(worker.uv, default=False):
                 variables["UV_NO_CONFIG"] = "1"
                 uv_settings = []
-    # pip takes the best version across all indexes. Indexes configured for uv keep uv's rule.
+    # Indexes that are configured for uv keep their order.
     tables = [
         *uv_settings,
         *(table["pip"] for table in uv_settings if isinstance(table.get("pip"), dict)),
@@ -100,8 +106,10 @@ def translate(
     has_rule = indexes_of(uv_settings, default=False) or any(
         "index-strategy" in table for table in tables
     )
+    ordered: list[str] = []
     if not (has_rule or any(map(variables.get, _UV_EXTRA))):
-        variables.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")
+        ordered = _private_indexes_first(worker, variables, pip, lines)
+        variables["UV_EXTRA_INDEX_URL"] = " ".join(ordered)
     elif indexes_of(of_project, default=False):
         _remove(pip, "extra-index-url")  # It would take priority over the project's indexes.
     for option, name in _VARIABLES.items():
@@ -139,8 +147,34 @@ def translate(
         arguments,
         "require-hashes" in enabled,
         has_worker_index and not indexes_of(of_project, default=True),
+        bool(ordered) and "UV_INDEX_STRATEGY" not in variables,
         sorted(_UNSUPPORTED & pip.keys()),
     )
+
+
+def _private_indexes_first(
+    worker: IndexSettings,
+    variables: Mapping[str, str],
+    pip: Mapping[str, str],
+    lines: Sequence[str],
+) -> list[str]:
+    """Return the indexes that uv searches before its default one; none without an extra index.
+
+    PyPI comes last, after the worker's default index, which is usually a mirror of it.
+    """
+    extra = [match[1] for match in map(_EXTRA_INDEX.match, lines) if match]
+    extra += reversed(pip.get("extra-index-url", "").split())
+    default = _default_index(variables, pip)
+    general = _default_index(worker.variables, worker.pip).rstrip("/")
+    ordered = sorted(
+        filter(None, [*extra, default]),
+        key=lambda url: (bool(_PYPI.match(url)), url.rstrip("/") == general),
+    )
+    return ordered[:-1] if ordered[-1:] == [default] else ordered
+
+
+def _default_index(variables: Mapping[str, str], pip: Mapping[str, str]) -> str:
+    return next(filter(None, map(variables.get, _UV_DEFAULT)), pip.get("index-url", ""))
 
 
 def find_links(pip: Mapping[str, str]) -> list[str]:

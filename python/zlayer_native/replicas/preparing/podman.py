@@ -1,7 +1,5 @@
 """Runs Podman with a private store, to resolve, pull and remove images. Runs in the helper."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

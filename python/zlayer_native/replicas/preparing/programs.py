@@ -1,7 +1,5 @@
 """Turns a replica's `artifact` and `requirements` into its folder and its environment."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -17,17 +15,18 @@ from typing import Any
 from zlayer_native.errors import ArtifactError
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Account, Ids
-from zlayer_native.replicas.additions import Additions
+from zlayer_native.replicas.additions import Additions, Origin
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.preparing import environments
 from zlayer_native.replicas.preparing.building import Build
 from zlayer_native.replicas.preparing.cache import Cache
 from zlayer_native.replicas.preparing.collector import Collector
+from zlayer_native.replicas.preparing.default_python import default_python
 from zlayer_native.replicas.preparing.environments import Packages, Wanted
 from zlayer_native.replicas.preparing.failure import Failure, from_os_error
 from zlayer_native.replicas.preparing.formats import KEPT_TARS
-from zlayer_native.replicas.preparing.helper import run_step
+from zlayer_native.replicas.preparing.helper import copy_artifact, run_step
 from zlayer_native.replicas.preparing.recipe import hash_of
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.settings import CacheSettings
@@ -98,21 +97,24 @@ class Programs:
         if tree is None:
             return additions
         code = None if packages is None else packages.code
+        user = None if ids is None else dataclasses.asdict(ids)
         async with self._classify_failures(), self._local_steps:
             copy = self._cache.new_copy(replica["fence"])
-            if built is None and code is None:
+            if (entry := built or code) is None:
                 if replica["spec"].get("image") and ids is None:
                     # An image's entrypoint may switch to another user, so use a subfolder that all
                     # can read. The outer folder stays closed to the host's users.
                     copy /= "source"
                     copy.mkdir()
                     copy.chmod(0o755)
-                owner = None if ids is None else [ids.uid, ids.gid]
-                await run_step("copy", {"source": tree, "target": copy, "owner": owner})
-                return additions._replace(folder=copy)
-            user = None if ids is None else dataclasses.asdict(ids)
-            await run_step("clone", {"code": built or code, "target": copy, "ids": user})
-        return additions._replace(folder=copy / "source", packages=code and copy / "packages")
+                await copy_artifact(tree, copy, user, is_built=False)
+                return additions._replace(folder=copy, origin=Origin(tree, is_built=False))
+            await copy_artifact(entry, copy, user, is_built=True)
+        return additions._replace(
+            folder=copy / "source",
+            packages=code and copy / "packages",
+            origin=Origin(entry / "source", is_built=True),
+        )
 
     async def _ensure_cached(
         self, replica: NewReplica, account: Account, progress: Progress, *, is_successor: bool
@@ -131,7 +133,8 @@ class Programs:
             if not environments.is_wanted(spec):
                 return tree, None
             wanted = await Bulkhead.of(replica).call(
-                "reading its requirements", Wanted, spec, tree, account.ids
+                "reading its requirements",
+                lambda: Wanted(spec, tree, account.ids, default_python(self._folder)),
             )
             if (packages := environments.find(cache, wanted, fence)) is None:
                 progress.enter("installing")

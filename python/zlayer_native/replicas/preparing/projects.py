@@ -1,10 +1,10 @@
 """Has the tool of a project's lock file read that file. Runs in the helper process."""
 
-from __future__ import annotations
-
 import os
 import re
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from zlayer_native.model.workload.requirements_file import lines_of
 from zlayer_native.replicas.preparing.failure import Blame, Failure
@@ -17,6 +17,20 @@ _POETRY = ("--from=poetry>=2.1,<3", "--with=poetry-plugin-export>=1.9,<2")
 _PIPENV = "--from=pipenv>=2026.2"
 #: The index that `pipenv` writes into every new Pipfile. A worker's own index replaces it.
 _DEFAULT_INDEX = re.compile(r"-i https://pypi\.(?:python\.)?org/simple/?")
+_PDM_EXPORT = "run `pdm export -o requirements.txt`, and name that file in `requirements`"
+#: Lock files that uv does not read for a project, each with the way to follow it.
+_OTHER_LOCKS = {
+    "pdm.lock": _PDM_EXPORT,
+    "Pipfile.lock": "set `requirements: Pipfile`",
+    "pylock.toml": "set `requirements: pylock.toml`",
+}
+#: Tools whose indexes uv does not read: the key in their table, and the way to follow it.
+_OTHER_INDEXES = {
+    "poetry": ("source", "run `poetry lock`"),
+    "pdm": ("source", _PDM_EXPORT),
+    "rye": ("sources", "name requirements.lock in `requirements`"),
+}
+_IGNORED = "is not followed, so a public package could replace a private one"
 #: Prints a Poetry version range, such as `^3.12`, in PEP 440 syntax.
 _RANGE = (
     "import sys; from poetry.core.constraints.version import parse_constraint as parse;"
@@ -47,11 +61,13 @@ def open_project(
     project_line = f"-e {source.as_uri()}" if is_package else None
     if recipe.has(folder / "poetry.lock"):
         return (*_open_poetry_project(installation, folder), project_line)
-    for other in ("pdm.lock", "Pipfile.lock", "pylock.toml"):
-        if recipe.has(folder / other):
-            installation.warnings.append(
-                f"{other} is not followed: export it to a requirements file"
-            )
+    for lock, fix in _OTHER_LOCKS.items():
+        if recipe.has(folder / lock):
+            _refuse(installation, f"{lock} is not followed: {fix}, or list it in .zlayerignore")
+    for name, (key, fix) in _OTHER_INDEXES.items():
+        sources = table_of(tool, name).get(key)
+        if any("url" in table_of(item) for item in (sources if isinstance(sources, list) else ())):
+            _refuse(installation, f"without a lock file, tool.{name}.{key} {_IGNORED}: {fix}")
     installation.uv.workdir = source
     file = Path(recipe.file or "").name
     return (
@@ -59,6 +75,12 @@ def open_project(
         choose_python(installation),
         project_line,
     )
+
+
+def _refuse(installation: Installation, reason: str) -> None:
+    if installation.recipe.is_strict:
+        raise Failure(reason, "version")
+    installation.warnings.append(reason)
 
 
 def _open_poetry_project(installation: Installation, folder: Path) -> tuple[Unlocked, str]:
@@ -119,6 +141,11 @@ def open_pipfile(installation: Installation, pipfile: Path) -> Unlocked:
     lines = [
         line for line in lines_of(installation.for_uv(text)) if not _DEFAULT_INDEX.fullmatch(line)
     ]
+    if not is_locked and _names_later_source(installation.recipe.toml(pipfile)):
+        reason = f"without a lock file, the `index` of a package in {pipfile} {_IGNORED}"
+        _refuse(installation, f"{reason}: run `pipenv lock`")
+    elif not is_locked and installation.recipe.is_strict:  # Pipenv uses only the first source.
+        lines = [line for line in lines if not line.startswith("--extra-index-url")]
     installation.follow_pip(lines)
     installation.uv.workdir = installation.source / pipfile.parent
     if is_locked:
@@ -126,3 +153,11 @@ def open_pipfile(installation: Installation, pipfile: Path) -> Unlocked:
     return Unlocked(
         installation, [], [*lines, *map(installation.for_uv, installation.recipe.extra)]
     )
+
+
+def _names_later_source(pipfile: Mapping[str, Any]) -> bool:
+    """Whether a package is to come from another source than the first."""
+    sources = pipfile.get("source")
+    first = table_of(sources[0]).get("name") if isinstance(sources, list) and sources else "pypi"
+    packages = map(table_of, table_of(pipfile, "packages").values())
+    return any(package.get("index", first) != first for package in packages)

@@ -1,7 +1,5 @@
 """A service's requirements, and the files in its artifact that affect them."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json
@@ -54,6 +52,8 @@ class Recipe:
         extra: the requirements that are installed beside the others.
         python_version: the version that the service demands.
         is_exact: false for a spec that is installed as at feature level 4.
+        is_strict: false for a version of 0.6.0 or earlier, which has to keep starting. It gets a
+            warning where a later version fails.
         lines: `listed` and `extra`, plus the lines of all requirements files.
         texts: the contents of those files, by path.
         hashes: the hashes of those files, and of the packages that they name.
@@ -73,6 +73,7 @@ class Recipe:
         self.extra: list[str] = [*(spec.get("extra_requirements") or ())]
         self.python_version: str | None = spec.get("python_version")
         self.is_exact = bool(spec.get("exact_requirements") or self.extra or self.python_version)
+        self.is_strict = bool(spec.get("strict"))
         self.lines: list[str] = []
         self.texts: dict[str, str] = {}
         self.hashes: dict[str, str] = {}
@@ -158,6 +159,8 @@ class Recipe:
         newer: list[object] = [self.extra, self.python_version]
         if self.project is None:  # A project's interpreter is chosen again for each artifact.
             newer += [self.wished_python(), self.required_python()]
+        if self.is_strict:
+            newer.append("strict")
         # Without any of these, an environment keeps the key that 0.5.0 gave it.
         return parts + newer if any(newer) else parts
 

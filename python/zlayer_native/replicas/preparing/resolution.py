@@ -1,7 +1,5 @@
 """Asks uv which packages a project or a requirements file needs, and has it install them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -16,6 +14,13 @@ from zlayer_native.replicas.preparing.recipe import PACKAGES, table_of
 
 _PLAIN = ("--no-header", "--no-annotate")
 _PIN = re.compile(r"([\w.-]+)==\S+")
+#: A requirement that allows only one version.
+_EXACT = re.compile(r"([\w.-]+)\s*(?:\[.*?\])?\s*===?\s*[\w.!+-]+\s*(?:;|--|$)")
+_ANY_INDEX = "--index-strategy=unsafe-first-match"
+_LATER_INDEX = (
+    "a package comes only from the first index that has its name: pin the version of a later index"
+    " with ==, or set UV_INDEX_STRATEGY=unsafe-best-match in `env`"
+)
 
 
 class Unlocked:
@@ -38,6 +43,7 @@ class Unlocked:
         self._installation, self._uv, self._listed = installation, installation.uv, listed
         self._inputs = [*files, "-"] if listed or not files else [*files]
         self._arguments = [*dict.fromkeys((*installation.translated.arguments, *arguments))]
+        self._is_strategy_open = installation.translated.has_ordered_indexes
 
     def resolve(
         self, python: str, former: Sequence[str], is_known: Callable[[list[str]], bool]
@@ -46,20 +52,23 @@ class Unlocked:
 
         The `former` pins are preferred if `is_known` says that they match an existing environment.
         """
-        command = ("pip", "compile", f"--python={python}", *_PLAIN, *self._arguments, *self._inputs)
-        if former:
-            for network in (["--offline"], []):
-                arguments = (*network, *command, self._constraints(former))
-                output = self._uv.attempt(*arguments, given=self._listed)
-                if output is not None and is_known(lines_of(output)):
-                    return lines_of(output)
-        return lines_of(self._run(*command, silent=True))
+        for network in (["--offline"], []) if former else ():
+            if not network:
+                self._choose_strategy(python)
+            arguments = (*network, *self._compile(python), *self._inputs, self._constraints(former))
+            output = self._uv.attempt(*arguments, given=self._listed)
+            if output is not None and is_known(lines_of(output)):
+                return lines_of(output)
+        self._choose_strategy(python)
+        command = (*self._compile(python), *self._inputs)
+        return lines_of(self._uv.run(*command, given=self._listed, silent=True))
 
     def install(self, venv: Path, pins: Sequence[str] | None) -> list[str]:
         """Install the requirements, and return those that are skipped as folders of the artifact.
 
         If `pins` is None, those folders are installed too.
         """
+        self._choose_strategy(f"{venv}/bin/python")
         python = f"--python={venv}/bin/python"
         arguments = [*self._arguments, *(f"--requirements={item}" for item in self._inputs)]
         if pins is not None:
@@ -67,7 +76,7 @@ class Unlocked:
         elif self._installation.translated.needs_hashes and len(self._inputs) == 1:
             arguments.append("--require-hashes")
         if self._listed or self._inputs != ["-"]:
-            self._run("pip", "install", python, *arguments)
+            self._uv.run("pip", "install", python, *arguments, given=self._listed)
         if pins is None:
             return []
         inside = re.compile(rf"(-e |\S+ @ ){self._installation.source_pattern}")
@@ -84,19 +93,43 @@ class Unlocked:
         )
         return f"--constraints={file}"
 
-    def _run(self, *arguments: str, silent: bool = False) -> str:
+    def _compile(self, python: str) -> tuple[str, ...]:
+        return ("pip", "compile", f"--python={python}", *_PLAIN, *self._arguments)
+
+    def _choose_strategy(self, python: str) -> None:
+        """Let a version that is pinned with `==` come from a later index, if the first lacks it.
+
+        Raises:
+            Failure: a package that is not pinned would have to come from a later index.
+        """
+        if not self._is_strategy_open:
+            return
+        self._is_strategy_open = False
+        command = self._compile(python)
         try:
-            return self._uv.run(*arguments, given=self._listed, silent=silent)
+            self._uv.run(*command, *self._inputs, given=self._listed, silent=True)
         except Failure as failure:
-            if failure.blame in ("version", "unsupported") and "No solution" in str(failure):
-                # Only with this strategy does uv report that an index has refused the worker.
-                again = (*arguments, "--index-strategy=first-index")
-                try:
-                    dry_run = ["--dry-run"] if "install" in arguments else []
-                    self._uv.run(*again, *dry_run, given=self._listed, silent=True)
-                except Failure as other:
-                    failure = other if other.blame == "node" else failure
-            raise failure from None
+            # An index that has refused the worker must not be passed over.
+            if failure.blame == "node" or "No solution" not in str(failure):
+                return
+            resolved = self._uv.attempt(*command, _ANY_INDEX, *self._inputs, given=self._listed)
+            if resolved is None:
+                return
+            unpinned = self._unpinned(lines_of(resolved))
+            is_safe = self._uv.attempt(*command, "--no-deps", "-", given=unpinned) is not None
+            if self._installation.recipe.is_strict and not is_safe:
+                raise Failure(f"{_LATER_INDEX}. {failure}", "version") from None
+            self._arguments.append(_ANY_INDEX)
+
+    def _unpinned(self, resolved: Sequence[str]) -> list[str]:
+        """Return the resolved versions that the requirements don't pin, with the index options."""
+        lines = [*self._installation.recipe.lines, *self._listed]
+        pinned = {_normalized(match[1]) for match in map(_EXACT.match, lines) if match}
+        versions = (match for match in map(_PIN.match, resolved) if match)
+        return [
+            *(line for line in lines if line.startswith(("-f", "--find-links", "--extra-index"))),
+            *(match[0] for match in versions if _normalized(match[1]) not in pinned),
+        ]
 
 
 class Exported(Unlocked):
@@ -226,3 +259,7 @@ def _install_extra(installation: Installation, venv: Path) -> None:
     if extra := [*map(installation.for_uv, installation.recipe.extra)]:
         frozen = installation.uv.run("pip", "freeze", f"--python={venv}/bin/python", silent=True)
         Unlocked(installation, [], extra).install(venv, frozen.splitlines())
+
+
+def _normalized(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()

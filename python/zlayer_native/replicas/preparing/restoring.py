@@ -1,7 +1,5 @@
 """Restores a task's checkpoint into its clean folder. Runs in the helper process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -3,8 +3,6 @@
 Each step takes the downloaded file for each path below `target`, and returns the bytes written.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import struct

@@ -1,7 +1,5 @@
 """Copies, measures and deletes whole folders. Runs in the helper process."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os
@@ -13,6 +11,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from zlayer_native.replicas.preparing.failure import Failure
+from zlayer_native.replicas.storage.volume_store import sync_file_system
 from zlayer_native.replicas.workdir import without_own_links
 from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.folders import Folder, LinkRefused
@@ -150,11 +149,4 @@ def sweep(trash: str, *, must_sync: bool) -> None:
         with contextlib.suppress(OSError):  # What is left gets another try next time.
             delete_tree(path)
     if must_sync:
-        import ctypes
-
-        descriptor = os.open(trash, os.O_RDONLY)
-        try:
-            if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
-                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-        finally:
-            os.close(descriptor)
+        sync_file_system(trash)

@@ -4,8 +4,6 @@ Symbolic links are created last, so nothing is ever written through one. Owners,
 except "executable", are dropped.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import gzip

@@ -1,7 +1,5 @@
 """Runs uv as the replica's user and masks secrets in its output. Runs in the helper process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

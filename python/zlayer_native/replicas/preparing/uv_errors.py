@@ -1,7 +1,5 @@
 """Classifies a failure of uv by its message, since the exit code doesn't show the cause."""
 
-from __future__ import annotations
-
 import re
 
 from zlayer_native.replicas.preparing.failure import Blame, Failure

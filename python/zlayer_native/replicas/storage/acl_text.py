@@ -1,7 +1,5 @@
 """Converts POSIX ACLs between Linux's binary format and the text in `tar --acls` archives."""
 
-from __future__ import annotations
-
 import grp
 import pwd
 import re

@@ -5,8 +5,6 @@ rest of the path as the account. The guard enforces that at every start. The che
 so that no other error reveals which names a closed folder has. The functions may block.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -4,13 +4,11 @@ Only those that the file's owner could set are read or written. Capabilities and
 security modules belong to the machine.
 """
 
-from __future__ import annotations
-
 import errno
+import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from zlayer_native._bridge import syscalls
 from zlayer_native.replicas.storage import acl_text
 
 _PREFIX = "SCHILY.xattr."
@@ -28,14 +26,14 @@ def as_headers(file: int | Path) -> dict[str, str]:
     """Return the PAX headers with the attributes of a file or folder."""
     headers = {}
     try:
-        names = syscalls.listxattr(file)
+        names = os.listxattr(file)
     except OSError as error:
         if error.errno != errno.ENOTSUP:
             raise
         names = []
     for name in filter(_is_settable_by_owner, names):
         try:
-            value = syscalls.getxattr(file, name)
+            value = os.getxattr(file, name)
         except OSError as error:
             if error.errno != errno.ENODATA:  # The replica has removed it meanwhile.
                 raise

@@ -3,17 +3,14 @@
 That is done once, before the replica starts. Afterwards no link in them is followed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
 import threading
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from zlayer_native.errors import InvalidRequest, ZLayerError
+from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
 from zlayer_native.replicas.account import Ids, has_project_account, is_kept_apart
 from zlayer_native.replicas.assigned import is_contained
@@ -21,10 +18,10 @@ from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead, Overdue
 from zlayer_native.replicas.workdir import volumes_folder, work_folder
-from zlayer_native.system.files.state_files import read_state
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
+from zlayer_native.system.files.state_files import read_state, replace_file
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.replicas.storage import anchors
+lazy from zlayer_native.replicas.trusted_symlinks import Reach
 
 #: Maximum number of folders remembered as mounted in containers; the newest are kept.
 _MOUNTED_MAX = 1000
@@ -82,9 +79,6 @@ class HostPaths:
         is_bound = is_kept_apart(spec, ids) and (has_project_account(spec) or not spec.get("image"))
         if ids is None or not (paths and is_bound):
             return {}
-        # Imported late: an idle worker doesn't need it.
-        from zlayer_native.replicas.storage import anchors
-
         named = [*paths, *anchors.places_in_volumes(spec)]
 
         def is_open() -> bool:
@@ -97,7 +91,7 @@ class HostPaths:
         if await bulkhead.look_up(subject, is_open):
             return dict.fromkeys(paths, "/")
         all_projects, own_project = await self._allowed_paths(replica["fence"])
-        allowed = anchors.outermost(all_projects or ()) if own_project is None else own_project
+        allowed = anchors.outermost(all_projects) if own_project is None else own_project
 
         def check() -> dict[str, str]:
             for path in named:
@@ -125,10 +119,9 @@ class HostPaths:
         bulkhead = Bulkhead("", replica["fence"], ["mounted.json"])
         if await bulkhead.look_up(subject, _has_link, paths):
             allowed, _ = await self._allowed_paths(replica["fence"])
-            folders = [*(allowed or {}).items(), *((path, has_all_rights) for path in written)]
-            is_complete = allowed is not None or not replica["spec"].get("project")
+            folders = [*allowed.items(), *((path, has_all_rights) for path in written)]
             subject += ", or another folder that replicas may use"
-            arguments = (paths, folders, ids, is_complete)
+            arguments = (paths, folders, ids)
             try:  # All replicas share this subject, so that only a few threads can hang.
                 resolved = await bulkhead.look_up(
                     "the folders that replicas may use",
@@ -153,19 +146,14 @@ class HostPaths:
         paths: Iterable[str],
         folders: list[tuple[str, bool]],
         ids: Ids | None,
-        is_complete: bool,
         has_hanging: bool,
     ) -> dict[str, str]:
-        # Imported late: few workers need it.
-        from zlayer_native.replicas.trusted_symlinks import Reach
-
         worker_folders = [
             (str(locate(self._folder)), True) for locate in (work_folder, volumes_folder)
         ]
         reach = Reach(
             [*folders, *worker_folders, *self._mounted().items()],
             ids,
-            is_complete=is_complete,
             has_hanging=has_hanging,
         )
         try:
@@ -173,11 +161,8 @@ class HostPaths:
         except OSError as error:
             raise Unsupported(f"{error}: name the path that it leads to") from None
 
-    async def _allowed_paths(self, fence: int) -> tuple[dict[str, bool] | None, list[str] | None]:
-        """Return the allowed folders of all projects and of the replica's project.
-
-        Both are None if the server is too old.
-        """
+    async def _allowed_paths(self, fence: int) -> tuple[dict[str, bool], list[str] | None]:
+        """Return the allowed folders of all projects and of the replica's project."""
         paths: dict[str, bool] = {}
         try:
             with contextlib.closing(self._session.client()) as client:
@@ -189,8 +174,6 @@ class HostPaths:
                     paths |= page["paths"]
                     if not page["more"]:
                         return paths, page.get("own")
-        except InvalidRequest:
-            return None, None
         except ZLayerError as error:
             reason = f"can't check its paths yet: {error}"
             raise CannotStart(reason, is_early=True) from None
@@ -204,10 +187,8 @@ class HostPaths:
             added = {path: has_all_rights or known.get(path, False) for path in paths}
             if not added.items() <= known.items():
                 self._folder.mkdir(0o700, parents=True, exist_ok=True)
-                new = self._file.with_suffix(".new")
-                new.touch(0o600)
-                new.write_text(json.dumps([*(known | added).items()][-_MOUNTED_MAX:]))
-                new.replace(self._file)
+                newest = [*(known | added).items()][-_MOUNTED_MAX:]
+                replace_file(self._file, json.dumps(newest), 0o600)
 
 
 def _has_link(paths: Mapping[str, bool]) -> bool:

@@ -3,8 +3,6 @@
 All of that is put into a partial copy, which becomes the volume by one rename. The functions block.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat
@@ -14,7 +12,7 @@ from typing import Any
 
 from zlayer_native.replicas.account import Ids, Root
 from zlayer_native.replicas.storage import layers
-from zlayer_native.replicas.storage.volume_store import StoredVolume
+from zlayer_native.replicas.storage.volume_store import StoredVolume, sync_file_system
 from zlayer_native.replicas.workdir import give_tree
 
 
@@ -42,7 +40,7 @@ def fill(
         stat.S_IMODE(source.status.st_mode) | stat.S_IRWXU
     )  # The owner must be able to write to a volume.
     if any(copy.iterdir()):
-        _sync_file_system(copy)
+        sync_file_system(copy)
 
 
 def give(volume: StoredVolume, declared: Mapping[str, Any], root: Root, ids: Ids) -> None:
@@ -99,14 +97,3 @@ def _copy_status(status: os.stat_result, path: Path, owner: Ids | None) -> None:
         # on the host.
         path.chmod(status.st_mode & 0o777)
     os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
-
-
-def _sync_file_system(path: Path) -> None:
-    import ctypes
-
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))
-    finally:
-        os.close(descriptor)

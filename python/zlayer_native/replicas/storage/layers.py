@@ -3,8 +3,6 @@
 Layers are immutable, and their links are never followed on the host.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat
@@ -12,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from zlayer_native._bridge import syscalls
 from zlayer_native.system.files.folders import LINKS_MAX
 
 #: The overlayfs attributes that make a folder hide folders of the same name in lower layers. The
@@ -81,6 +78,6 @@ def find(layers: Sequence[str], path: str) -> Entry | None:
 def _is_opaque(folder: Path) -> bool:
     for name in _OPAQUE:
         with contextlib.suppress(OSError):
-            if syscalls.getxattr(folder, name) == b"y":
+            if os.getxattr(folder, name) == b"y":
                 return True
     return False

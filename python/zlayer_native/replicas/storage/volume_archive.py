@@ -6,11 +6,10 @@ We don't run `tar`: it would create the devices and setuid files in an archive, 
 archive that is truncated between two entries.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno
+import hashlib
 import os
 import stat
 import tarfile
@@ -18,8 +17,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Any, NamedTuple, cast
 
-from zlayer_native._bridge import syscalls
-from zlayer_native.errors import Refused
+from zlayer_native.errors import Refused, VolumeInUse
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.replicas.storage import extended_attributes
 from zlayer_native.system.archives.bounded_member import BoundedMember, HeaderTooLarge
@@ -30,6 +28,8 @@ from zlayer_native.system.files.folders import Entry, Folder
 END = bytes(2 * tarfile.BLOCKSIZE)
 #: Bytes that unpacking leaves free for other programs on the same disk.
 _RESERVE_BYTES = 32 << 20
+#: Bytes of the digest by which a second reading recognises an unchanged entry.
+_DIGEST_BYTES = 16
 #: The PAX comment that marks a file with holes. Other readers ignore it.
 _SPARSE = "sparse"
 #: Kinds of GNU tar's entries: a folder with its listing (`-g`), and the archive's label (`-V`).
@@ -42,30 +42,77 @@ _TYPES = {
 }
 
 
-def pack(path: Path) -> Generator[bytes]:
+def pack(path: Path, *, check: bool = False) -> Generator[bytes]:
     """Yield the archive of a folder without its `END`, in chunks. Sockets and devices are left out.
 
-    A file that changes meanwhile keeps the size that it had.
+    Without `check`, a file that changes meanwhile keeps the size that it had. With it, the folder
+    is then read again, during which the chunks are empty.
+
+    Raises:
+        VolumeInUse: with `check`, the two readings differ.
     """
-    chunk = bytearray()
+    chunk, digests = bytearray(), bytearray()
     with Folder.own(path) as folder:
-        for piece in _pieces(folder):
-            if len(chunk) + len(piece) > CHUNK_BYTES and chunk:
-                yield bytes(chunk)
-                chunk.clear()
-            if len(piece) == CHUNK_BYTES:
-                yield piece
-            else:
-                chunk += piece
-    yield bytes(chunk)
+        for _, status, pieces in _entries(folder):
+            digest = _new_digest(status)
+            for piece in pieces:
+                if check:
+                    digest.update(piece)
+                if len(chunk) + len(piece) > CHUNK_BYTES and chunk:
+                    yield bytes(chunk)
+                    chunk.clear()
+                if len(piece) == CHUNK_BYTES:
+                    yield piece
+                else:
+                    chunk += piece
+            if check:
+                digests += digest.digest()[:_DIGEST_BYTES]
+        yield bytes(chunk)
+        if check and (changed := (yield from _first_change(folder, digests))) is not None:
+            # `tar` accepts an archive without `END`, but not one that ends within an entry.
+            unfinished = tarfile.TarInfo("./export-failed")
+            unfinished.size = 1
+            yield _header(unfinished)
+            raise VolumeInUse(
+                f"{changed} changed during the export, so the copy is inconsistent: use --stop to"
+                " stop the replica meanwhile, or --live to accept such a copy",
+                code="volume_in_use",
+            )
 
 
-def _pieces(folder: Folder) -> Iterator[bytes]:
-    yield _header(_with_attributes(_member(".", folder.status()), folder))
+def _new_digest(status: os.stat_result) -> hashlib._Hash:
+    """Begin the digest of an entry. The change time reveals a change that was undone again."""
+    return hashlib.sha256(b"%d %d " % (status.st_ino, status.st_ctime_ns))
+
+
+def _first_change(folder: Folder, digests: bytearray) -> Generator[bytes, None, str | None]:
+    """Read a folder again, and describe the first entry whose digest differs; None if none does.
+
+    The contents are compared too, because a write through `mmap` need not change a file's times.
+    It yields an empty chunk for each chunk's worth of work.
+    """
+    offset = unreported = 0
+    for name, status, pieces in _entries(folder):
+        digest = _new_digest(status)
+        for piece in pieces:
+            digest.update(piece)
+            if (unreported := unreported + len(piece)) >= CHUNK_BYTES:
+                unreported = 0
+                yield b""
+        if digest.digest()[:_DIGEST_BYTES] != digests[offset : offset + _DIGEST_BYTES]:
+            return repr(name) if name else "its folder"
+        offset += _DIGEST_BYTES
+    return None if offset == len(digests) else "its folder"
+
+
+def _entries(folder: Folder) -> Iterator[tuple[str, os.stat_result, Iterable[bytes]]]:
+    """Yield the name, the status and the archived bytes of a folder and of all its entries."""
+    status = folder.status()
+    yield "", status, [_header(_with_attributes(_member(".", status), folder))]
     linked: dict[tuple[int, int], str] = {}
     for entry in folder.walk():
         if stat.S_IFMT(entry.status.st_mode) in _TYPES:
-            yield from _entry(folder, entry, linked)
+            yield entry.name, entry.status, _entry(folder, entry, linked)
 
 
 def _entry(folder: Folder, entry: Entry, linked: dict[tuple[int, int], str]) -> Iterator[bytes]:
@@ -195,7 +242,7 @@ def unpack(pull: Callable[[], bytes], path: Path, owner: tuple[int, int] | None)
                         count += 1
         except HeaderTooLarge as error:
             raise _invalid_archive(str(error)) from None
-        except (tarfile.TarError, RecursionError, ValueError, OverflowError):
+        except tarfile.TarError, RecursionError, ValueError, OverflowError:
             if source.tell() > tarfile.BLOCKSIZE:
                 raise _invalid_archive(
                     f"the archive is damaged before byte {source.tell()}"
@@ -364,7 +411,7 @@ class _Writer:
             os.fchown(descriptor, *(self._owner or (metadata.uid, metadata.gid)))
         for key, value in metadata.attributes:
             try:
-                syscalls.setxattr(descriptor, key, value)
+                os.setxattr(descriptor, key, value)
             except (OSError, ValueError) as error:
                 reason = getattr(error, "strerror", error)
                 raise _invalid_archive(

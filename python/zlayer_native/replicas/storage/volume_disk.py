@@ -1,7 +1,5 @@
 """Scans the named volumes on a worker's disk, for its reports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -10,8 +10,6 @@
 Each change is a rename, ordered so that a crash never leaves an id beside the wrong data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json
@@ -23,8 +21,8 @@ import weakref
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypedDict
+lazy import ctypes
 
-from zlayer_native._bridge import syscalls
 from zlayer_native.model.generated.session import DiskVolume
 from zlayer_native.replicas.deferred_deletions import delete_or_defer
 from zlayer_native.replicas.workdir import has_mount, volumes_folder
@@ -117,7 +115,7 @@ class StoredVolume:
         # A folder with files may be a copy that an administrator has put there.
         if not self._is_empty():
             return None
-        is_replaced = presence.exists(self._tagged) and _TAG not in syscalls.listxattr(self.path)
+        is_replaced = presence.exists(self._tagged) and _TAG not in os.listxattr(self.path)
         return kind if is_replaced or (kind == "disk" and not self.is_mounted()) else None
 
     def is_mounted(self) -> bool:
@@ -198,8 +196,8 @@ class StoredVolume:
         """Return whether the volume still has the permissions that a replica in an image left."""
         return presence.exists(self._in_image)
 
-    def open_parent(self) -> None:
-        """Let other accounts pass through the slot's folder.
+    def open_parent(self, gid: int | None = None) -> None:
+        """Let the members of a group pass through the slot's folder, or else all accounts.
 
         Volumes that an image has used are made private first, since their modes may be open.
         """
@@ -207,7 +205,9 @@ class StoredVolume:
             with contextlib.suppress(FileNotFoundError):
                 note.with_name(note.stem[1:]).chmod(0o700)
             note.unlink()
-        self.path.parent.chmod(0o711)
+        if gid is not None:
+            os.chown(self.path.parent, -1, gid)
+        self.path.parent.chmod(0o711 if gid is None else 0o710)
 
     def make(self, number: int | None, first_data: Path | None = None) -> None:
         """Create its folder with this id. If the id is None, the next `identity` call assigns one.
@@ -259,7 +259,7 @@ class StoredVolume:
             self._record.parent.mkdir(0o700, exist_ok=True)
             self._record.write_text(kind)
         try:
-            syscalls.setxattr(self.path, _TAG, b"")
+            os.setxattr(self.path, _TAG, b"")
         except OSError:
             self._tagged.unlink(missing_ok=True)
         else:
@@ -304,6 +304,16 @@ def sync_folder(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def sync_file_system(path: str | Path) -> None:
+    """Make everything on the file system of a folder durable."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))
     finally:
         os.close(descriptor)
 

@@ -1,17 +1,16 @@
 """The volumes of replicas on this machine: named ones in `work/volumes/`, and paths of the host."""
 
-from __future__ import annotations
-
 import functools
+import posixpath
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from zlayer_native.model.generated.session import AssignedVolume, NewReplica
-from zlayer_native.model.workload.image_volumes import uncovered_warning
+from zlayer_native.model.scalars.kept_paths import covers, image_volume_names
 from zlayer_native.model.workload.variables import volume_variable
-from zlayer_native.replicas.account import Account, Ids, has_project_account
+from zlayer_native.replicas.account import Account, Ids, has_project_account, is_kept_apart
 from zlayer_native.replicas.additions import NOTHING, Additions
 from zlayer_native.replicas.assigned import volume_slot
 from zlayer_native.replicas.cause import Unsupported
@@ -19,6 +18,11 @@ from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume, scan, slot_folders
 from zlayer_native.replicas.workdir import give_tree
 from zlayer_native.system.files import presence
+lazy from zlayer_native.replicas.storage import image_volumes
+
+#: Folders that a machine empties when it boots, so no `VOLUME` there is meant to last.
+_TEMPORARY = ("/tmp", "/run", "/var/run", "/dev", "/proc", "/sys")  # noqa: S108
+_IMAGE_VOLUMES_MAX = 64
 
 
 class Mount(NamedTuple):
@@ -38,7 +42,7 @@ def mounts_of(replica: NewReplica, folder: Path) -> list[Mount]:
     return [
         Mount(
             volume_variable(name),
-            Path(volume.get("host") or _stored_volume(replica, folder, name).path),
+            Path(volume.get("host") or stored_volume(replica, folder, name).path),
             volume.get("at"),
             volume.get("read_only", False),
             not volume.get("host"),
@@ -70,12 +74,33 @@ def prepare_volumes(
     return {mount.variable: mount.at or str(mount.source) for mount in mounts}
 
 
-def uncovered(replica: NewReplica, image: Mapping[str, Any]) -> str:
-    """Return the warning for an image's `VOLUME` paths that no volume covers; empty for none."""
-    if replica.get("lane") is not None:
-        return ""
-    declared = replica["spec"].get("volumes", {}).values()
-    return uncovered_warning(image.get("Volumes") or (), (volume.get("at") for volume in declared))
+def with_image_volumes(replica: NewReplica, account: Account | None) -> NewReplica:
+    """Give a service's replica a named volume for each `VOLUME` of its image that none covers.
+
+    Raises:
+        Unsupported: there are too many.
+    """
+    spec, root = replica["spec"], account and account.root
+    if not root or replica.get("lane") is not None:
+        return replica
+    declared = spec.get("volumes", {})
+    covering = [*_TEMPORARY, *spec.get("disposable", ()), *spec.get("mounts", ())]
+    covering += filter(None, (volume.get("at") for volume in declared.values()))
+    covering += spec.get("files_at", {}).values()
+    paths = {posixpath.normpath(f"/{path.lstrip('/')}") for path in root.image.get("Volumes") or ()}
+    names = image_volume_names(path for path in paths - {"/"} if not covers(covering, path))
+    if len(names) > _IMAGE_VOLUMES_MAX:
+        reason = f"its image has more than {_IMAGE_VOLUMES_MAX} VOLUME paths"
+        raise Unsupported(f"{reason}: cover them with `volumes` or `disposable`")
+    added: Any = {name: {"at": path, "seed": True} for name, path in names.items()}
+    return {**replica, "spec": {**spec, "volumes": declared | added}} if added else replica
+
+
+def has_own_data(replica: NewReplica, folder: Path) -> bool:
+    """Whether any volume of a replica's slot exists on this machine."""
+    declared = replica["spec"].get("volumes", {}).items()
+    own = (name for name, volume in declared if not (volume.get("host") or volume.get("shared")))
+    return any(presence.lexists(stored_volume(replica, folder, name).path) for name in own)
 
 
 def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolume]]:
@@ -83,7 +108,7 @@ def to_seed(replica: NewReplica, folder: Path) -> Iterator[tuple[str, StoredVolu
     for name, declared in replica["spec"].get("volumes", {}).items():
         assigned = replica.get("volumes", {}).get(name)
         if declared.get("seed"):
-            volume = _stored_volume(replica, folder, name)
+            volume = stored_volume(replica, folder, name)
             is_new = not ((assigned and assigned["made"]) or presence.lexists(volume.path))
             if is_new or (declared.get("shared") and volume.accepts_first_files()):
                 yield name, volume
@@ -93,16 +118,14 @@ def fill_from_image(
     replica: NewReplica, account: Account, name: str, volume: StoredVolume, copy: Path
 ) -> None:
     """Write a volume's initial data to `copy`. In a project, its account owns everything."""
-    # Imported late: an idle worker doesn't need it.
-    from zlayer_native.replicas.storage import image_volumes
-
     spec = replica["spec"]
     if account.root is not None:
         owner = account.ids if has_project_account(spec) else None
         image_volumes.fill(volume, copy, spec["volumes"][name], account.root, owner)
 
 
-def _stored_volume(replica: NewReplica, folder: Path, name: str) -> StoredVolume:
+def stored_volume(replica: NewReplica, folder: Path, name: str) -> StoredVolume:
+    """Return the location of one of a replica's named volumes."""
     service, slot = volume_slot(replica, name)
     return StoredVolume(folder, f"{service}.{slot}.{name}")
 
@@ -129,10 +152,12 @@ def _claim_named(
     """Check that each named volume holds the slot's data, and create those that never existed."""
     is_new = False
     ids = account.ids
+    # A program may open its volume's own mode, as `cp -a` does, so the parent keeps others out.
+    group = ids.gid if ids and is_kept_apart(replica["spec"], ids) else None
     image = account.root if account.root and account.root.layers else None
     for name, declared in replica["spec"].get("volumes", {}).items():
         if not declared.get("host"):
-            volume = _stored_volume(replica, folder, name)
+            volume = stored_volume(replica, folder, name)
             assigned = replica.get("volumes", {}).get(name)
             if (is_shared := declared.get("shared", False)) and assigned is None:
                 # In mode `static`, a node may learn of the replica before it learns of the shared
@@ -154,15 +179,13 @@ def _claim_named(
                     if is_shared and name in first_data:
                         volume.add_first_files(first_data[name])
                 elif not is_shared:
-                    volume.open_parent()
+                    volume.open_parent(group)
                 elif ids is not None and ids.uid != 0:
                     _check_may_take(replica, volume, ids)
-                    volume.open_parent()  # This also closes the volume to the users of images.
+                    volume.open_parent(group)  # This also closes the volume to the users of images.
             is_new |= assigned is not None and not assigned["made"]
             # A program that starts as root chooses the owners itself.
             if ids is not None and image is not None:
-                from zlayer_native.replicas.storage import image_volumes
-
                 if not is_shared or _may_take_shared(replica, declared, volume):
                     image_volumes.give(volume, declared, image, ids)
             elif ids is not None and ids.uid != 0:
@@ -186,13 +209,13 @@ def _may_take_shared(
 def _check_may_take(replica: NewReplica, volume: StoredVolume, ids: Ids) -> None:
     """Refuse to give the node's default user a volume that a replica in an image has used.
 
-    The leader checks a declared `user` against the others, but doesn't know `services.user`.
+    The leader checks a declared `user` against the others, but doesn't know the node's choice.
     """
     spec = replica["spec"]
     if volume.is_in_image() and not spec["user"] and volume.path.stat().st_uid != ids.uid:
-        alternative = "give the project an account" if spec.get("project") else "`user`"
+        alternative = "give the project a --user" if spec.get("project") else "`user`"
         raise CannotStart(
-            f"an image has used volume {volume.path.name}, and the node's `services.user` would"
+            f"an image has used volume {volume.path.name}, and this replica's account would"
             f" take it from that image: set `image`, or {alternative}"
         )
 
@@ -223,8 +246,7 @@ def _claim(
     volume.activate(number)
     identity = volume.identity()
     if identity is None:
-        # Servers before 0.3.0 don't say whether the volume was ever created, so use this machine's
-        # own record.
+        # Without a record in the assignment, use this machine's own.
         was_made = assigned["made"] if assigned else volume.loss()
         if was_made:
             raise _volume_error(

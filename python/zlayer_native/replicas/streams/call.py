@@ -1,17 +1,13 @@
 """The request that a stream is opened for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from zlayer_native.errors import Refused
 from zlayer_native.model.scalars.projects import local_name
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import NewReplica
-    from zlayer_native.replicas.driver import Driver
-    from zlayer_native.replicas.guarded.guard_driver import GuardDriver
+lazy from zlayer_native.model.generated.session import NewReplica
+lazy from zlayer_native.replicas.driver import Driver
+lazy from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 
 
 class Call(NamedTuple):
@@ -20,9 +16,9 @@ class Call(NamedTuple):
     kind: str
     #: `NAME.SLOT.FENCE`; empty for a kind that covers all replicas.
     replica: str
-    driver: Driver
+    driver: "Driver"
     #: Looks up the assignment with a given fence; None if there is none.
-    assignment: Callable[[int], NewReplica | None]
+    assignment: "Callable[[int], NewReplica | None]"
     #: The job replicas (by fence) whose leftover task files the caller may read; None for all.
     lanes: list[int] | None = None
 
@@ -42,8 +38,6 @@ class Call(NamedTuple):
     @property
     def has_left_files(self) -> bool:
         """Whether this worker keeps files of the replica's job."""
-        from zlayer_native.replicas.guarded.guard_driver import GuardDriver
-
         lanes = self.driver.kept.store.lanes if isinstance(self.driver, GuardDriver) else ()
         job = self.replica.rsplit(".", 2)[0]
         return any(lane.rsplit(".", 2)[0] == job for lane in lanes)
@@ -56,8 +50,6 @@ class Call(NamedTuple):
     @property
     def processes(self) -> GuardDriver:
         """The driver. Raises `Refused` unless its replicas are processes."""
-        from zlayer_native.replicas.guarded.guard_driver import GuardDriver
-
         if not isinstance(self.driver, GuardDriver):
             raise Refused("it is attached: it runs within its worker's program", code="invalid")
         return self.driver

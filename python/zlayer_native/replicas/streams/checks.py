@@ -1,7 +1,5 @@
 """The stream kind `checks`: runs the checks of `zlayerd doctor` on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -43,7 +41,8 @@ def _subject(driver: GuardDriver) -> Subject:
     return Subject(
         role="server" if driver.folder.parent == driver.data_dir else "worker",
         data_dir=str(driver.data_dir.absolute()),
-        replica_user=driver.user,
+        replica_user=driver.accounts.user,
+        project_accounts=driver.accounts.separates_projects,
         unit=unit[1] if unit else "",
         pid=os.getpid(),
         network_range=driver.network.range,

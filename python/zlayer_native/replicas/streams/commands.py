@@ -1,7 +1,6 @@
 """The stream kinds `exec` (a command in a replica) and `attach` (an interactive task)."""
 
-from __future__ import annotations
-
+import asyncio
 import contextlib
 import dataclasses
 import socket
@@ -15,7 +14,6 @@ from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.account import Account
 from zlayer_native.replicas.guard import (
     ANSWER_SECS,
-    STREAMS_FROM,
     VERSION,
     GuardSilent,
     socket_path,
@@ -25,12 +23,10 @@ from zlayer_native.replicas.streams.call import Call
 from zlayer_native.replicas.streams.stdio import Stdio
 from zlayer_native.replicas.workdir import container_folder
 from zlayer_native.system.supervision import first_of, start
-from zlayer_native.system.time_limits import time_limit
+lazy from zlayer_native.replicas.streams.other_user import account_for
 
 #: Shell conventions: the exit code of a program that can't start, and the offset for signals.
 _NOT_STARTED, _SIGNALLED = 127, 128
-#: The version of the guard's specification that added the `user` of a command.
-_USERS_FROM = 4
 
 
 async def serve(stream: Stream, call: Call) -> None:
@@ -45,12 +41,8 @@ async def serve(stream: Stream, call: Call) -> None:
 
 
 async def _account(call: Call, name: object) -> Account:
-    from zlayer_native.replicas.streams.other_user import account_for
-
     if (replica := call.assignment(call.fence)) is None:
         raise Refused(f"{call.label} is being stopped", code="not_running")
-    if call.processes.spec_version < _USERS_FROM:
-        raise Refused("its worker's guard is too old: see the worker's log", code="older_worker")
     container = container_folder(call.processes.folder, call.replica)
     return await Bulkhead(replica["service"]).call(
         "looking up an account", account_for, name, replica["spec"], container, call.label
@@ -66,8 +58,6 @@ async def run(
 ) -> None:
     """Have the guard run a command, and relay its input and output. The last frame is `exit`."""
     driver, fence = call.processes, call.fence
-    if driver.spec_version < STREAMS_FROM:
-        raise Refused("its worker's guard is too old: see the worker's log", code="older_worker")
     env = {"TERM": str(terminal["term"])} if terminal else {}
     request: Head = {"do": "attach", "replica": call.replica, "fence": fence, "env": env}
     if call.kind != "attach":
@@ -83,7 +73,7 @@ async def run(
 
         async def end() -> int:
             try:
-                async with time_limit(ANSWER_SECS):
+                async with asyncio.timeout(ANSWER_SECS):
                     await _answer(guard, call)  # The answer to `hello`.
             except TimeoutError:
                 raise GuardSilent from None

@@ -4,8 +4,6 @@ An image may have no `tar`, so `containers/copy_program.py` stands in for it the
 `kept/copy_program.py` for a task that has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The stream kind `image`: resolves a tag for a server, which needs no Podman or registry."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,27 +1,23 @@
 """The stream kind `logs`: concurrent requests to read this worker's logs or wait for more."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import Unreachable
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.read_ahead import ReadAhead
 from zlayer_native.model.streams.stream import ALIVE_SECS, Stream
 from zlayer_native.replicas.streams.call import Call
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.supervision import first_of, spawn
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.replicas.driver import Driver
+lazy from zlayer_native.replicas.driver import Driver
 
 #: Maximum concurrent requests on a stream: a wait and a read for each replica that is followed.
 _REQUESTS_MAX = 256
 #: Initial and maximum seconds between checks for a log that doesn't exist yet.
-_POLL_SECS_MIN, _POLL_SECS_MAX = 0.005, 0.25
+_POLL_SECS_MIN, _POLL_SECS_MAX = 0.01, 0.25
 
 
 async def serve(stream: Stream, call: Call) -> None:
@@ -78,17 +74,16 @@ async def serve(stream: Stream, call: Call) -> None:
 
 async def _wait(driver: Driver, request: Any) -> bool:
     """Return whether the log has more, or has ended, within `wait_ms`."""
-    pause = _POLL_SECS_MIN
+    delays = backoff(_POLL_SECS_MIN, _POLL_SECS_MAX)
     hold = bool(request.get("hold"))
     with contextlib.suppress(TimeoutError):
-        async with time_limit(request["wait_ms"] / 1000):
+        async with asyncio.timeout(request["wait_ms"] / 1000):
             while True:
                 answer, _ = await driver.read_logs(
                     request, max_bytes=1, wait_ms=request["wait_ms"], hold=hold
                 )
                 if answer["error"]:
-                    pause = min(2 * pause, _POLL_SECS_MAX)
-                    await asyncio.sleep(pause)
+                    await asyncio.sleep(next(delays))
                 elif answer["records"] or answer["skipped"] or answer["ended"]:
                     return True
                 else:

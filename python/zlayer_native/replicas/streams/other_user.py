@@ -1,7 +1,5 @@
 """`exec --user`: a command may run as any account that its replica could declare as `user`."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping
@@ -34,14 +32,14 @@ def account_for(name: object, spec: Mapping[str, Any], container: Path, label: s
     if name == spec["user"]:
         return Account({}, None)
     if project := spec.get("project"):
-        project_user = spec["user"] or "the worker's account"
+        project_user = spec["user"] or "the project's account"
         reason = f"in project {project} it runs as {project_user} alone: leave the user out"
         raise Refused(f"{label}: {reason}", code="not_granted")
     try:
         account = _look_up_image_user(name, container) if spec.get("image") else account_of(name)
     except Unsupported as error:
         raise Refused(f"{label}: {error}", code="invalid") from None
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         raise Refused(f"{label}: its program is not running", code="not_running") from None
     kept = {*spec["env"], *spec.get("env_from_secret", ())}
     if spec.get("sandbox"):

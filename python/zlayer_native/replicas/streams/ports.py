@@ -1,7 +1,5 @@
 """The stream kind `port-forward`: one TCP connection to a port of a replica."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl
@@ -16,7 +14,6 @@ from zlayer_native.replicas.assigned import ports_of
 from zlayer_native.replicas.network.kernel import inside
 from zlayer_native.replicas.network.places import Places
 from zlayer_native.replicas.streams.call import Call
-from zlayer_native.system.time_limits import time_limit
 
 _CONNECT_SECS = 5.0
 _PORT_MAX = 65_535
@@ -46,7 +43,7 @@ async def serve(stream: Stream, call: Call) -> None:
     address = _address_in(namespace) if namespace else replica.get("address")
     for host in filter(None, ("127.0.0.1", "::1", address)):
         with contextlib.suppress(OSError):
-            async with time_limit(_CONNECT_SECS):
+            async with asyncio.timeout(_CONNECT_SECS):
                 reader, writer = await _connect(host, number, namespace)
             break
     else:

@@ -1,13 +1,10 @@
 """Dispatches each stream that a caller opens to the module for its kind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib
 import math
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import Refused, Unreachable, ZLayerError
 from zlayer_native.model.streams.socket_stream import SocketStream
@@ -15,11 +12,8 @@ from zlayer_native.model.streams.stream import ALIVE_SECS
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import first_of, spawn
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import NewReplica
-    from zlayer_native.replicas.driver import Driver
+lazy from zlayer_native.model.generated.session import NewReplica
+lazy from zlayer_native.replicas.driver import Driver
 
 #: The module for each kind. It is imported on first use: most workers never need it.
 _KINDS = {
@@ -94,7 +88,7 @@ class StreamServer:
             await first_of(stream.discard(), _send_keepalives(stream, _IDLE_SECS))
 
     async def _answer(self, stream: SocketStream) -> None:
-        async with time_limit(_OPEN_SECS):
+        async with asyncio.timeout(_OPEN_SECS):
             opening, _ = await stream.receive()
         kind = opening["kind"]
         self._check(kind)

@@ -1,7 +1,5 @@
 """Standard input, output and error of a caller's command: three pipes, or a terminal."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

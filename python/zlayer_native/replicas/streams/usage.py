@@ -1,7 +1,5 @@
 """The stream kind `usage`: CPU and memory of all replicas, from one pass over the processes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
@@ -12,11 +10,16 @@ from typing import NamedTuple
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.streams.call import Call
+from zlayer_native.system.machine.process_stat import (
+    CPU_TICKS,
+    PARENT,
+    RESIDENT_PAGES,
+    SESSION,
+    read_stat,
+)
 
 #: Minimum and maximum seconds between the two samples of a rate.
 _SPAN_MIN, _SPAN_MAX = 0.5, 30.0
-#: Field indexes in /proc/PID/stat, counted from after the name.
-_PARENT, _SESSION, _TIMES, _RESIDENT = 1, 3, slice(11, 15), 21
 
 
 class _Process(NamedTuple):
@@ -94,17 +97,12 @@ def _processes(known: Mapping[int, _Process]) -> dict[int, _Process]:
             if (old := known.get(pid)) and old.clock == clock and now < old.until:
                 processes[pid] = old
                 continue
-            descriptor = os.open(f"/proc/{pid}/stat", os.O_RDONLY)
-            try:
-                name, _, rest = os.read(descriptor, 1024).rpartition(b")")
-            finally:
-                os.close(descriptor)
-            fields = rest.split(None, _RESIDENT + 1)
-            if name.endswith((b"(zlayer-launcher", b"(zlayer-init")):
-                fields[_RESIDENT] = b"0"  # Nearly all their pages are shared with the guard.
-            family = int(fields[_PARENT]), int(fields[_SESSION])
-            ticks, pages = sum(map(int, fields[_TIMES])), int(fields[_RESIDENT])
+            name, fields = read_stat(pid)
+            if name in (b"zlayer-launcher", b"zlayer-init"):
+                fields[RESIDENT_PAGES] = b"0"  # Nearly all their pages are shared with the guard.
+            family = int(fields[PARENT]), int(fields[SESSION])
+            ticks, pages = sum(map(int, fields[CPU_TICKS])), int(fields[RESIDENT_PAGES])
             processes[pid] = _Process(clock, now + _SPAN_MAX, *family, ticks, pages)
-        except (OSError, IndexError):  # It has ended.
+        except OSError, IndexError:  # It has ended.
             continue
     return processes

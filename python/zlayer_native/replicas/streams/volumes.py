@@ -4,8 +4,6 @@ The worker checks no permissions here. It does check that a request's id matches
 and that no replica is using data that is about to change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -13,7 +11,6 @@ import os
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar, TypeVarTuple
 
 from zlayer_native.errors import Refused
 from zlayer_native.model.scalars.projects import project_of
@@ -36,9 +33,6 @@ _IMPORT_SECS = 30 * BULK_SECS
 _STOP_WAIT_SECS = 600
 _STOP_POLL_SECS = 0.1
 
-_T = TypeVar("_T")
-_Arguments = TypeVarTuple("_Arguments")
-
 
 async def serve(stream: Stream, call: Call) -> None:
     """Carry out one request. Its first known key selects the operation."""
@@ -54,16 +48,16 @@ async def serve(stream: Stream, call: Call) -> None:
         call.processes.disk.note_change()
 
 
-async def _read(
-    volume: StoredVolume, function: Callable[[*_Arguments], _T], *arguments: *_Arguments
-) -> _T:
+async def _read[*Arguments, T](
+    volume: StoredVolume, function: Callable[[*Arguments], T], *arguments: *Arguments
+) -> T:
     """Call a function that reads a volume, in a thread: it may be a mount that hangs."""
     return await Bulkhead("").look_up(str(volume.path), function, *arguments)
 
 
-async def _change(
-    volume: StoredVolume, function: Callable[[*_Arguments], _T], *arguments: *_Arguments
-) -> _T:
+async def _change[*Arguments, T](
+    volume: StoredVolume, function: Callable[[*Arguments], T], *arguments: *Arguments
+) -> T:
     """Call a function that changes a volume, once no replica's start is working on it."""
     slot = volume.path.parent.name
     bulkhead = Bulkhead(slot, claims=[volume_store.claim_of(slot)])
@@ -208,12 +202,13 @@ async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Hea
     if (await _require_identity(volume, request["id"])).is_stale(request["failed_moves"]):
         reason = f"{volume.path} was superseded by a move: see `zlayerd volume ls`"
         raise Refused(reason, code="refused")
-    chunks = volume_archive.pack(volume.path)
+    chunks = volume_archive.pack(volume.path, check=request.get("check", False))
     activity = "exporting a volume"
     bulkhead = Bulkhead(volume.path.parent.name, claims=[f"export {id(chunks)}"])
     try:
         while (chunk := await bulkhead.call(activity, lambda: next(chunks, None))) is not None:
-            await stream.send({"fd": 1}, chunk)
+            if chunk:
+                await stream.send({"fd": 1}, chunk)
     finally:
         start(bulkhead.call(activity, chunks.close, secs=BULK_SECS))  # Closing a file can hang too.
     await stream.send({"eof": True}, volume_archive.END)

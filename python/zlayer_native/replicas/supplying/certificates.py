@@ -1,7 +1,5 @@
 """Checks that a version's `certificates` match their keys, before a program serves them."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Mapping

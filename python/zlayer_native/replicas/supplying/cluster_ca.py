@@ -1,18 +1,13 @@
 """Keeps the cluster's CAs current in the `files` of the replicas that ask for them."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.isolation.faults import text_of
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.replicas.private_folders import PrivateFolders
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.replicas.private_folders import PrivateFolders
 
 #: The entry of `files` whose content the worker replaces.
 CA_FILE = "zlayer-cluster-ca.pem"

@@ -1,7 +1,5 @@
 """Gives each replica of a service with `allow` its own identity, and keeps it renewed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -9,10 +7,10 @@ import os
 import time
 from collections.abc import Mapping, Set
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
+from zlayer_native.model.replica_identity import IDENTITY_FILE, SERVERS_FILE, VARIABLE
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
@@ -23,15 +21,8 @@ from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.replicas.private_folders import PrivateFolders
-
-#: The variable with the path of the replica's folder, which holds the two files.
-VARIABLE = "REPLICA_IDENTITY"
-IDENTITY_FILE = "identity.json"
-SERVERS_FILE = "servers.json"
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.replicas.private_folders import PrivateFolders
 
 _KIND = "identity"
 #: Seconds between checks. Short, since a CA rotation may end right after the worker has renewed.
@@ -110,8 +101,6 @@ class IdentityProvider:
                 self._schedule(fence, 0.0)
 
     def _open_folders(self) -> PrivateFolders:
-        from zlayer_native.replicas.private_folders import PrivateFolders
-
         self._folders = self._folders or PrivateFolders(self._folder, _KIND, self._data_dir)
         return self._folders
 

@@ -1,11 +1,9 @@
 """Gives a replica the addresses and outputs of its `needs`, and a job's replica its inputs."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Mapping, Set
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
@@ -13,10 +11,8 @@ from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.additions import HOSTS
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.lanes import INPUTS_FILE
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.replicas.preparing.programs import Programs
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.replicas.preparing.programs import Programs
 
 
 def reads_stored_files(replica: NewReplica) -> bool:

@@ -4,37 +4,34 @@ A version that will replace a running replica is prepared in the same way, so th
 keep the old one until the new one is able to start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
-import os
+import math
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from collections.abc import Set as AbstractSet
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.model.generated.session import NewReplica, ReplicaStatus
 from zlayer_native.model.text.steps import step_text
-from zlayer_native.replicas.account import Account, account_of
+from zlayer_native.replicas.account import Account
 from zlayer_native.replicas.additions import NOTHING, Additions, Provider
-from zlayer_native.replicas.assigned import is_contained
+from zlayer_native.replicas.assigned import is_contained, name_of
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
 from zlayer_native.replicas.progress import Progress
 from zlayer_native.replicas.storage.host_paths import HostPaths, host_paths_of
-from zlayer_native.replicas.storage.volumes import fill_from_image, to_seed
+from zlayer_native.replicas.storage.volumes import fill_from_image, to_seed, with_image_volumes
 from zlayer_native.replicas.supplying.needs import reads_stored_files
 from zlayer_native.replicas.workdir import cache_folder
+from zlayer_native.system.backoff import backoff
 from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import start
-
-if TYPE_CHECKING:
-    from zlayer_native.replicas.network.networks import Networks
-    from zlayer_native.replicas.preparing.programs import Programs
-    from zlayer_native.replicas.supplying.roots import Roots
+lazy from zlayer_native.replicas.network.networks import Networks
+lazy from zlayer_native.replicas.preparing.programs import Programs
+lazy from zlayer_native.replicas.supplying.roots import Roots
 
 #: Initial and maximum seconds between attempts.
 _RETRY_FIRST_SECS, _RETRY_MAX_SECS = 1.0, 10.0
@@ -53,16 +50,18 @@ class _Job:
         #: The last attempt's error. A node fault stays set during the retry, because the leader
         #: measures how long the fault lasts.
         self.error: CannotStart | None = None
+        #: When the first attempt failed, by `time.monotonic`.
+        self.failing_since = math.inf
         self.task = start(self._run(work, never_gives_up), "zlayer-prepare")
 
     async def _run(self, work: _Work, never_gives_up: bool) -> None:
-        delay = _RETRY_FIRST_SECS
-        while True:
+        for delay in backoff(_RETRY_FIRST_SECS, _RETRY_MAX_SECS):
             try:
                 self.result = await work(self.progress)
                 return
             except Exception as error:
                 self.error = failure = CannotStart.of(error)
+                self.failing_since = min(self.failing_since, time.monotonic())
                 await self.progress.note(str(failure))
                 self.progress.begin_again()
             finally:
@@ -70,7 +69,6 @@ class _Job:
             if not (failure.is_early or never_gives_up):
                 return
             await asyncio.sleep(delay if failure.is_early else _RETRY_MAX_SECS)
-            delay = min(2 * delay, _RETRY_MAX_SECS)
             if not failure.is_early:
                 self.error = None
                 self.progress.changed.set()
@@ -84,7 +82,6 @@ class Preparer:
         folder: the guard's folder.
         programs: creates the object that fetches and installs; called on first use.
         providers: add variables and files.
-        user: account of the replicas whose service names none; None for this process's own.
         roots: prepares images and sandboxes.
         host_paths: resolves the links of an administrator.
         networks: gives replicas their network namespaces.
@@ -98,7 +95,6 @@ class Preparer:
         programs: Callable[[], Programs],
         providers: Sequence[Provider] = (),
         *,
-        user: str | None = None,
         roots: Roots | None = None,
         host_paths: HostPaths | None = None,
         networks: Networks | None = None,
@@ -109,7 +105,7 @@ class Preparer:
         self._has_cache = presence.is_dir(cache_folder(folder))
         self._knows_replicas = asyncio.Event()
         self._providers, self._check_successor = providers, check_successor
-        self._user, self._roots, self._host_paths = user, roots, host_paths
+        self._roots, self._host_paths = roots, host_paths
         self._networks = networks
         self._jobs: dict[int, _Job] = {}
         #: Warnings about the installation of running replicas, by fence.
@@ -119,6 +115,8 @@ class Preparer:
         #: The preparations of new versions, by the fence of the running replica and the number of
         #: the version that will replace it.
         self._successors: dict[tuple[int, int], _Job] = {}
+        #: Seconds for which each of them may fail for a cause that could pass.
+        self._patience: dict[tuple[int, int], float] = {}
 
     def prepare(self, replica: NewReplica) -> Additions | ReplicaStatus:
         """Return what a replica starts with, or its status while it is still being prepared.
@@ -150,6 +148,10 @@ class Preparer:
         }
         return status if job.error is None else {**status, "cause": job.error.cause}
 
+    def note_assignments(self, replicas: Sequence[NewReplica]) -> None:
+        """Announce replicas that are running, or will start, to what tracks their written files."""
+        self._driver.copies.note_assignments(replicas)
+
     def prepare_successors(self, successors: Sequence[NewReplica]) -> bool:
         """Prepare exactly these versions, which will replace running replicas.
 
@@ -158,6 +160,7 @@ class Preparer:
         wanted = {(replica["fence"], replica["version"]): replica for replica in successors}
         for key in self._successors.keys() - wanted.keys():
             self._successors.pop(key).task.cancel()
+        self._patience = {key: _start_secs(replica) for key, replica in wanted.items()}
         for key, replica in wanted.items():
             if key not in self._successors:
                 work = functools.partial(self._prepare_ahead, replica)
@@ -178,7 +181,8 @@ class Preparer:
             if job.result is not None:
                 by_fence[fence] = {**status, "successor": {"version": version, "state": "ready"}}
                 continue
-            has_failed = job.error is not None and job.error.cause == "version"
+            is_late = time.monotonic() - job.failing_since > self._patience[fence, version]
+            has_failed = job.error is not None and (job.error.cause == "version" or is_late)
             progress = step_text(job.progress.state, job.progress.detail())
             by_fence[fence] = {
                 **status,
@@ -205,6 +209,7 @@ class Preparer:
         if self._roots is not None:
             self._roots.keep_only(fences)
         if self._has_cache:
+            self._driver.copies.keep_only(fences)
             self._programs().keep_only(fences)
         self._knows_replicas.set()
 
@@ -243,11 +248,13 @@ class Preparer:
     async def _account(
         self, replica: NewReplica, progress: Progress, *, is_successor: bool = False
     ) -> Account:
+        if self._roots is not None and replica["spec"].get("image"):
+            self._driver.accounts.check_may_run(replica)
+            return await self._roots.in_image(replica, progress, is_successor)
+        account = await self._driver.account_of(replica)
         if self._roots is not None and is_contained(replica):
-            return await self._roots.account(replica, self._user, progress, is_successor)
-        name = replica["spec"]["user"] or self._user
-        subject = f"the account {name or os.geteuid()}"
-        return await Bulkhead.of(replica).look_up(subject, account_of, name)
+            return self._roots.in_sandbox(account)
+        return account
 
     async def _prepare_ahead(self, replica: NewReplica, progress: Progress) -> Additions:
         if self._check_successor is not None:
@@ -266,20 +273,22 @@ class Preparer:
             anchors = await self._host_paths.anchors(replica, account.ids)
             paths = await self._host_paths.resolve(replica, account.ids, anchors.values())
         if _has_program(replica):
+            if replica.get("lane") is None:
+                await self._driver.copies.release(name_of(replica))
             additions = await self._programs().for_replica(replica, account, progress)
         variables: dict[str, str] = {}
         for provider in self._providers:
             if provider.wants(replica):
                 progress.enter("starting")
                 variables |= await provider.provide(replica, account.ids)
-        first_data = await self._seed(replica, account, progress)
+        first_data = await self._seed(with_image_volumes(replica, account), account, progress)
         closed = self._roots.closed_ports(replica) if self._roots and account.root else []
         for warning in (*additions.warnings, *closed):
             await progress.output(f"warning: {warning}\n")
             self._warnings[replica["fence"]] = f"warning: {warning}"[:250]
         additions = additions._replace(
             variables=variables,
-            account=account if account.root else None,
+            account=account,
             host_paths=paths,
             anchors={paths[path]: paths[anchor] for path, anchor in anchors.items()},
             first_data=first_data,
@@ -308,6 +317,10 @@ class Preparer:
             fill = functools.partial(fill_from_image, replica, account, name, volume, copies[name])
             await bulkhead.call("filling a volume", fill, secs=BULK_SECS)
         return copies
+
+
+def _start_secs(replica: NewReplica) -> float:
+    return replica["spec"].get("update", {}).get("healthy_within_ms", math.inf) / 1000
 
 
 def _has_program(replica: NewReplica) -> bool:

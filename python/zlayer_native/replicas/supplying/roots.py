@@ -1,24 +1,20 @@
 """Prepares the image or sandbox that a replica runs in. That code is imported only if needed."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from collections.abc import Set as AbstractSet
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.replicas.assigned import low_ports
 from zlayer_native.replicas.isolation.bulkhead import Bulkhead
 from zlayer_native.replicas.workdir import images_folder
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.session import NewReplica
-    from zlayer_native.replicas.account import Account
-    from zlayer_native.replicas.preparing.images import Images
-    from zlayer_native.replicas.progress import Progress
+lazy from zlayer_native.model.generated.session import NewReplica
+lazy from zlayer_native.replicas.account import Account
+lazy from zlayer_native.replicas.containers.accounts import in_image, in_sandbox
+lazy from zlayer_native.replicas.preparing.images import Images
+lazy from zlayer_native.replicas.progress import Progress
 
 _ONE_USER = (
     "this worker is not root, so the container has one user: if its program fails to change user"
@@ -49,17 +45,15 @@ class Roots:
         self._had_images = os.access(self._folder, os.F_OK)
         self._images: Images | None = None
 
-    async def account(
-        self, replica: NewReplica, user: str | None, progress: Progress, is_successor: bool
-    ) -> Account:
-        """Return a replica's account, once its image is here; `user` is the node's default."""
-        from zlayer_native.replicas.containers.accounts import in_image, in_sandbox
+    def in_sandbox(self, account: Account) -> Account:
+        """Return an account of this machine with a sandbox."""
+        return in_sandbox(account, self._private)
 
+    async def in_image(
+        self, replica: NewReplica, progress: Progress, is_successor: bool
+    ) -> Account:
+        """Return the account of a replica with an image, once that image is here."""
         spec, fence = replica["spec"], replica["fence"]
-        if not spec.get("image"):
-            name = spec["user"] or user
-            subject = f"the account {name or os.geteuid()}"
-            return await Bulkhead.of(replica).look_up(subject, in_sandbox, name, self._private)
         secret = functools.partial(self._secret, fence, is_successor)
         image = await self._open().get(spec, fence, secret, progress)
         account = await Bulkhead.of(replica).call(
@@ -98,7 +92,5 @@ class Roots:
             await self._images.close()
 
     def _open(self) -> Images:
-        from zlayer_native.replicas.preparing.images import Images
-
         self._images = self._images or Images(self._folder, self._max_bytes)
         return self._images

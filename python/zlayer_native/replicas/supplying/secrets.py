@@ -1,14 +1,12 @@
 """Gives a replica its `env_from_secret` and its `files`."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
 import functools
 from collections.abc import Mapping, Set
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.session import NewReplica
@@ -21,10 +19,9 @@ from zlayer_native.replicas.supplying.cluster_ca import CA_FILE, ClusterCaFiles
 from zlayer_native.replicas.workdir import private_link
 from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.session import Session
-    from zlayer_native.replicas.private_folders import PrivateFolders
+lazy from zlayer_native._bridge.session import Session
+lazy from zlayer_native.replicas.private_folders import PrivateFolders
+lazy from zlayer_native.replicas.supplying.certificates import check_certificates
 
 _KIND = "files"
 #: Maximum concurrent requests: below a server's limit per worker.
@@ -146,9 +143,6 @@ class SecretsProvider:
             await self._folders.wait_for_removals()
 
     def _open_folders(self) -> PrivateFolders:
-        # Imported late: an idle worker doesn't need it.
-        from zlayer_native.replicas.private_folders import PrivateFolders
-
         return PrivateFolders(self._folder, _KIND, self._data_dir)
 
     async def _fetch(self, fence: int, name: str, *, of_successor: bool = False) -> bytes:
@@ -165,9 +159,6 @@ class SecretsProvider:
 
 async def _check(replica: NewReplica, contents: Mapping[str, bytes]) -> None:
     if (spec := replica["spec"]).get("certificates"):
-        # Imported late: most workers don't need it.
-        from zlayer_native.replicas.supplying.certificates import check_certificates
-
         await Bulkhead.of(replica).call(
             "checking its certificates", check_certificates, spec, contents
         )

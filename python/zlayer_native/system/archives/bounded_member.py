@@ -1,7 +1,5 @@
 """Limits the size of a tar archive's extended headers, which `tarfile` reads into memory."""
 
-from __future__ import annotations
-
 import tarfile
 from typing import Any
 

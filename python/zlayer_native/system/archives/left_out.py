@@ -1,15 +1,12 @@
 """The files that a copy or an archive omits, each with its reason, and the rule for links."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
 
 from zlayer_native.system.archives.member_paths import follow_link
 
 #: Names, each with the reason why it was left out.
-LeftOut: TypeAlias = dict[str, str]
+LeftOut = dict[str, str]
 
 SHRANK = "it became shorter while it was read"
 #: Maximum names that a message lists; the rest are counted.

@@ -1,7 +1,5 @@
 """Selects the files of a folder for an archive, by patterns, exclusions and subtrees."""
 
-from __future__ import annotations
-
 import contextlib
 import fnmatch
 import os

@@ -1,14 +1,12 @@
 """Path checks for unpacking an untrusted archive: the names of members, and where links lead."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from zlayer_native.system.files.folders import LINKS_MAX
 
 #: A path below the destination directory, as its components.
-Parts: TypeAlias = tuple[str, ...]
+type Parts = tuple[str, ...]
 
 
 def safe_parts(name: str) -> Parts | None:

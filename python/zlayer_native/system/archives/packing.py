@@ -1,7 +1,5 @@
 """Packs files as a tar archive, although they may grow, shrink or vanish while being read."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json
@@ -13,7 +11,7 @@ from collections.abc import Container, Iterator, Mapping
 from typing import BinaryIO
 
 from zlayer_native.errors import Refused
-from zlayer_native.system.archives.left_out import SHRANK, LeftOut, describe, skip_reason
+from zlayer_native.system.archives.left_out import SHRANK, LeftOut, skip_reason
 from zlayer_native.system.archives.listing import Excludes, Item, entries
 from zlayer_native.system.files.folders import Folder
 from zlayer_native.system.files.open_flags import NOCTTY, NONBLOCK
@@ -132,7 +130,4 @@ def write_copy(root: Folder, real: str, excludes: Excludes) -> int:
     except (Refused, BrokenPipeError) as error:
         sys.stderr.write(f"{error}\n")
         return 1
-    # Also print the omitted files, for callers of release 0.2.0, which do not read the list in the
-    # archive.
-    sys.stderr.writelines(f"{line}\n" for line in describe(left_out))
     return LISTED_EXIT_CODE if left_out else 0

@@ -1,7 +1,5 @@
 """Parses GNU tar's error output for the files that it could not pack completely."""
 
-from __future__ import annotations
-
 import re
 import sys
 

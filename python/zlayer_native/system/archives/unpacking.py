@@ -1,7 +1,5 @@
 """Unpacks a tar archive to files under their final names. No link or `..` leads outside."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools
@@ -120,7 +118,7 @@ def _read_end(rest: bytes) -> LeftOut:
             os.fsdecode(os.fsencode(name)): os.fsdecode(os.fsencode(reason))
             for name, reason in listed.items()
         }
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         raise tarfile.ReadError("its list of missing files can't be read") from None
 
 

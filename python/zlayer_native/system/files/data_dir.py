@@ -1,7 +1,5 @@
 """Default directory of all state."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import sys

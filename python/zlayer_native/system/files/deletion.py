@@ -1,10 +1,9 @@
 """Delete folders by their paths. Every recursive deletion in this package is `Folder.delete`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
+lazy import tempfile
 
 from zlayer_native.system.files.path_folders import local_folder
 
@@ -31,8 +30,6 @@ def try_delete_tree(path: str | Path) -> None:
 @contextlib.contextmanager
 def temporary_folder(prefix: str = "zlayerd-", parent: Path | None = None) -> Iterator[Path]:
     """Provide a new private folder, and delete it afterwards with `delete_tree`."""
-    import tempfile  # Imported late: an idle worker doesn't need it.
-
     folder = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
     try:
         yield folder

@@ -8,8 +8,6 @@ its surroundings, and Linux 5.3 has neither `openat2` nor mount ids in `statx`. 
 mounts is read first, and `_is_same_mount` catches a folder that is mounted afterwards.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools
@@ -20,6 +18,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO, NamedTuple, Self
+lazy import ctypes
 
 from zlayer_native.system.files.mount_points import mounts_within
 from zlayer_native.system.files.open_flags import CLOEXEC, DIRECTORY, NOFOLLOW, NONBLOCK
@@ -421,8 +420,6 @@ def _openat2(start: int | None, name: str, flags: int, mode: int) -> int:
 @functools.cache
 def _system_call() -> Callable[..., int] | None:
     with contextlib.suppress(ImportError, OSError):
-        import ctypes  # Imported late: an idle worker doesn't need it.
-
         number, text = ctypes.c_long, ctypes.c_char_p
         prototype = ctypes.CFUNCTYPE(number, number, number, text, text, number)
         return prototype(("syscall", ctypes.CDLL(None))) if sys.platform == "linux" else None

@@ -1,7 +1,5 @@
 """Reads files and standard input with a size limit, so that `/dev/zero` is rejected quickly."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import stat

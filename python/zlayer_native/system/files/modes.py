@@ -9,8 +9,6 @@ Only folders that contain nothing but our state are changed, so a home directory
 processes may be working in them, so any entry may vanish at any time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -183,7 +181,7 @@ def _holds_only_our_files(folder: Path) -> bool:
 def _is_own_dir(path: Path) -> bool:
     try:
         status = path.lstat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
 

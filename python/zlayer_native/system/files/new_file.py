@@ -1,7 +1,5 @@
 """Atomic creation of a file: complete or absent."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -12,6 +10,7 @@ from pathlib import Path
 from typing import Self
 
 from zlayer_native.errors import ConfigError
+lazy from zlayer_native.system.windows.private_files import create
 
 #: Errors of `link` on a file system that has no hard links, or forbids them.
 _NO_LINKS = frozenset(
@@ -91,8 +90,6 @@ class NewFile:
 def create_private(path: Path | str) -> int:
     """Make a new file that only this user may open; return a descriptor for writing."""
     if sys.platform == "win32":
-        from zlayer_native.system.windows.private_files import create
-
         return create(path)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     return os.open(path, flags, 0o600)

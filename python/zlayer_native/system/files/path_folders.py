@@ -1,7 +1,5 @@
 """Folders of the caller's own machine, on any system."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -9,6 +7,7 @@ import stat
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+lazy import shutil
 
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.folders import Entry, Folder, LinkRefused, MountInside, parts_of
@@ -102,8 +101,6 @@ class PathFolder(Folder):
 
     def delete(self, name: str | Path) -> None:
         """Delete a name, if it is there, with all below it, unless a mount is in it."""
-        import shutil
-
         with contextlib.suppress(FileNotFoundError), self.at(name) as (_, path):
             if not stat.S_ISDIR(os.lstat(path).st_mode):
                 Path(path).unlink()

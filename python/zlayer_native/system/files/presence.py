@@ -1,11 +1,9 @@
 """Checks whether a path exists, and raises `OSError` if that can't be determined.
 
-After any error, `os.path.lexists` returns False, as does `Path.exists` from Python 3.14, and
+After any error, `os.path.lexists` returns False, as does `Path.exists`, and
 `Path.glob` finds nothing. A file behind a failing disk or a closed folder then looks absent, and
 the caller may replace it or start afresh.
 """
-
-from __future__ import annotations
 
 import errno
 import stat

@@ -3,8 +3,6 @@
 Every name is opened with `O_NOFOLLOW`, and what is checked is the open file, not the name.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools
@@ -14,6 +12,7 @@ import stat
 from collections.abc import Iterator
 from contextvars import ContextVar
 from pathlib import Path
+lazy import pwd
 
 from zlayer_native.errors import IdentityError
 from zlayer_native.system.files import modes, presence
@@ -189,8 +188,6 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
 
 
 def _advice_to_run_as(owner: int) -> str:
-    import pwd
-
     advice = "run this as the owner"
     try:
         return f"{advice}: runuser -u {pwd.getpwuid(owner).pw_name} -- COMMAND"
@@ -198,33 +195,36 @@ def _advice_to_run_as(owner: int) -> str:
         return advice  # runuser only accepts names.
 
 
-def write_private(path: Path, content: bytes) -> None:
+def write_private(path: Path, content: bytes, *, sync: bool = True) -> None:
     """Replace `path` with a file of mode 0600 and this content, atomically and durably.
 
-    A crash leaves the old content or the new, never a mixture.
+    A crash leaves the old content or the new, never a mixture. Without `sync`, a power cut can also
+    leave the file empty.
 
     Raises:
         IdentityError: it can't be written; the old content is still there.
     """
     temporary = path.with_name(f".{path.name}.{os.urandom(8).hex()}")
     try:
-        _create(temporary, content)
+        _create(temporary, content, sync=sync)
         temporary.replace(path)
-        sync_dir(path.parent)
+        if sync:
+            sync_dir(path.parent)
     except OSError as error:
         with contextlib.suppress(OSError):
             temporary.unlink()
         raise IdentityError(f"{path}: can't be written: {error.strerror}") from error
 
 
-def _create(path: Path, content: bytes) -> None:
+def _create(path: Path, content: bytes, *, sync: bool) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     with os.fdopen(os.open(path, flags, _PRIVATE_FILE), "wb") as file:
         # The umask may have removed bits that are needed; it can't have added any.
         os.fchmod(file.fileno(), _PRIVATE_FILE)
         file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
+        if sync:
+            file.flush()
+            os.fsync(file.fileno())
 
 
 def clear_temporaries(folder: Path) -> None:

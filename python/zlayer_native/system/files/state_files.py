@@ -1,7 +1,5 @@
 """JSON that this or another release has stored, and that may have been damaged since."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import json
@@ -22,9 +20,19 @@ def read_state(file: Path, shape: Any) -> Any:
     """
     try:
         value = json.loads(file.read_bytes())
-    except (FileNotFoundError, IsADirectoryError, ValueError, RecursionError):
+    except FileNotFoundError, IsADirectoryError, ValueError, RecursionError:
         return None
     return value if _fits(value, shape) else None
+
+
+def replace_file(file: Path, text: str, mode: int | None = None) -> None:
+    """Replace a file atomically, by way of `STEM.new`. Nothing is synced to the disk."""
+    new = file.with_suffix(".new")
+    if mode is not None:
+        new.touch(mode)
+        new.chmod(mode)  # Despite the umask.
+    new.write_bytes(text.encode())
+    new.replace(file)
 
 
 def _fits(value: Any, shape: Any) -> bool:
@@ -41,7 +49,7 @@ def _fits(value: Any, shape: Any) -> bool:
         return False
     if origin is tuple or hasattr(shape, "_fields"):
         parts = parts or tuple(_fields(shape).values())
-        return len(value) == len(parts) and all(map(_fits, value, parts))
+        return len(value) == len(parts) and all(map(_fits, value, parts, strict=True))
     return len(parts) == 1 and all(_fits(item, parts[0]) for item in value)
 
 

@@ -1,7 +1,5 @@
 """Reading of a token line from a file or from a stream such as standard input."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import sys
@@ -9,6 +7,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from zlayer_native.errors import IdentityError
+from zlayer_native.system.files.decoding import wide_encoding
 
 TOKEN_CHARACTERS_MAX = 4096
 #: A token, plus the byte order mark and whitespace that editors and shells put around it.
@@ -61,8 +60,8 @@ def read_token(stream: BinaryIO, what: str) -> str:
     A byte order mark, and blanks and line ends around the token, are left out.
     """
     content = stream.read(_BYTES_MAX + 1)
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        raise IdentityError(f"{what} is UTF-16: save it as UTF-8")
+    if encoding := wide_encoding(content):
+        raise IdentityError(f"{what} is {encoding}: save it as UTF-8")
     if len(content) > _BYTES_MAX:
         raise IdentityError(f"{what} is longer than a token; {_HOW_TO_WRITE}")
     line = content.removeprefix(codecs.BOM_UTF8).strip()

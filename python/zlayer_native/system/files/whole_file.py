@@ -1,6 +1,4 @@
-"""A file that gets its name only once it is complete."""
-
-from __future__ import annotations
+"""Writes a file completely, or not at all."""
 
 import contextlib
 import os
@@ -10,6 +8,9 @@ from typing import BinaryIO
 
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.new_file import create_private
+
+#: What pipes, compressing files and objects with only `write` raise when they are repositioned.
+_NOT_SEEKABLE = (OSError, ValueError, AttributeError)
 
 
 @contextlib.contextmanager
@@ -32,3 +33,24 @@ def whole_file(path: Path) -> Iterator[BinaryIO]:
         partial.replace(path)
     finally:
         partial.unlink(missing_ok=True)
+
+
+@contextlib.contextmanager
+def undone_on_error(file: BinaryIO) -> Iterator[BinaryIO]:
+    """Yield an open file, and remove what the block has appended to it if the block fails.
+
+    A pipe, or any other file that can't be truncated, keeps what was written.
+    """
+    size = None
+    with contextlib.suppress(*_NOT_SEEKABLE):
+        position = file.tell()
+        size = file.seek(0, os.SEEK_END)
+        file.seek(position)
+    try:
+        yield file
+    except BaseException:
+        if size is not None:
+            with contextlib.suppress(*_NOT_SEEKABLE):
+                file.truncate(size)
+                file.seek(position)
+        raise

@@ -5,14 +5,12 @@ this process's group and the root of the mounted tree. Versions 1 and 2 are both
 side. The limit of a group that is not mounted here, as in some containers, can't be seen.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from zlayer_native.system.machine.mounts import read_mounts
+from zlayer_native.system.files.mount_points import read_mounts
 
 _SELF = Path("/proc/self")
 

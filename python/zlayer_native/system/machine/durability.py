@@ -1,10 +1,8 @@
 """Whether a folder's contents survive a restart of the machine or the container."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
-from zlayer_native.system.machine.mounts import read_mounts
+from zlayer_native.system.files.mount_points import OWN_MOUNTS, read_mounts
 
 #: Types of file systems, and what becomes of their contents.
 _VOLATILE = {
@@ -13,10 +11,8 @@ _VOLATILE = {
     "overlay": "it is in the container's own layer (overlay), and lost with the container",
 }
 
-_MOUNTS = Path("/proc/self/mountinfo")
 
-
-def why_ephemeral(folder: Path, mounts: Path = _MOUNTS) -> str | None:
+def why_ephemeral(folder: Path, mounts: Path = OWN_MOUNTS) -> str | None:
     """Return why a folder's contents will be lost, or None if they seem to be durable.
 
     Args:

@@ -1,14 +1,23 @@
 """Ids that distinguish this machine, and a folder on it, from their copies."""
 
-from __future__ import annotations
-
+import os
 import zlib
 from pathlib import Path
+
+_PROCESS_ID = os.urandom(16).hex()
 
 
 def boot_id() -> str:
     """Return a text that changes at each boot; empty if a sandbox hides it."""
     return _read(Path("/proc/sys/kernel/random/boot_id"))
+
+
+def boot_key() -> str:
+    """Return the text that marks stored data as valid only until the next boot.
+
+    If the boot id is hidden, the text is random, so such data ends with this process.
+    """
+    return boot_id() or _PROCESS_ID
 
 
 def machine_id() -> str:

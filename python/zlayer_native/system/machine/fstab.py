@@ -1,7 +1,5 @@
 """The mounts that should hold a daemon's folder, and those that do."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -9,10 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from zlayer_native.system.files import presence
-from zlayer_native.system.machine.mounts import Mount, read_mounts
+from zlayer_native.system.files.mount_points import OWN_MOUNTS, Mount, read_mounts
 
 FSTAB, UNITS = Path("/etc/fstab"), Path("/etc/systemd/system")
-_MOUNTED = Path("/proc/self/mountinfo")
 #: Options and types of mounts that can fail without stopping a boot.
 _LATE = {
     "nofail",
@@ -43,7 +40,7 @@ def mounted_above(folder: Path) -> set[Path]:
     paths = {os.path.realpath(path) for path in (folder, *folder.parents)}
     above = [
         mount
-        for mount in read_mounts(_MOUNTED)
+        for mount in read_mounts(OWN_MOUNTS)
         if any(Path(path).is_relative_to(mount.point) for path in paths)
     ]
     return {

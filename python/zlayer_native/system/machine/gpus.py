@@ -1,7 +1,5 @@
 """NVIDIA GPUs of this machine, by NVML, where the extra `gpu` is installed."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib.util
 import json
@@ -9,23 +7,22 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.files import presence
 from zlayer_native.system.log import get_logger
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import end_process, start_process
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds to wait for the driver, which may need two seconds for each idle GPU.
 _DRIVER_SECS = 30.0
 #: Exists if the driver is loaded.
 CONTROL_DEVICE = Path("/dev/nvidiactl")
 
-#: The id of each GPU, with its index in the order of the PCI bus; an instance of a divided GPU has
-#: no index.
-Gpus: TypeAlias = Mapping[str, int | None]
+#: The id of each GPU, with its index in the order of the PCI bus. An instance of a divided GPU has
+#: no index, nor has any GPU of a machine on which one can't be queried.
+type Gpus = Mapping[str, int | None]
 
 _log = get_logger("zlayer_native.machine.gpus")
 
@@ -57,6 +54,8 @@ async def find_gpus(*, secs: float = _DRIVER_SECS) -> FoundGpus:
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")
     offered = map(_devices, gpus) if visible is None else _visible(gpus, visible)
     usable = FoundGpus(pair for devices in offered for pair in devices.items())
+    if response["problems"]:  # CUDA may not count a GPU that NVML has an index for.
+        usable.update(dict.fromkeys(usable))
     models = {_model(gpu) for gpu in gpus if usable.keys() & _devices(gpu).keys()}
     usable.model = "mixed" if len(models) > 1 else "".join(models)
     return usable
@@ -120,7 +119,7 @@ async def _run_nvml_helper(secs: float) -> bytes:
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        async with time_limit(secs):
+        async with asyncio.timeout(secs):
             response, errors = await child.communicate()
     except TimeoutError:
         raise ZLayerError(

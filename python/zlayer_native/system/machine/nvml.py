@@ -4,18 +4,16 @@ Driver calls may hang, and a process with a thread in such a call can't exit. So
 separate process that nobody has to wait for.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterator
 from typing import Any
 
+import pynvml
+
 
 def main() -> None:
     """Print `{"gpus": […], "problems": […]}`; `_describe` has the form of a GPU."""
-    import pynvml
-
     gpus: list[dict[str, Any]] = []
     problems: list[str] = []
     try:
@@ -45,7 +43,7 @@ def _describe(nvml: Any, index: int) -> dict[str, Any]:
 def _is_divided(nvml: Any, gpu: Any) -> bool:
     try:
         current, _ = nvml.nvmlDeviceGetMigMode(gpu)
-    except (nvml.NVMLError_NotSupported, nvml.NVMLError_FunctionNotFound):
+    except nvml.NVMLError_NotSupported, nvml.NVMLError_FunctionNotFound:
         return False
     return bool(current == nvml.NVML_DEVICE_MIG_ENABLE)
 

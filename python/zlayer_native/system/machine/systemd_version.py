@@ -1,7 +1,5 @@
 """The version of this machine's systemd, and the features that depend on it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 
@@ -22,7 +20,7 @@ def installed_version() -> int | None:
             timeout=_TIMEOUT_SECS,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     match = re.match(rb"systemd (\d{1,6})", result.stdout)
     return int(match[1]) if match else None

@@ -4,8 +4,6 @@ asyncio's `happy_eyeballs_delay` is not used: uvloop lacks it, and it settles on
 accepts connections but never responds, like that of a stopped process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Resolves host names, and checks whether an address belongs to this machine."""
 
-from __future__ import annotations
-
 import socket
 
 from zlayer_native.system.network.address_race import ips_of
@@ -11,7 +9,7 @@ def resolve(host: str) -> list[str]:
     """Return the IP addresses of a name or an address; none if it can't be resolved."""
     try:
         return ips_of(socket.getaddrinfo(host.strip("[]"), None, type=socket.SOCK_STREAM))
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
 
 

@@ -1,10 +1,9 @@
 """Finds the proxy for a URL from `https_proxy`, `no_proxy` and related variables."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 from urllib.parse import urlsplit
+lazy import urllib.request
 
 
 def find_proxy(url: str) -> str | None:
@@ -16,8 +15,6 @@ def find_proxy(url: str) -> str | None:
     """
     if not any(name.lower().endswith("_proxy") for name in os.environ):
         return None
-    import urllib.request  # Slow to load.
-
     parts = urlsplit(url)
     host, port = (parts.hostname or "").lower(), parts.port
     proxies = urllib.request.getproxies_environment()

@@ -1,7 +1,5 @@
 """Child daemons of a command, which exit with it however it ends."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

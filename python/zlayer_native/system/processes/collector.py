@@ -3,8 +3,6 @@
 A start creates many objects and little garbage, and an exit frees all memory anyway.
 """
 
-from __future__ import annotations
-
 import gc
 
 #: New objects between collections during a start. A server's start creates fewer.

@@ -1,7 +1,5 @@
 """Exit codes: a stable interface for scripts and systemd."""
 
-from __future__ import annotations
-
 from zlayer_native import errors
 
 OK = 0

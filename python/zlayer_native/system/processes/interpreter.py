@@ -1,7 +1,5 @@
 """The Python interpreter that a helper process is started with."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -4,8 +4,6 @@ Only `cli/run.py` uses these, never the library. Measure before you add a use:
 `docs/decisions/0066-start-up-shortcuts-are-measured.md` has the rule and the figures.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import sys

@@ -6,8 +6,6 @@ memory and disappears with the process. Once the installation has changed, that 
 and imports and helpers use the copy.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import marshal

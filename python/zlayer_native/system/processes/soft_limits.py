@@ -1,7 +1,5 @@
 """The soft resource limits that a daemon was started with. Its replicas get those, not its own."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Mapping
 
@@ -14,7 +12,8 @@ _at_start: dict[str, int] = {}
 def remember() -> None:
     """Record the limits before the daemon changes them. A second call does nothing."""
     for name, kind in _CHANGED.items():
-        _at_start.setdefault(name, resource.getrlimit(kind)[0])
+        soft, _ = resource.getrlimit(kind)
+        _at_start.setdefault(name, -1 if soft == resource.RLIM_INFINITY else soft)
 
 
 def at_start() -> Mapping[str, int]:

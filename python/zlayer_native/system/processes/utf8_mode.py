@@ -1,9 +1,8 @@
 """Makes a daemon encode text as the core and the guard do, whatever the locale.
 
-Under Latin-1, Python would otherwise check one path, and the guard would enter another.
+With `PYTHONUTF8=0` and a locale such as Latin-1, Python would otherwise check one path, and the
+guard would enter another.
 """
-
-from __future__ import annotations
 
 import os
 import sys

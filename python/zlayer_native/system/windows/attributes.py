@@ -1,7 +1,5 @@
 """The Linux modes and link targets for files from Windows."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import PureWindowsPath
 

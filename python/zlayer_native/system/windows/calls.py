@@ -1,7 +1,5 @@
 """Calls of Windows API functions that Python does not offer."""
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """The console as a terminal: UTF-8 and escape sequences in both directions."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import io

@@ -1,7 +1,5 @@
 """File names that are valid on Linux but not on Windows."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,11 +1,10 @@
 """Files that only this user may open. Windows ignores modes: a file gets its folder's rights."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys
 from pathlib import Path
+lazy import msvcrt
 
 from zlayer_native.system.windows.calls import call, handle
 
@@ -29,8 +28,6 @@ def create(path: Path | str) -> int:
     """
     if sys.platform != "win32":
         raise NotImplementedError
-    import msvcrt
-
     descriptor = ctypes.c_void_p()
     # Nothing is inherited, and this user has full access.
     rights = f"D:P(A;;FA;;;{_own_sid()})"

@@ -1,7 +1,5 @@
 """Waits that Ctrl-C can end. On Windows, a signal interrupts neither a socket nor a lock."""
 
-from __future__ import annotations
-
 import io
 import math
 import socket

@@ -1,10 +1,8 @@
-"""Installs requirements as release a44bb0f0 did, for specs without `exact_requirements`.
+"""Installs the requirements of stored versions without `exact_requirements` (feature level 4).
 
-This keeps their packages and cache keys unchanged: a lock file is not checked, the project itself
-is not installed, and five of pip's settings apply unless uv has its own.
+Such a version keeps its packages and its cache key: its lock file is not checked, the project
+itself is not installed, and five of pip's settings apply unless uv has its own.
 """
-
-from __future__ import annotations
 
 import hashlib
 import re

@@ -1,0 +1,1 @@
+"""The files that replicas write into their own copies of the artifact."""
