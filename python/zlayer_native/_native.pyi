@@ -5,13 +5,11 @@ GIL. JSON documents cross as `bytes`. Errors are the classes of `zlayer_native.e
 `make bridge` copies the docstrings of the public classes from the Rust source: edit them there.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Buffer, Iterable, Sequence
 from datetime import timedelta
 from os import PathLike
 from pathlib import Path
 from typing import Self, final
-
-from typing_extensions import Buffer
 
 from zlayer_native.model.values import KeyValue
 
@@ -36,14 +34,12 @@ __all__ = [
     "drain_logs",
     "feature_levels",
     "fencing_deadlines",
-    "getxattr",
     "grants_allow",
     "guard_fields",
     "inherited_sockets",
     "inspect_backup",
     "is_optimised",
     "limits",
-    "listxattr",
     "log_test_event",
     "memfd_create",
     "pidfd_open",
@@ -52,8 +48,6 @@ __all__ = [
     "resume_backup",
     "run_load",
     "schedule_instants",
-    "setns",
-    "setxattr",
     "spec_keys",
     "start_logs",
     "stopped_members",
@@ -66,20 +60,8 @@ def bridge_schemas() -> str:
 def memfd_create(name: str) -> int:
     """Return the descriptor of a new file in memory. Child processes do not inherit it."""
 
-def setns(descriptor: int) -> None:
-    """Move this thread into the namespace with this descriptor."""
-
 def pidfd_open(pid: int) -> int:
     """Return a descriptor that refers to a process."""
-
-def getxattr(file: int | bytes, name: bytes) -> bytes:
-    """Return the value of an extended attribute."""
-
-def listxattr(file: int | bytes) -> bytes:
-    """Return the names of a file's extended attributes, each followed by a NUL byte."""
-
-def setxattr(file: int | bytes, name: bytes, value: bytes) -> None:
-    """Set an extended attribute."""
 
 def version() -> str:
     """Return the version of the core, equal to the package's."""
@@ -88,7 +70,7 @@ def is_optimised() -> bool:
     """Return whether the core was built with optimisation; False for the development build."""
 
 def feature_levels() -> tuple[int, int]:
-    """Return the lowest and the highest feature level that this version speaks."""
+    """Return the lowest and the highest feature level at which this version serves."""
 
 def limits() -> list[tuple[str, int]]:
     """Return the limits that every way into the cluster goes by, with their names."""
@@ -144,7 +126,7 @@ def drain_logs(max: int) -> tuple[list[tuple[float, int, str, str, list[tuple[st
     """
 
 def log_test_event(message: str, value: int) -> None:
-    """Log at info from Rust, for tests; the target is `zlayer_node::test`."""
+    """Log at info from Rust, for tests; the target is `zlayer_net::test`."""
 
 @final
 class Selector:
@@ -443,10 +425,13 @@ class ServerNode:
 
     @staticmethod
     def start(options_json: bytes) -> ServerNode: ...
+    def admit_guests(self, socket: str) -> None:
+        """Accept guests on a new Unix socket. Raises `OSError`."""
     def local_addr(self) -> str: ...
     def raft_addr(self) -> str | None:
         """`host:port` of the Raft port, or None where the server is alone."""
-    def submit(self, ticket: int, command_json: bytes) -> None: ...
+    def submit(self, ticket: int, command_json: bytes, timeout_ms: int | None = None) -> None: ...
+    def read_barrier(self, ticket: int, timeout_ms: int | None = None) -> None: ...
     def admin_request(self, ticket: int, request_json: bytes, project: str | None = None) -> None:
         """Send an `admin.AdminRequest`; it is answered by `drain`, as a command is."""
     def acquire_lock(self, ticket: int, ended: int, wanted_json: bytes) -> None:
@@ -457,6 +442,8 @@ class ServerNode:
     def cancel_acquire(self, ticket: int) -> None:
         """Leave the queue, or release the lock, that was requested under this ticket."""
     def release(self, ticket: int, name: str, fence: int) -> None: ...
+    def forget_lock(self, name: str, fence: int) -> None:
+        """Stop renewing a lock that a write has released."""
     def holds_lock(self, name: str, fence: int) -> bool:
         """Whether the lock is still held, by the clock."""
     def close_locks(self) -> bool:
@@ -464,11 +451,18 @@ class ServerNode:
     def is_closing(self) -> bool: ...
     def await_lock(self, ticket: int, name: str, fence: int, wait_ms: int) -> None:
         """Wait for the turn of a waiter; `drain` returns `held`, `waiting` or `gone`."""
-    def write(self, writes: Sequence[tuple[int, tuple[object, ...]]]) -> list[tuple[int, str]]:
+    def write(
+        self, writes: Sequence[tuple[int, tuple[object, ...]]], timeout_ms: int | None = None
+    ) -> list[tuple[int, str]]:
         """Start a `values.ValueWrite` for each ticket; return those that can't be read, and why."""
     def read_value(self, key: str) -> KeyValue | None: ...
     def is_always_current(self) -> bool: ...
-    def snapshot_values(self, prefix: str) -> tuple[list[KeyValue], int]: ...
+    def read_values(self, read_json: bytes) -> tuple[list[KeyValue], int] | int:
+        """Carry out a `coordination.ValueRead`; return values with their revision, or a number."""
+    def has_due_values(self) -> bool:
+        """Whether any key may be due; a cheap test before `must_expire_before`."""
+    def must_expire_before(self, read_json: bytes) -> bool:
+        """Whether `expire_values` must be committed before a linearizable read."""
     def next_changes(self, ticket: int, watch: int, prefix: str, seen: int) -> None:
         """Wait for the fields of the next `values.WatchPart` of a watch; `drain` returns them."""
     def next_values(self, ticket: int, watch: int, prefix: str, seen: int, mark: int) -> None:
@@ -509,8 +503,6 @@ class ServerNode:
     def ca_waiting(self) -> bytes: ...
     def token_nodes(self, jti: str, after: int, limit: int) -> bytes | None:
         """Return a page of the ids that a token gave, or None if there is no such token."""
-    def token_origin(self, jti: str) -> tuple[bool, bool]:
-        """Return whether release 2d6d296 wrote a token's record, and if a CA rotation began."""
     def node_count(self) -> int:
         """Return the number of nodes in the control state."""
     def token_node(self, jti: str, key_hash: str) -> int | None:
@@ -518,7 +510,7 @@ class ServerNode:
     def value(self, key: str) -> bytes | None:
         """Return a key's record, its value in base64."""
     def values(self, prefix: str, after: str, limit: int) -> bytes: ...
-    def values_snapshot(self, prefix: str) -> bytes: ...
+    def values_document(self, read_json: bytes) -> bytes: ...
     def lock(self, name: str) -> bytes | None: ...
     def locks(self) -> bytes: ...
     def events(self, query_json: bytes, project: str | None = None) -> bytes: ...
@@ -545,8 +537,8 @@ class ServerNode:
 class ExpectedResponse:
     """The response to one ticket, which does not go through `drain`."""
 
-    def wait(self) -> tuple[int, object, str | None] | None:
-        """Wait up to 50 ms with the GIL released; return the completion, or None."""
+    def wait(self, limit_ms: int, may_sync: bool) -> tuple[int, object, str | None] | None:
+        """Run the request and wait, with the GIL released; return the completion, or None."""
 
 @final
 class ClusterClient:
@@ -554,9 +546,18 @@ class ClusterClient:
 
     @staticmethod
     def start(options_json: bytes) -> ClusterClient: ...
-    def request(self, ticket: int, request_json: bytes) -> None:
+    @staticmethod
+    def start_guest(socket: str) -> ClusterClient:
+        """Start a client that stays connected to whichever server listens on a Unix socket."""
+    def wait_connected(self, ticket: int, wanted: bool) -> None:
+        """Wait until a guest has a connection, or until it has none."""
+    def request(self, ticket: int, request_json: bytes, timeout_ms: int | None = None) -> None:
         """Start a request; `drain` returns its answer."""
-    def write(self, writes: Sequence[tuple[int, tuple[object, ...]]]) -> list[tuple[int, str]]:
+    def get_value(self, ticket: int, key: str, stale: bool, timeout_ms: int | None) -> None:
+        """As `request` for one value, without JSON."""
+    def write(
+        self, writes: Sequence[tuple[int, tuple[object, ...]]], timeout_ms: int | None = None
+    ) -> list[tuple[int, str]]:
         """Start a `values.ValueWrite` for each ticket; return those that can't be read, and why."""
     def next(self, ticket: int, watch: int, watched_json: bytes) -> None:
         """Wait for the next part of a watch; `drain` returns it."""
@@ -569,6 +570,8 @@ class ClusterClient:
         """Acquire a lock; `drain` returns the fence, and later under `ended` why it ended."""
     def cancel_acquire(self, ticket: int) -> None: ...
     def release(self, ticket: int, name: str, fence: int) -> None: ...
+    def forget_lock(self, name: str, fence: int) -> None:
+        """Stop renewing a lock that a write has released."""
     def holds_lock(self, name: str, fence: int) -> bool:
         """Whether the lock is still held, by the clock."""
     def close_locks(self) -> bool:

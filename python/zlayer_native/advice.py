@@ -1,7 +1,5 @@
 """Commands that a verdict or an error suggests, as data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields
 from typing import Any
@@ -19,7 +17,7 @@ class Advice:
         subject: what to do it to, by its name within the project; may be empty.
         argument: a further value, such as the number of a run; may be empty.
         project: the project that it acts in; None if it concerns the cluster.
-        whether the command needs a token that is not limited to a project.
+        needs_admin: whether the command needs a token that is not limited to a project.
         command: the command line. Words in upper case are for the reader to fill in.
     """
 

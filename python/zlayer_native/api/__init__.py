@@ -4,19 +4,20 @@ The package's names are imported on first use, because `Cluster` needs `operatio
 Starlette. `protocol` has the interfaces to the rest of the server.
 """
 
-from typing import TYPE_CHECKING
+lazy from zlayer_native._bridge.server import Server as Core
+lazy from zlayer_native.api.protocol import ApiOptions, TokenIssuer
+lazy from zlayer_native.api.routes.app import create_app
+lazy from zlayer_native.api.security.auth import ApiTokens, Scope, TokenFile, new_secret
+lazy from zlayer_native.api.security.caller import Callers
 
-from zlayer_native._lazy_exports import export_lazily
-
-if TYPE_CHECKING:  # After a change here, run `make exports`.
-    from zlayer_native._bridge.server import Server as Core  # noqa: F401
-    from zlayer_native.api.protocol import ApiOptions as ApiOptions
-    from zlayer_native.api.protocol import TokenIssuer as TokenIssuer
-    from zlayer_native.api.routes.app import create_app as create_app
-    from zlayer_native.api.security.auth import ApiTokens as ApiTokens
-    from zlayer_native.api.security.auth import Scope as Scope
-    from zlayer_native.api.security.auth import TokenFile as TokenFile
-    from zlayer_native.api.security.auth import new_secret as new_secret
-    from zlayer_native.api.security.caller import Callers as Callers
-
-export_lazily(globals())
+__all__ = [
+    "ApiOptions",
+    "ApiTokens",
+    "Callers",
+    "Core",
+    "Scope",
+    "TokenFile",
+    "TokenIssuer",
+    "create_app",
+    "new_secret",
+]

@@ -1,7 +1,5 @@
 """Reflects broken routes of an application's services in the application's health."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from zlayer_native.api.proxy_middlewares import ProxyMiddlewares

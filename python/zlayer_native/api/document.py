@@ -1,7 +1,5 @@
 """The API's self-description: `/` lists the routes, and `/api/v1/openapi.json` describes them."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The base class of route handlers."""
 
-from __future__ import annotations
-
 from starlette.requests import Request
 
 from zlayer_native._bridge.server import Server

@@ -1,7 +1,5 @@
 """Determines which server URLs an ingress polls for its routes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

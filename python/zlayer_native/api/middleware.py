@@ -8,8 +8,6 @@ cluster has served. A WebSocket counts as a write here, because browsers open on
 site. `audit` describes what is logged.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time
@@ -25,7 +23,7 @@ from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.security.audit import Audit
 from zlayer_native.api.security.auth import PREFIX, SESSION_PREFIX, ApiToken, Authenticator
 from zlayer_native.errors import CoreError
-from zlayer_native.model.limits import REQUEST_BYTES_MAX
+from zlayer_native.model.limits import REQUEST_BYTES_MAX, VALUE_BYTES_MAX
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
 from zlayer_native.model.text.cluster_clock import TIME_HEADER
 from zlayer_native.system.files.token_file import bare_token
@@ -42,7 +40,8 @@ BODY_BYTES_MAX = 64 * 1024
 
 #: Larger limits below these paths, which fit the largest value, secret or service file.
 _LARGER_BODIES = {
-    "/api/v1/values": REQUEST_BYTES_MAX,
+    "/api/v1/values": 4 * VALUE_BYTES_MAX,  # In base64, with every character escaped.
+    "/api/v1/value-lookup": 4 * VALUE_BYTES_MAX,
     "/api/v1/secrets/": REQUEST_BYTES_MAX,
     "/api/v1/secrets": 2 * REQUEST_BYTES_MAX,
     "/api/v1/volume-checks": SOURCE_BYTES_MAX,

@@ -1,7 +1,5 @@
 """Interfaces of the API to the rest of the server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -10,9 +8,9 @@ from typing import Protocol
 
 from cryptography import x509
 
-from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.api.proxy_middlewares import ProxyMiddlewares
 from zlayer_native.api.stale_proxies import StaleProxies
+from zlayer_native.identity.secret_key import SecretKey
 from zlayer_native.model.certificates import ShownCertificate
 from zlayer_native.model.generated.admin import ClusterHealth, MembersView
 

@@ -5,8 +5,6 @@ therefore sends the names of its middlewares with each poll, so that the servers
 ones.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

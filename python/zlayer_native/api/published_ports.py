@@ -1,7 +1,5 @@
 """Looks up the published ports of listed services in this server's local state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, NotRequired, TypedDict
 

@@ -1,7 +1,5 @@
 """Watches the routed services while a proxy polls, so that each poll is served from memory."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -10,12 +8,11 @@ from collections.abc import AsyncIterator, Mapping
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.feeds import services_of_core
-from zlayer_native.client.library.service_watch import ServiceState, follow_services
 from zlayer_native.errors import CoreStopped, NoLeader
+from zlayer_native.library.discovery.service_watch import ServiceState, follow_services
 from zlayer_native.model.generated.services import ServicesNews
 from zlayer_native.model.generated.views import RouteView
 from zlayer_native.system.supervision import spawn
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds for which the watch continues after the last poll.
 _FOLLOW_SECS = 60.0
@@ -46,7 +43,7 @@ class RoutedServices:
         others = [] if core.scope is None else parse(self._core.routes())["items"]
         watch = self._watch_of({route["service"] for route in (*routes, *others)})
         try:
-            async with time_limit(_WAIT_SECS):
+            async with asyncio.timeout(_WAIT_SECS):
                 await watch.is_listed.wait()
         except TimeoutError:
             raise NoLeader(f"no leader listed the services within {_WAIT_SECS:g} s") from None

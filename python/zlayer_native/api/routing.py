@@ -1,7 +1,5 @@
 """Routes of the API: each checks the caller's scope and reads the request for its handler."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable

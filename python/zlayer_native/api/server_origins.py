@@ -1,7 +1,5 @@
 """The web origins of the cluster's servers, so that the dashboard can fail over to another."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ A refusal before the first message is an ordinary error response. After that, th
 `{"end": PROBLEM}`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Mapping
@@ -26,7 +24,6 @@ from zlayer_native.errors import InvalidRequest, Unreachable, ZLayerError
 from zlayer_native.model.streams import frames
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import first_of
-from zlayer_native.system.time_limits import time_limit
 
 #: Maximum number of WebSockets of one token at one server. Each takes a connection and up to 4 MiB
 #: of buffers.
@@ -132,7 +129,7 @@ class Socket:
         self._socket.scope["state"]["code"] = problem.code  # For the audit line.
         problem.advise_in(access.project(self.request))
         response = problem.response()
-        async with time_limit(_END_SECS):
+        async with asyncio.timeout(_END_SECS):
             if self._socket.application_state is WebSocketState.CONNECTING:
                 await self._socket.send_denial_response(response)
             elif self._is_open:

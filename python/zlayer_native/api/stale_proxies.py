@@ -4,8 +4,6 @@ Such a Traefik keeps serving until the next update or restart. Its own health ch
 because a restart would leave it with no routes at all. So the servers raise the alarm.
 """
 
-from __future__ import annotations
-
 import time
 
 from starlette.types import Scope as AsgiScope

@@ -1,7 +1,5 @@
 """The cluster's status, without the figures that this server can't know."""
 
-from __future__ import annotations
-
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.model.generated.views import Status, WorkerCounts

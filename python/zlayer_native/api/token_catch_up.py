@@ -1,13 +1,10 @@
 """Lets a server catch up with the leader before it rejects a token that may be new."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
 from zlayer_native.errors import ZLayerError
-from zlayer_native.system.time_limits import time_limit
 
 #: Maximum delay of a rejection in seconds, which is reached while there is no leader.
 WAIT_SECS = 2.0
@@ -34,7 +31,7 @@ class CatchUp:
         self._waiting += 1
         try:
             with contextlib.suppress(TimeoutError, ZLayerError):
-                async with time_limit(WAIT_SECS), self._lock:
+                async with asyncio.timeout(WAIT_SECS), self._lock:
                     if self._finished <= already_started:
                         self._started += 1
                         await self._barrier()

@@ -1,14 +1,12 @@
 """Joins routes with their endpoints, for the list of routes and for Traefik."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
-from zlayer_native.client.library.endpoints import endpoints_of
-from zlayer_native.client.library.service_watch import ServiceState
+from zlayer_native.library.discovery.endpoints import endpoints_of
+from zlayer_native.library.discovery.service_watch import ServiceState
 from zlayer_native.model.generated.views import RouteView
 from zlayer_native.model.services.route import with_provider
 

@@ -1,7 +1,5 @@
 """`zlayerd bench dispatch`: how fast assignments reach workers and start processes."""
 
-from __future__ import annotations
-
 import os
 import platform
 from typing import Any

@@ -1,7 +1,5 @@
 """One change that assigns replicas to a fleet of watching workers, for `bench dispatch`."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any

@@ -1,7 +1,5 @@
 """Processes that a cluster starts on one worker, for `bench dispatch`."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from concurrent.futures import ThreadPoolExecutor

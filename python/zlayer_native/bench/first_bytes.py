@@ -1,7 +1,5 @@
 """Measures when small processes start running, for benchmarks."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """Measurement of `zlayerd bench raft`."""
 
-from __future__ import annotations
-
 import os
 import platform
 import tempfile

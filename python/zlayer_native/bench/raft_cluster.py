@@ -1,7 +1,5 @@
 """Cluster of server processes on this machine, for `bench raft`."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """Server process of `bench raft`: answers JSON lines on standard input until its end."""
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

@@ -1,12 +1,10 @@
 """Options of bare servers for benchmarks: a control log and its consensus, without a daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 
+from zlayer_native.identity.authority import Authority
 from zlayer_native.model.generated.server_options import MemberOptions, ServerOptions, TtlOptions
-from zlayer_native.node.identity.authority import Authority
 
 #: Defaults of a worker tier; no worker connects here.
 _TTL: TtlOptions = {

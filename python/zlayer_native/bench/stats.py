@@ -1,7 +1,5 @@
 """Statistics of benchmarks: quantiles, and the duration of an fdatasync of this disk."""
 
-from __future__ import annotations
-
 import math
 import os
 import statistics

@@ -1,7 +1,5 @@
 """`zlayerd bench watches`: how fast changes reach many watching workers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from zlayer_native._bridge.load import run_load

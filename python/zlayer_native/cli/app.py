@@ -1,15 +1,12 @@
 """A lightweight stand-in for `typer.Typer`, with which verbs declare their commands."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import typer
 
 Function = Callable[..., Any]
-_F = TypeVar("_F", bound=Function)
 
 
 class App:
@@ -40,22 +37,22 @@ class App:
         """Whether the app is a single command, which is run without a subcommand name."""
         return len(self.commands) == 1 and not self.groups and self.before is None
 
-    def command(self, name: str | None = None, **settings: Any) -> Callable[[_F], _F]:
+    def command[F: Function](self, name: str | None = None, **settings: Any) -> Callable[[F], F]:
         """Declare a command."""
 
-        def declare(function: _F) -> _F:
+        def declare(function: F) -> F:
             self.commands[name or function.__name__.replace("_", "-")] = function, settings
             return function
 
         return declare
 
-    def callback(self) -> Callable[[_F], _F]:
+    def callback[F: Function](self) -> Callable[[F], F]:
         """Declare a function that runs before each command.
 
         An app with such a function is a group, even if it has only one command.
         """
 
-        def declare(function: _F) -> _F:
+        def declare(function: F) -> F:
             self.before = function
             return function
 

@@ -1,7 +1,5 @@
 """The commands of `zlayerd` as a tree, each with its help."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import re
@@ -20,6 +18,7 @@ from zlayer_native.node.config.option_variables import (
     unknown_variable,
 )
 from zlayer_native.node.config.repeated_options import warn_of_repeats
+lazy from zlayer_native.cli.connection_options import with_connection_options
 
 Command = TyperCommand | TyperGroup
 
@@ -96,9 +95,6 @@ def _add_connection_options(app: typer.Typer) -> None:
     """Give the connection options to each command whose function takes `remote`."""
     for command in app.registered_commands:
         if command.callback and "remote" in inspect.signature(command.callback).parameters:
-            # Loads the HTTP client, which `zlayerd --help` and the daemons do not need.
-            from zlayer_native.cli.connection_options import with_connection_options
-
             command.callback = with_connection_options(command.callback)
     for group in app.registered_groups:
         if group.typer_instance is not None:

@@ -3,8 +3,6 @@
 A command's function takes `remote: Remote`. Its command line gets these options in that place.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import math

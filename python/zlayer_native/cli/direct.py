@@ -6,8 +6,6 @@ module does not support. So all messages come from typer, and a test compares th
 `docs/decisions/0066-start-up-shortcuts-are-measured.md` has the gain.
 """
 
-from __future__ import annotations
-
 import enum
 import inspect
 import os
@@ -22,6 +20,7 @@ import typer
 from zlayer_native.cli.app import App, Function
 from zlayer_native.cli.verb_table import VERBS
 from zlayer_native.node.config.option_variables import PREFIX
+lazy from zlayer_native.cli.connection_options import with_connection_options
 
 #: Keywords of `typer.Option` and `typer.Argument` that are understood here, or only concern help.
 _KNOWN = frozenset(
@@ -84,8 +83,6 @@ def _command(app: App, words: list[str]) -> tuple[Function, dict[str, Any], list
 def _call(function: Function, words: list[str], *, in_order: bool) -> Call:
     accepted = inspect.signature(function).parameters
     if "remote" in accepted:
-        from zlayer_native.cli.connection_options import with_connection_options
-
         function = with_connection_options(function)
     call = Call(function)
     declared = dict(inspect.signature(function, eval_str=True).parameters)
@@ -181,7 +178,7 @@ class _Parameter:
         if info.parser is not None or isinstance(kind, enum.EnumType):
             try:
                 return (info.parser or kind)(word)
-            except (ValueError, typer.BadParameter):
+            except ValueError, typer.BadParameter:
                 raise _NeedsTyper from None
         if kind is bool:
             _require(self.flags and self._default is False)

@@ -1,7 +1,5 @@
 """The keys of service and job files, for `zlayerd explain` and for the manual's table."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The event loop runs only during a step, so a command prints and handles Ctrl-C l
 program.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import selectors
@@ -15,14 +13,12 @@ import sys
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Coroutine, Generator, Iterator
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.remote.backend import RemoteBackend
+from zlayer_native.client.remote.remote_backend import RemoteBackend
 from zlayer_native.model.text import text
 from zlayer_native.system.processes.stop_signals import STOP_SIGNALS
-
-_T = TypeVar("_T")
 
 
 def backend_of(api: Api) -> RemoteBackend:
@@ -67,7 +63,7 @@ def _is_main_thread() -> bool:
     return threading.current_thread() is threading.main_thread()
 
 
-def _run(loop: _Loop, work: Awaitable[_T]) -> _T:
+def _run[T](loop: _Loop, work: Awaitable[T]) -> T:
     """Run the loop until the work ends, and let signals wake the loop meanwhile.
 
     The wakeup descriptor is set for each run, and not once, because verbs nest event loops.
@@ -93,7 +89,7 @@ def _end_tasks(loop: _Loop, cause: BaseException | None) -> None:
                 raise
 
 
-def _step(loop: _Loop, work: Awaitable[_T]) -> _T:
+def _step[T](loop: _Loop, work: Awaitable[T]) -> T:
     """Run the loop until the work ends. The first interrupt cancels it, and is raised afterwards.
 
     Raised inside the loop, an interrupt can drop the callback that wakes a task, which then never
@@ -120,7 +116,7 @@ def _step(loop: _Loop, work: Awaitable[_T]) -> _T:
         for task in tasks:
             task.cancel()
 
-    async def run() -> _T:
+    async def run() -> T:
         tasks.extend(filter(None, [asyncio.current_task()]))
         if interrupts:
             cancel()
@@ -137,13 +133,13 @@ def _step(loop: _Loop, work: Awaitable[_T]) -> _T:
             raise interrupts[-1] from None
 
 
-def complete(work: Coroutine[Any, Any, _T]) -> _T:
+def complete[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to its end."""
     with _loop() as loop:
         return _step(loop, work)
 
 
-def each(items: AsyncGenerator[_T]) -> Generator[_T]:
+def each[T](items: AsyncGenerator[T]) -> Generator[T]:
     """Yield what an asynchronous generator yields."""
     with _loop() as loop, contextlib.suppress(StopAsyncIteration):
         while True:

@@ -3,8 +3,6 @@
 docs/reference/coming-from.md has more.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Sequence
 

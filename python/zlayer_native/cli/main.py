@@ -1,13 +1,12 @@
 """Builds typer's command tree from the table of verbs."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any
 
 import typer
 from typer.core import TyperCommand, TyperGroup
+lazy from typer.completion import get_completion_inspect_parameters
 
 from zlayer_native.cli import foreign_commands
 from zlayer_native.cli.command_tree import KEEP_LINES, check_repeats, load, name_variables
@@ -86,8 +85,6 @@ def command() -> TyperGroup:
 
 def register_shells() -> None:
     """Register typer's completion classes, as its own apps do when they are built."""
-    from typer.completion import get_completion_inspect_parameters
-
     get_completion_inspect_parameters()
 
 

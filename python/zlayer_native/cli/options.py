@@ -1,7 +1,5 @@
 """Options that several verbs share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Annotated, Any
@@ -10,6 +8,7 @@ import typer
 
 from zlayer_native.cli.app import App
 from zlayer_native.cli.output import Format
+lazy from zlayer_native.model.scalars.durations import EXPECTED, parse_duration
 
 
 def _option_factory(metavar: str) -> Callable[..., Any]:
@@ -110,6 +109,14 @@ def labels(values: Sequence[str] | None, option: str) -> dict[str, str]:
     return parsed
 
 
+AcceptVolume = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="NAME",
+        help="Let this volume start empty after a rename, or get the data of another service;"
+        " repeatable.",
+    ),
+]
 Pull = Annotated[
     bool, typer.Option("--pull", help="Look up the tags of images, also those with `pull: once`.")
 ]
@@ -121,8 +128,6 @@ def seconds(value: str, option: str) -> int:
     Raises:
         typer.BadParameter: the value is not a duration.
     """
-    from zlayer_native.model.scalars.durations import EXPECTED, parse_duration
-
     try:
         return parse_duration(value)
     except ValueError as error:

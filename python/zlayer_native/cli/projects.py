@@ -1,23 +1,20 @@
 """Projects on the command line: lists of all of them, and names such as `vision/web`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, TypedDict, TypeVar, cast
+from typing import Annotated, Any, TypedDict, cast
 
 import typer
 
 from zlayer_native.cli import output
 from zlayer_native.model.scalars.projects import DEFAULT, typed
+lazy from zlayer_native.cli.output.listing import Listing
+lazy from zlayer_native.client.http.client import Api
+lazy from zlayer_native.client.http.connection import Remote
 
-if TYPE_CHECKING:  # Offline verbs import this module too, and must stay fast.
-    from zlayer_native.cli.output.listing import Listing
-    from zlayer_native.client.http.client import Api
-    from zlayer_native.client.http.connection import Remote
 
-    class _Named(TypedDict):
-        name: str
+class _Named(TypedDict):
+    name: str
 
 
 AllProjects = Annotated[
@@ -27,13 +24,11 @@ AllProjects = Annotated[
     ),
 ]
 
-_Item = TypeVar("_Item", bound="_Named")
-_Suggests = TypeVar("_Suggests", bound=Callable[..., Any])
 #: The completions of arguments that name something in a project.
 _IN_PROJECT: set[Callable[..., Any]] = set()
 
 
-def in_project(suggests: _Suggests) -> _Suggests:
+def in_project[Suggests: Callable[..., Any]](suggests: Suggests) -> Suggests:
     """Mark a completion function, so that the arguments that use it accept `PROJECT/NAME`."""
     _IN_PROJECT.add(suggests)
     return suggests
@@ -86,13 +81,13 @@ def note_limit(api: Api, all_projects: bool, *, unless_named: bool = False) -> N
         output.note(f"this covers only the project {project}; there {others}: add -A for all")
 
 
-def across(listing: Listing[_Item], api: Api, all_projects: bool) -> Listing[_Item]:
+def across[Item: "_Named"](listing: Listing[Item], api: Api, all_projects: bool) -> Listing[Item]:
     """Adapt a listing: with `-A`, qualify the names; otherwise note that it covers one project."""
     if not all_projects:
         return replace(listing, afterwards=lambda: note_limit(api, all_projects))
 
-    def row(item: _Item, wide: bool) -> list[output.Cell]:
-        return listing.row(cast("_Item", {**item, "name": api.shown(item["name"])}), wide)
+    def row(item: Item, wide: bool) -> list[output.Cell]:
+        return listing.row(cast("Item", {**item, "name": api.shown(item["name"])}), wide)
 
     return replace(
         listing,

@@ -4,8 +4,6 @@
 `docs/decisions/0021-a-worker-installs-what-a-worker-needs.md` has the reasons.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any, NoReturn
@@ -15,10 +13,17 @@ from zlayer_native.errors import NotSupported, ZLayerError
 from zlayer_native.model import optional_core
 from zlayer_native.model.text import suggested, text
 from zlayer_native.system.processes import exits
+lazy from zlayer_native import __version__
+lazy from zlayer_native.cli import direct
+lazy from zlayer_native.cli.main import report, run_verb
+lazy from zlayer_native.cli.verbs.slurm.running import run_command
+lazy from zlayer_native.node.daemon.worker import run_worker
+lazy from zlayer_native.system.processes.child_process import die_with_parent
+lazy from zlayer_native.system.processes.lean_imports import defer_init, without
 
 #: Modules that other verbs need, and that an installation for workers alone lacks.
 _NOT_OF_WORKERS = frozenset(
-    {"httpx", "prometheus_client", "rich", "starlette", "typer", "uvicorn", "websockets"}
+    {"prometheus_client", "rich", "starlette", "typer", "uvicorn", "websockets"}
 )
 
 #: Set by a developer who wants the traceback of an unexpected error.
@@ -84,27 +89,19 @@ def _run_verb() -> Any:
         NotSupported: the verb needs a package that is not installed.
     """
     if sys.argv[1:] == ["--version"]:
-        from zlayer_native import __version__
-
         print(f"zlayerd {__version__}")
         return exits.OK
     if sys.argv[1:] in (["-h"], ["--help"]):
         print(overview())
         return exits.OK
-    from zlayer_native.system.processes.lean_imports import defer_init, without
-
     verb = sys.argv[1] if len(sys.argv) > 1 else ""
     if "ZLAYER_PARENT_PID" in os.environ and sys.platform == "linux":
-        from zlayer_native.system.processes.child_process import die_with_parent
-
         die_with_parent()
     if verb in LINUX_VERBS:
         optional_core.require(f"zlayerd {verb}")
     if verb == "worker":
         with without("ssl"):  # The core makes the TLS connections.
             import asyncio  # noqa: F401
-        from zlayer_native.node.daemon.worker import run_worker
-
         return run_worker(sys.argv[2:])
     if verb != "server":
         defer_init("ssl")  # `http.client` imports it, also for plain HTTP.
@@ -125,25 +122,17 @@ def _run_verb() -> Any:
 def _run_declared() -> Any:
     match sys.argv[1:]:
         case ["slurm", name, *words] if name in SLURM_COMMANDS:
-            from zlayer_native.cli.verbs.slurm.running import run_command
-
             return run_command(name, words)
-    from zlayer_native.cli import direct
-
     if (call := direct.read(sys.argv[1:])) is None:
-        from zlayer_native.cli.main import run_verb
-
         try:
             return run_verb()
         except SystemExit as ended:  # typer never returns.
             return ended.code
     try:
         call.run()
-    except (ZLayerError, OSError):
+    except ZLayerError, OSError:
         raise
     except Exception as error:
-        from zlayer_native.cli.main import report
-
         return report(error)
     return exits.OK
 

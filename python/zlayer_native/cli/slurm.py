@@ -4,8 +4,6 @@ The programs of `zlayerd slurm install` and the launchers of stored jobs call it
 its name.
 """
 
-from __future__ import annotations
-
 import sys
 
 from zlayer_native import cli

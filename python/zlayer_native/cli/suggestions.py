@@ -3,23 +3,21 @@
 If the server does not respond quickly, there are no completions and no error.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, TypeVar
 
 import typer
 
 from zlayer_native.cli.projects import in_project
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.views.verdicts import ready_of
+lazy from zlayer_native.cli.connection_options import remote_of
+lazy from zlayer_native.cli.verb_table import VERBS
+lazy from zlayer_native.client.generated.documents import ClientView, Node
+lazy from zlayer_native.client.http.client import Api
+lazy from zlayer_native.client.http.node_lookup import State
+lazy from zlayer_native.node.config.key_versions import SINCE
 
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ClientView, Node
-    from zlayer_native.client.http.client import Api
-
-_Item = TypeVar("_Item")
 #: A completion, and its description for shells that show one.
 _Word = tuple[str, str]
 
@@ -37,8 +35,6 @@ def nodes(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def states(incomplete: str) -> list[str]:
     """Suggest node states, in lower case if the input is."""
-    from zlayer_native.client.http.node_lookup import State
-
     before, last = _list_end(incomplete)
     return [f"{before}{state.lower() if last.islower() else state.value}" for state in State]
 
@@ -127,15 +123,11 @@ def servers(ctx: typer.Context, incomplete: str) -> list[_Word]:
 
 def configuration_keys() -> list[str]:
     """Suggest the keys of the configuration."""
-    from zlayer_native.node.config.key_versions import SINCE
-
     return [*SINCE]
 
 
 def pages() -> list[str]:
     """Suggest the manual pages."""
-    from zlayer_native.cli.verb_table import VERBS
-
     return [*(name for name, _, _ in VERBS), "conf"]
 
 
@@ -152,10 +144,8 @@ def _list_end(incomplete: str) -> tuple[str, str]:
     return before + comma, last
 
 
-def _items(ctx: typer.Context, read: Callable[[Api], list[_Item]]) -> list[_Item]:
+def _items[Item](ctx: typer.Context, read: Callable[[Api], list[Item]]) -> list[Item]:
     """Read a list from the API with the connection options typed so far; empty on failure."""
-    from zlayer_native.cli.connection_options import remote_of
-
     remote = remote_of(ctx, _TIMEOUT_SECS)
     if str(remote.token_file) == "-":  # Standard input is the shell's.
         return []

@@ -1,14 +1,14 @@
 """Reads join tokens locally, without a server."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import TypedDict
 
 from zlayer_native.client.admin.join_tokens import ID_PREFIX
-from zlayer_native.client.http import compat
 from zlayer_native.errors import TokenInvalid
+from zlayer_native.model.text import text
+lazy from zlayer_native.identity.token import decode
+lazy from zlayer_native.system.files.token_file import bare_token, read_token, read_token_file
 
 #: Beginning of every token line.
 _LINE_PREFIX = "zlt"
@@ -36,10 +36,12 @@ def read_line(description: str) -> str | None:
         IdentityError: the file can't be read or holds no line.
         TokenInvalid: the argument is neither, nor a token line itself. It is not repeated.
     """
-    from zlayer_native.system.files.token_file import bare_token, read_token, read_token_file
-
     if (line := bare_token(description)).startswith(_LINE_PREFIX):
-        compat.warn_of_token_argument()
+        text.note(
+            "warning: a token given as an argument is visible to every user of this machine, and"
+            " kept in the shell's history: put it into a file, or pass - and give it on standard"
+            " input"
+        )
         return line
     if ID_PREFIX.fullmatch(description):
         return None
@@ -47,7 +49,7 @@ def read_line(description: str) -> str | None:
         return read_token(sys.stdin.buffer, "standard input")
     try:
         is_there = Path(description).exists()
-    except (OSError, ValueError):  # Too long for a name, or with a NUL.
+    except OSError, ValueError:  # Too long for a name, or with a NUL.
         is_there = False
     if not is_there:
         raise TokenInvalid(
@@ -63,8 +65,6 @@ def read_offline(line: str) -> TokenClaims:
     Raises:
         TokenInvalid: it is not a whole token.
     """
-    from zlayer_native.node.identity.token import decode, has_first_format
-
     read = decode(line)
     claims = read.claims
     return {
@@ -76,6 +76,6 @@ def read_offline(line: str) -> TokenClaims:
         "uses_max": claims.uses_max,
         "labels": dict(claims.labels),
         "labels_allowed": list(claims.labels_allowed),
-        "format": 1 if has_first_format(line) else 2,
+        "format": 2,
         "signature_checked": False,
     }

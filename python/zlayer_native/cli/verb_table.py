@@ -1,6 +1,7 @@
 """Table of verbs, and the text of `zlayerd --help`. Neither needs typer, which loads slowly."""
 
-from __future__ import annotations
+lazy import shutil
+lazy import textwrap
 
 from zlayer_native.system.processes import exits
 
@@ -118,9 +119,6 @@ def exit_codes() -> str:
 
 def overview() -> str:
     """Return the text of `zlayerd --help`, in the layout of the verbs' own help."""
-    import shutil
-    import textwrap
-
     width = max(_WIDTH_MIN, min(shutil.get_terminal_size().columns - 2, _WIDTH_MAX))
 
     def wrapped(first: str, text: str) -> str:

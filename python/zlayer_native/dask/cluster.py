@@ -1,7 +1,5 @@
 """The Dask cluster manager."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -15,6 +13,7 @@ from distributed.deploy import Cluster, SpecCluster
 from zlayer_native.dask.jobs import DaskJobs, SchedulerJob, WorkerJob
 from zlayer_native.dask.packages import pin_to_local_versions
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.scalars.arguments import Duration, seconds
 from zlayer_native.system.supervision import spawn, start
 
 #: Keys of the job file that the manager sets itself.
@@ -54,7 +53,7 @@ class ZlayerCluster(SpecCluster):
         job: further keys of the job file, such as `select`, `env` or `priority`.
         scheduler_job: keys that differ for the scheduler, such as `resources`.
         connect: arguments of `zlayer_native.connect`.
-        abandon_after: seconds without a connection to this process after which the Dask cluster
+        abandon_after: time without a connection to this process after which the Dask cluster
             shuts down.
         asynchronous: as in Dask: methods are awaited.
 
@@ -76,7 +75,7 @@ class ZlayerCluster(SpecCluster):
         job: Mapping[str, Any] | None = None,
         scheduler_job: Mapping[str, Any] | None = None,
         connect: Mapping[str, Any] | None = None,
-        abandon_after: float = 60.0,
+        abandon_after: Duration = 60.0,
         asynchronous: bool = False,
     ) -> None:
         job, scheduler_job = job or {}, scheduler_job or {}
@@ -101,7 +100,9 @@ class ZlayerCluster(SpecCluster):
         self._jobs = jobs = DaskJobs(connect or {}, python, {**keys, **job})
         scheduler_keys = {"resources": {}, "ports": {"dask": "auto", "dashboard": "auto"}}
         scheduler = jobs.declare(
-            "scheduler", {"abandon_after": abandon_after}, **{**scheduler_keys, **scheduler_job}
+            "scheduler",
+            {"abandon_after": seconds(abandon_after, "abandon_after")},
+            **{**scheduler_keys, **scheduler_job},
         )
         options = {"nthreads": cores, "memory_limit": limit, "resources": {"GPU": gpus}}
         worker = {"cls": WorkerJob, "options": {"jobs": jobs, "death_timeout": 60, **options}}
@@ -121,9 +122,10 @@ class ZlayerCluster(SpecCluster):
 
     @property
     def dashboard_link(self) -> str:
-        """The address of Dask's dashboard on this machine. It needs bokeh."""
+        """The address of Dask's dashboard on this machine, with its token. It needs bokeh."""
         port = self.scheduler and self.scheduler.ports.get("dashboard")
-        return f"http://127.0.0.1:{port.port}/status" if port else ""
+        token = self._jobs.dashboard_token
+        return f"http://127.0.0.1:{port.port}/status?token={token}" if port else ""
 
     async def _start(self) -> None:
         self._task = asyncio.current_task()

@@ -1,7 +1,5 @@
 """Dask's scheduler and workers as jobs, one per process, so that each can be stopped separately."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -22,8 +20,6 @@ from zlayer_native.dask import program
 from zlayer_native.dask.security import new_security
 from zlayer_native.dask.settings import changed_settings
 from zlayer_native.errors import (
-    FeatureLevelTooLow,
-    InvalidRequest,
     JobFailed,
     JobNotFound,
     Refused,
@@ -59,7 +55,9 @@ class DaskJobs:
     def __init__(self, where: Mapping[str, Any], python: str, keys: Mapping[str, Any]) -> None:
         self.name = f"zlayer-dask-{secrets.token_hex(4)}"
         self.security = new_security()
-        self._settings = changed_settings()
+        tls = self.security.get_tls_config_for_role("worker")
+        self._secret = f"{changed_settings()}\n{tls['key']}{tls['cert']}"
+        self.dashboard_token = program.dashboard_token(self._secret)
         self._connect_options = where
         self._python = python
         self.keys = {**keys}
@@ -91,12 +89,9 @@ class DaskJobs:
                 with contextlib.suppress(Refused):  # It is in use, or gone.
                     await self.cluster.secrets.remove(secret.name)
         self._reaper = reaper.Reaper(self.name, self._connect_options)
-        tls = self.security.get_tls_config_for_role("worker")
-        value = f"{self._settings}\n{tls['key']}{tls['cert']}".encode()
-        try:  # Anyone with the key can run code as the workers' account.
-            await self.cluster._backend.put_secret(self.name, value, for_job=True)
-        except (InvalidRequest, FeatureLevelTooLow):  # A server is older than 0.3.0.
-            await self.cluster.secrets.put(self.name, value)
+        value = self._secret.encode()
+        # Anyone with the key can run code as the workers' account.
+        await self.cluster._backend.put_secret(self.name, value, for_job=True)
 
     async def close(self) -> None:
         """Remove the jobs and the key. If that fails, it is retried when this process exits."""

@@ -1,7 +1,5 @@
 """The packages of Dask's processes: pickled objects need the same versions at both ends."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from importlib import metadata
@@ -33,5 +31,5 @@ def _version(line: str) -> str | None:
     try:
         # Indexes don't serve local versions such as 2.6.0+cpu.
         return metadata.version(_name(line)).partition("+")[0]
-    except (metadata.PackageNotFoundError, ValueError):
+    except metadata.PackageNotFoundError, ValueError:
         return None

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
+import hmac
 import importlib.util
 import json
 import os
@@ -23,10 +25,48 @@ HOLD = "zlayer_hold"
 LISTENING = "the scheduler is listening"
 
 
+def dashboard_token(secret: str) -> str:
+    """Return the token of the dashboard, given the text of the secret file."""
+    return hmac.new(secret.encode(), b"dashboard", hashlib.sha256).hexdigest()
+
+
+def _read_secret() -> str:
+    return Path(os.environ["REPLICA_FILES"], KEY_FILE).read_text("ascii")
+
+
 def _inherit_settings() -> None:
     """Make Dask read the caller's settings on import. The job's own variables take precedence."""
-    secret = Path(os.environ["REPLICA_FILES"], KEY_FILE).read_text("ascii")
-    os.environ.setdefault("DASK_INTERNAL_INHERIT_CONFIG", secret.partition("\n")[0])
+    os.environ.setdefault("DASK_INTERNAL_INHERIT_CONFIG", _read_secret().partition("\n")[0])
+
+
+def _require_token(token: str) -> None:
+    """Make Dask's HTTP servers refuse requests without the token, since projects share loopback.
+
+    A request with `?token=` gets a cookie, which admits the page's further requests.
+    """
+    from distributed.http.routing import RoutingApplication
+    from tornado.web import ErrorHandler
+
+    find_handler: Any = RoutingApplication.find_handler
+    # Browsers share cookies between ports, so each dashboard needs its own name.
+    cookie = f"zlayer-dask-{token[:8]}"
+
+    def find_if_admitted(application: Any, request: Any, **options: Any) -> Any:
+        offered = [*request.query_arguments.get("token", ())]
+        if cookie in request.cookies:
+            offered.append(request.cookies[cookie].value.encode())
+        if not any(hmac.compare_digest(value, token.encode()) for value in offered):
+            return application.get_handler_delegate(request, ErrorHandler, {"status_code": 403})
+        write_headers = request.connection.write_headers
+
+        def write_with_cookie(start_line: Any, headers: Any, chunk: bytes | None = None) -> Any:
+            headers.add("Set-Cookie", f"{cookie}={token}; Path=/; HttpOnly; SameSite=Lax")
+            return write_headers(start_line, headers, chunk)
+
+        request.connection.write_headers = write_with_cookie
+        return find_handler(application, request, **options)
+
+    RoutingApplication.find_handler = find_if_admitted
 
 
 def _isolate_tls_errors() -> None:
@@ -103,10 +143,12 @@ async def _worker(scheduler: str, **options: Any) -> None:
 
 # Dask starts each worker with multiprocessing, which imports this file as `__mp_main__`.
 if __name__ in ("__main__", "__mp_main__"):
+    if __name__ == "__main__":
+        sys.path[0] = str(Path.cwd())  # The caller's folder.
+        _inherit_settings()
     _isolate_tls_errors()
+    _require_token(dashboard_token(_read_secret()))
 
 if __name__ == "__main__":
-    sys.path[0] = str(Path.cwd())  # The caller's folder.
-    _inherit_settings()
     given = json.loads(os.environ.pop("DASK_JOB_OPTIONS"))
     asyncio.run(_worker(**given) if "scheduler" in given else _scheduler(**given))

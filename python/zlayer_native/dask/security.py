@@ -1,7 +1,5 @@
 """The TLS key of one Dask cluster."""
 
-from __future__ import annotations
-
 from distributed import Security
 
 from zlayer_native.system.shared_key import new_shared_key

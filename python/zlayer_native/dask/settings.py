@@ -1,7 +1,5 @@
 """The settings of `dask.config` that the scheduler and the workers get from their caller."""
 
-from __future__ import annotations
-
 import json
 import warnings
 from collections.abc import Mapping
@@ -47,7 +45,7 @@ def _differences_from_defaults(
         try:
             if json.dumps(value) != json.dumps(defaults.get(key)) or key not in defaults:
                 changed[key] = value
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             reason = f"the setting {'.'.join(path)} is not JSON data, so the workers do not get it"
             warnings.warn(reason, stacklevel=2)
     return changed

@@ -5,8 +5,6 @@
 Every version keeps this frame (`rust/zlayer-raft/src/backup.rs`). A test compares the two readers.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import os
@@ -42,7 +40,7 @@ def peek_header(path: Path) -> BackupHeader | None:
     try:
         with path.open("rb") as file:
             header = _unchecked_header(file)
-    except (OSError, ValueError, struct.error):
+    except OSError, ValueError, struct.error:
         return None
     has_types = isinstance(header["applied_index"], int) and isinstance(header["cluster_id"], str)
     return header if has_types else None

@@ -1,10 +1,8 @@
 """The lifetime of each kind of certificate, and the certificates that servers present."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Literal, TypeAlias
+from typing import Literal
 
 CA_LIFE = timedelta(days=3652)
 SERVER_LIFE = timedelta(days=30)
@@ -13,7 +11,7 @@ REPLICA_LIFE = timedelta(hours=1)
 
 #: The CA, or a server's certificate: `server` for workers and peers, `join` for enrolment, `http`
 #: for its API.
-Kind: TypeAlias = Literal["ca", "server", "join", "http"]
+Kind = Literal["ca", "server", "join", "http"]
 
 
 @dataclass(frozen=True, kw_only=True)

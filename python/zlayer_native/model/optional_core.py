@@ -5,11 +5,10 @@ and the contents of a backup, which otherwise needs a server. The client reaches
 through this module.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 import sys
+from collections.abc import Container
 from typing import Any
 
 from zlayer_native.errors import NotSupported
@@ -35,6 +34,13 @@ def require(what: str) -> None:
     """Raise `NotSupported` without the core."""
     if not has_core():
         raise NotSupported(needs_linux(what))
+
+
+def missing_name(package: str, name: str, public_names: Container[str]) -> Exception:
+    """Return the error for a name that a package lacks outside Linux."""
+    if name in public_names:
+        return ImportError(needs_linux(f"{package}.{name}"), name=package)
+    return AttributeError(f"module {package!r} has no attribute {name!r}")
 
 
 def needs_linux(what: str) -> str:

@@ -1,7 +1,5 @@
 """The artifacts that are saved with a backup: files that are named by their SHA-256."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

@@ -4,20 +4,23 @@ pytest imports this module at every start, in any version: it loads nothing else
 for a cluster, and uses only hooks that old versions have too.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
-if TYPE_CHECKING:
-    from zlayer_native.pytest_plugin.cluster import TemporaryCluster
+lazy from zlayer_native.model import optional_core
+lazy from zlayer_native.pytest_plugin.cluster import TemporaryCluster
 
 __all__ = ["TemporaryCluster", "zlayer_cluster"]
 
 _OPTIONS = ("servers", "workers", "settings", "timeout")
+
+
+def __dir__() -> list[str]:
+    """Leave out the lazy imports, which pytest would load in its search for hooks and fixtures."""
+    return [name for name in globals() if name not in ("TemporaryCluster", "optional_core")]
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -30,17 +33,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.fixture
-def zlayer_cluster(request: pytest.FixtureRequest) -> Iterator[TemporaryCluster]:
+def zlayer_cluster(request: pytest.FixtureRequest) -> "Iterator[TemporaryCluster]":
     """A real cluster on loopback for one test, with clients, workers, services and faults.
 
     It has one server and no worker, unless `@pytest.mark.zlayer_cluster(servers=3, workers=2)`
     says otherwise.
     """
-    from zlayer_native.model import optional_core
-
     optional_core.require("zlayer_cluster")
-    from zlayer_native.pytest_plugin.cluster import TemporaryCluster
-
     options: dict[str, Any] = {}
     # The marker of a test overrides that of its class or module, option by option.
     for marker in reversed(list(request.node.iter_markers("zlayer_cluster"))):
@@ -71,11 +70,3 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     ):
         for name, text in cluster.logs().items():
             item.add_report_section(call.when, f"zlayer {name}", text)
-
-
-def __getattr__(name: str) -> object:
-    if name != "TemporaryCluster":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from zlayer_native.pytest_plugin.cluster import TemporaryCluster
-
-    return TemporaryCluster

@@ -1,7 +1,5 @@
 """`TemporaryCluster`: what the fixture `zlayer_cluster` gives to a test."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -9,22 +7,23 @@ import subprocess
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from zlayer_native.client.generated.paths import LOCKS, SERVICES, lock_path
 from zlayer_native.errors import ApiError, Closed, ConfigError
+from zlayer_native.model.scalars.arguments import Duration, seconds
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.node.temporary.leftovers import end_guards
 from zlayer_native.node.temporary.local_cluster import LocalCluster
 from zlayer_native.node.temporary.settling import wait_leader, wait_settled
 from zlayer_native.pytest_plugin.daemons import FRESH, Daemons
 from zlayer_native.system.processes.child_process import ZLAYERD, plain_environment
-
-if TYPE_CHECKING:
-    from zlayer_native import blocking
-    from zlayer_native.model.services import Service
-    from zlayer_native.model.views.services import ServiceView
-    from zlayer_native.node.worker.client import Client
+lazy from zlayer_native import blocking
+lazy from zlayer_native.library.client import Client
+lazy from zlayer_native.model.services import Service
+lazy from zlayer_native.model.views.services import ServiceView
+lazy from zlayer_native.pytest_plugin import services
+lazy from zlayer_native.pytest_plugin.services import last_output
 
 SERVERS_MAX, WORKERS_MAX = 7, 50
 #: Lease settings in seconds. They are short enough that a lost worker becomes Unreachable within
@@ -55,7 +54,7 @@ class TemporaryCluster:
         servers: number of servers.
         workers: number of workers to start with, named `worker-1` and so on.
         settings: configuration of the servers by dotted key, as for `zlayerd server --set`.
-        timeout: seconds for each wait.
+        timeout: limit of each wait.
 
     Raises:
         ConfigError: an argument can't be used.
@@ -68,12 +67,13 @@ class TemporaryCluster:
         servers: int = 1,
         workers: int = 0,
         settings: Mapping[str, object] | None = None,
-        timeout: float = 60.0,
+        timeout: Duration = 60.0,
     ) -> None:
         _check_count("servers", servers, 1, SERVERS_MAX)
         _check_count("workers", workers, 0, WORKERS_MAX)
-        if not isinstance(timeout, int | float) or not 0 < timeout <= 3600:
-            raise ConfigError(f"timeout: expected seconds above 0 and up to 3600, got {timeout!r}")
+        timeout = seconds(timeout, "timeout")
+        if not 0 < timeout <= 3600:
+            raise ConfigError(f"timeout: expected seconds above 0 and up to 3600, got {timeout:g}")
         if not isinstance(settings, Mapping | None):
             raise ConfigError(f"settings: expected values by dotted key, got {settings!r}")
         self._servers = servers
@@ -158,14 +158,10 @@ class TemporaryCluster:
 
     def client(self, *, grants: Sequence[str] = _ALL_GRANTS) -> blocking.Client:
         """Return a new client, to be used in a `with` block. By default it has all grants."""
-        from zlayer_native import blocking
-
         return blocking.Client(**self.client_options(grants=grants))
 
     def async_client(self, *, grants: Sequence[str] = _ALL_GRANTS) -> Client:
         """Return a new client for `async with`; otherwise as `client`."""
-        from zlayer_native.node.worker.client import Client
-
         return Client(**self.client_options(grants=grants))
 
     def client_options(self, *, grants: Sequence[str] = _ALL_GRANTS) -> dict[str, Any]:
@@ -246,17 +242,20 @@ class TemporaryCluster:
         wait: bool = True,
         vars: Mapping[str, str | float | bool] | None = None,
         var_files: Sequence[str | os.PathLike[str]] = (),
+        accept_volumes: Sequence[str] = (),
     ) -> ServiceView | Any:
         """Create or update a service, upload its artifact, wait for its rollout, and return it.
 
         Args:
             service: a `Service`, its equivalent as plain data, or the path of a service file or a
                 folder of them. Several services are applied in order, and the last is returned.
-                With jobs or `needs`, files are applied as by `zlayerd apply`; if there are only
-                jobs, the last one's `JobView` is returned.
+                With jobs, `needs` or volumes, files are applied as by `zlayerd apply`; if there are
+                only jobs, the last one's `JobView` is returned.
             wait: whether to wait until every replica is ready, and every job has succeeded.
             vars: values of the files' `vars`.
             var_files: files with such values.
+            accept_volumes: names of volumes that may start empty after a rename, or get the data
+                of another service.
 
         Raises:
             ConfigError: the declaration can't be used.
@@ -265,21 +264,22 @@ class TemporaryCluster:
             JobFailed: a run failed or was cancelled.
             RolloutTimeout: it takes too long, or there is no worker.
         """
-        from zlayer_native.pytest_plugin import services
-
         if not isinstance(service, str | os.PathLike):
             if vars or var_files:
                 raise TypeError("vars and var_files need the path of a file or folder")
         elif vars or var_files or services.is_application(service):
             return services.deploy(
-                self._daemons, service, wait=wait, vars=vars, var_files=var_files
+                self._daemons,
+                service,
+                wait=wait,
+                vars=vars,
+                var_files=var_files,
+                accept_volumes=accept_volumes,
             )
-        return services.apply(self._daemons, service, wait=wait)
+        return services.apply(self._daemons, service, wait=wait, accept_volumes=accept_volumes)
 
     def service(self, name: str, *, wait: bool = True) -> ServiceView:
         """Return a service; waits and raises as `apply`, or raises `ServiceNotFound`."""
-        from zlayer_native.pytest_plugin import services
-
         return services.get_service(self._daemons, name, wait=wait)
 
     def zlayerd(self, *args: str, input: str = "") -> str:
@@ -382,8 +382,6 @@ class TemporaryCluster:
 
         The keys are the daemons' names, and `service NAME` for each service.
         """
-        from zlayer_native.pytest_plugin.services import last_output
-
         if (daemons := self._running) is None:
             return {}
         logs = {}

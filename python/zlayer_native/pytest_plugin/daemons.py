@@ -1,11 +1,9 @@
 """Looks up a test cluster's daemons by name, and connects to any server that responds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.client.http.target import Secret, parse_address
@@ -13,8 +11,6 @@ from zlayer_native.errors import ApiError, ConfigError, CoreError, Unreachable
 from zlayer_native.node.temporary.local_cluster import LocalCluster
 from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer
 from zlayer_native.node.temporary.waiting import WaitTimeout, polls
-
-_Result = TypeVar("_Result")
 
 #: Query parameters that make a read include every acknowledged change, even on a follower.
 FRESH = {"consistency": "linearizable"}
@@ -74,7 +70,7 @@ class Daemons:
         secret = Secret(server.admin_token.read_text().strip(), str(server.admin_token))
         return Api([parse_address(server.url)], secret, timeout=timeout or self.timeout)
 
-    def wait(self, check: Callable[[], _Result | None], what: str) -> _Result:
+    def wait[Result](self, check: Callable[[], Result | None], what: str) -> Result:
         """Call `check` until its result is true, also through an election.
 
         Raises:

@@ -1,10 +1,8 @@
 """Services of a test's cluster: applying them, waiting for them, and their last output."""
 
-from __future__ import annotations
-
 import contextlib
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from zlayer_native.blocking.remote import RemoteConnection
@@ -36,13 +34,17 @@ def _unwrap_api_errors() -> Iterator[None]:
 
 
 def apply(
-    daemons: Daemons, given: Service | Mapping[str, Any] | str | os.PathLike[str], *, wait: bool
+    daemons: Daemons,
+    given: Service | Mapping[str, Any] | str | os.PathLike[str],
+    *,
+    wait: bool,
+    accept_volumes: Sequence[str],
 ) -> ServiceView:
     """Apply services one after another, once all have been checked; return the last one."""
     is_single = isinstance(given, Service | Mapping)
     for service in [given] if is_single else read_services(str(given)):
         with connection_over(daemons.api()) as cluster, _unwrap_api_errors():
-            change = cluster.services.apply(service)
+            change = cluster.services.apply(service, accept_volumes=accept_volumes)
         view = get_service(daemons, change, wait=wait)
     return view
 
@@ -50,7 +52,8 @@ def apply(
 def is_application(path: str | os.PathLike[str]) -> bool:
     """Whether the files at `path` must be applied together, as by `zlayerd apply`.
 
-    That is so if they have jobs, `needs`, or files that declare neither a service nor a job.
+    That is so if they have jobs, `needs` or volumes, or if a file declares neither a service nor a
+    job.
     """
     try:
         sources = Sources([os.fspath(path)], {}, [])
@@ -58,7 +61,7 @@ def is_application(path: str | os.PathLike[str]) -> bool:
         return False
     documents = (document.data for document in sources.documents)
     return bool(sources.skipped) or any(
-        data.get("kind") == "job" or "needs" in data for data in documents
+        data.get("kind") == "job" or "needs" in data or "volumes" in data for data in documents
     )
 
 

@@ -1,7 +1,5 @@
 """Hold the GIL on purpose, to test what depends on it."""
 
-from __future__ import annotations
-
 import ctypes
 import time
 

@@ -1,12 +1,10 @@
 """The last hour of cluster metrics, for the dashboard's charts. Each server keeps its own."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque
 from collections.abc import Awaitable
-from typing import TypeVar, cast
+from typing import cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import LIST_SECS, pages_of
@@ -24,11 +22,8 @@ from zlayer_native.model.generated.cluster_load import ClusterLoad
 from zlayer_native.model.scalars.projects import project_of
 from zlayer_native.model.views.verdicts import ready_of
 from zlayer_native.system.supervision import restarted
-from zlayer_native.system.time_limits import time_limit
 
 STEP_SECS, POINTS_MAX = 10, 360
-
-T = TypeVar("T")
 
 
 class HistoryColumns(LoadColumns):
@@ -155,10 +150,10 @@ class History:
         return cast("HistoryColumns", {"step_ms": STEP_SECS * 1000, **columns})
 
 
-async def _read_or_none(read: Awaitable[T]) -> T | None:
+async def _read_or_none[T](read: Awaitable[T]) -> T | None:
     """Return the leader's response, or None if no leader responds in time."""
     with contextlib.suppress(ZLayerError, TimeoutError):
-        async with time_limit(LIST_SECS):
+        async with asyncio.timeout(LIST_SECS):
             return await read
     return None
 

@@ -1,14 +1,11 @@
 """Cached copies of the leader's lists of services and of jobs, refreshed in the background."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
 from collections.abc import AsyncIterator, Iterable
-from typing import Any, ClassVar, Generic, Literal, TypeVar, cast
+from typing import Any, ClassVar, Literal, cast
 
-from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.service_health import ServiceCounts, counts_of
 from zlayer_native.api.messages.problem import Problem
@@ -19,21 +16,17 @@ from zlayer_native.model.generated.jobs import JobSummary
 from zlayer_native.model.generated.services import ServiceSummary
 from zlayer_native.model.views.verdicts import unknown
 from zlayer_native.system.supervision import restarted
-from zlayer_native.system.time_limits import time_limit
 
 #: Time limit for a listing, after which the cached list counts as stale.
 LIST_SECS = 5.0
 #: The health verdict that cached rows get while the leader does not respond.
 _STALE = unknown("no leader answers")
-#: First feature level that supports jobs.
-_JOBS_LEVEL = 4
 _PAGE = 1000
 
 Kind = Literal["services", "jobs"]
-Row = TypeVar("Row", bound=ServiceSummary | JobSummary)
 
 
-class LeaderList(Generic[Row]):
+class LeaderList[Row: ServiceSummary | JobSummary]:
     """A cached list from the leader, kept current while `list_forever` runs.
 
     Attributes:
@@ -91,7 +84,7 @@ class LeaderList(Generic[Row]):
     async def _refresh_rows(self) -> None:
         noted, self._noted = self._noted, set()
         try:
-            async with time_limit(LIST_SECS):
+            async with asyncio.timeout(LIST_SECS):
                 pages = await self._fetch_pages()
         except self._EXPECTED:
             self._noted |= noted
@@ -152,13 +145,6 @@ class JobList(LeaderList[JobSummary]):
     _GAP_SECS_PER_ROW = 0.003
     _NEWS_SECS = 0.0
     _EXPECTED = (ZLayerError, TimeoutError)
-    _level = 0
-
-    async def _fetch_pages(self) -> list[Any]:
-        if self._level < _JOBS_LEVEL:
-            self._level = parse(self._core.status())["feature_level"]["level"]
-        # Below `_JOBS_LEVEL`, the leader may run a release that rejects the request.
-        return await super()._fetch_pages() if self._level >= _JOBS_LEVEL else []
 
 
 async def pages_of(
@@ -183,7 +169,7 @@ async def pages_of(
 async def wait_for(event: asyncio.Event, secs: float) -> bool:
     """Wait for an event, at most `secs` seconds; return whether it is set."""
     with contextlib.suppress(TimeoutError):
-        async with time_limit(secs):
+        async with asyncio.timeout(secs):
             await event.wait()
     return event.is_set()
 

@@ -1,7 +1,5 @@
 """Background tasks shared by all open dashboard pages. They start on demand and stop when idle."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -29,7 +27,6 @@ from zlayer_native.api.status import shown_status
 from zlayer_native.errors import CoreStopped, ZLayerError
 from zlayer_native.model.generated.admin import ClusterHealth
 from zlayer_native.system.supervision import background_tasks, restarted, spawn
-from zlayer_native.system.time_limits import time_limit
 
 #: Minimum and maximum seconds between two updates.
 _TICK_SECS, _QUIET_SECS = 0.5, 1.5
@@ -78,7 +75,7 @@ class LiveView:
     async def wait_for_services(self) -> None:
         """Wait briefly for the first listing of services and the first cluster health report."""
         with contextlib.suppress(TimeoutError):
-            async with time_limit(_SERVICES_SECS):
+            async with asyncio.timeout(_SERVICES_SECS):
                 await self.services.was_tried.wait()
                 await self._has_health.wait()
 

@@ -1,7 +1,5 @@
 """Reads the load of the cluster and of nodes from the leader, and turns it into samples."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypedDict
 
@@ -11,8 +9,6 @@ from zlayer_native.model.generated.cluster_load import ClusterLoad, NodeLoad, Re
 
 #: Maximum number of nodes in one request to the leader.
 NODES_MAX = 100
-#: First feature level at which servers support load requests.
-_LOAD_LEVEL = 8
 
 
 class LoadColumns(TypedDict):
@@ -54,19 +50,16 @@ def sample_of(load: ResourceLoad | None) -> tuple[int | None, ...]:
 
 
 async def cluster_load(core: Server) -> ClusterLoad | None:
-    """Return the cluster's load; None without a leader that reports load."""
-    return await core.admin_request({"cluster_load": {}}) if _leader_reports_load(core) else None
+    """Return the cluster's load; None without a leader."""
+    return await core.admin_request({"cluster_load": {}}) if _has_leader(core) else None
 
 
 async def node_loads(core: Server, ids: Sequence[int]) -> list[NodeLoad]:
-    """Return the load of up to `NODES_MAX` nodes; nothing without a leader that reports load."""
-    if not ids or not _leader_reports_load(core):
+    """Return the load of up to `NODES_MAX` nodes; nothing without a leader."""
+    if not ids or not _has_leader(core):
         return []
     return (await core.admin_request({"node_loads": {"ids": list(ids)}}))["items"]
 
 
-def _leader_reports_load(core: Server) -> bool:
-    status = parse(core.status())
-    leader, levels = status.get("leader"), status["feature_level"]
-    announced = (server["max"] for server in levels["servers"] if server["id"] == leader)
-    return leader is not None and max(announced, default=levels["level"]) >= _LOAD_LEVEL
+def _has_leader(core: Server) -> bool:
+    return parse(core.status()).get("leader") is not None

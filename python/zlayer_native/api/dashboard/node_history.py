@@ -1,7 +1,5 @@
 """The last hour of load samples for up to `NODES_SAMPLED_MAX` nodes."""
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections.abc import Iterable

@@ -1,21 +1,19 @@
 """An index of the nodes, for searching, sorting and the map of the fleet."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from operator import attrgetter
-from typing import Literal, NamedTuple, TypeAlias, TypedDict, get_args
+from typing import Literal, NamedTuple, TypedDict, get_args
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.selector import Selector
 from zlayer_native._bridge.server import Server
 from zlayer_native.model.generated.views import Node, NodeState
 
-NodeSort: TypeAlias = Literal["id", "name", "state", "since", "replicas", "version"]
+NodeSort = Literal["id", "name", "state", "since", "replicas", "version"]
 STATES: tuple[NodeState, ...] = get_args(NodeState)
 
 #: Number of nodes or events read at a time, which blocks the event loop for a few milliseconds.

@@ -1,9 +1,7 @@
 """Offset-based pagination of sortable lists, with a limit on the response size."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Generic, TypedDict, TypeVar
+from typing import Annotated, TypedDict
 
 from pydantic import Field
 from pydantic_core import to_json
@@ -16,7 +14,6 @@ LIMIT_DEFAULT, LIMIT_MAX = 50, 200
 #: Maximum size of the items of one page, so that the whole response stays below 256 KiB.
 _ITEMS_BYTES_MAX = 192 << 10
 
-T = TypeVar("T")
 
 Text = Annotated[str, Field(max_length=200), fields.Expected("at most 200 characters")]
 
@@ -30,7 +27,7 @@ class Position(TypedDict):
     next_offset: int | None
 
 
-class Part(Position, Generic[T]):
+class Part[T](Position):
     """A page of any list."""
 
     items: list[T]
@@ -44,22 +41,22 @@ class Window(parsing.Parameters):
     #: Maximum number of items per page; a page has fewer if the items are large.
     limit: Annotated[int, fields.Whole(1, LIMIT_MAX)] = LIMIT_DEFAULT
 
-    def of(self, items: Sequence[T]) -> Sequence[T]:
+    def of[T](self, items: Sequence[T]) -> Sequence[T]:
         """Return the items that the offset and the limit select."""
         return items[self.offset : self.offset + self.limit]
 
-    def page(self, items: Sequence[T]) -> Part[T]:
+    def page[T](self, items: Sequence[T]) -> Part[T]:
         """Return the requested page of a complete list."""
         return self.page_with(self.of(items), len(items))
 
-    def page_with(self, part: Iterable[T], total: int) -> Part[T]:
+    def page_with[T](self, part: Iterable[T], total: int) -> Part[T]:
         """Build a page from the selected items, as many as fit. `total` is the list's length."""
         items = truncate_to_size_limit(part)
         end = self.offset + len(items)
         return {"total": total, "next_offset": end if end < total else None, "items": items}
 
 
-def truncate_to_size_limit(items: Iterable[T]) -> list[T]:
+def truncate_to_size_limit[T](items: Iterable[T]) -> list[T]:
     """Return as many of the first items as fit in a response, and at least one."""
     page: list[T] = []
     budget = _ITEMS_BYTES_MAX

@@ -3,12 +3,10 @@
 The ordinary lists and their aliases below `/api/v1/dashboard` both use this module.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from operator import itemgetter
-from typing import Annotated, Any, Generic, Literal, TypeAlias, TypedDict, TypeVar, get_args
+from typing import Annotated, Any, Literal, TypedDict, get_args
 
 from pydantic import Field
 from starlette.requests import Request
@@ -18,7 +16,6 @@ from zlayer_native.api.dashboard import paging
 from zlayer_native.api.dashboard.leader_list import (
     LIST_SECS,
     LeaderList,
-    Row,
     no_listing_problem,
     wait_for,
 )
@@ -28,15 +25,14 @@ from zlayer_native.api.dashboard.service_health import HEALTHS, health_of
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.operations.node_observations import observe
+from zlayer_native.api.security import access
 from zlayer_native.model.generated.jobs import JobSummary
 from zlayer_native.model.generated.services import HealthState, ServiceSummary
 from zlayer_native.model.generated.views import NodesPage, NodeState
 from zlayer_native.model.scalars.projects import SEPARATOR
 
-T = TypeVar("T")
-
 #: Ordered by urgency, the most urgent first.
-JobState: TypeAlias = Literal[
+JobState = Literal[
     "failed", "running", "cancelling", "queued", "scheduled", "succeeded", "cancelled"
 ]
 
@@ -64,7 +60,7 @@ class NodesListed(NodesPage, Searched):
     """A page of nodes, sorted by id unless `sort` says otherwise."""
 
 
-class _SearchResult(SearchedCopy, Generic[T]):
+class _SearchResult[T](SearchedCopy):
     items: list[T]
     revision: int
 
@@ -77,7 +73,7 @@ class Search(paging.Window):
     #: Sort direction.
     order: Annotated[Literal["asc", "desc"], fields.Expected("asc or desc")] = "asc"
 
-    def of(self, items: Sequence[T]) -> Sequence[T]:
+    def of[T](self, items: Sequence[T]) -> Sequence[T]:
         """Return the requested slice in the requested order. `items` must be ascending."""
         return super().of(items if self.order == "asc" else items[::-1])
 
@@ -93,8 +89,9 @@ class Search(paging.Window):
             raise parsing.invalid_field("after", reason)
         return bool(given)
 
-    async def _find_in(
+    async def _find_in[Row: ServiceSummary | JobSummary](
         self,
+        request: Request,
         listed: LeaderList[Row],
         state_of: Callable[[Row], str],
         states: Sequence[str],
@@ -108,10 +105,16 @@ class Search(paging.Window):
             raise no_listing_problem(listed.kind)
         text = self.q.lower()
         in_name = text.replace("/", SEPARATOR)  # Users type `vision/web`.
+
+        def is_in_title(row: Row) -> bool:
+            return text in str(row.get("title") or "").lower()
+
+        # A search must not confirm a guess of what the caller is not shown.
         rows = [
             row
             for name, row in listed.rows.items()
-            if in_name in name.lower() or text in str(row.get("title") or "").lower()
+            if in_name in name.lower()
+            or (is_in_title(row) and is_in_title(access.shown_rows(request, [row])[0]))
         ]
         if owner:
             rows = [row for row in rows if row.get("owner") == owner]
@@ -123,7 +126,7 @@ class Search(paging.Window):
         else:
             rows.sort(key=_activity_sort_key if sort == "activity" else itemgetter(sort))
         return {
-            **self.page(rows),
+            **self.page_with(access.shown_rows(request, [*self.of(rows)]), len(rows)),
             "revision": listed.revision,
             "counts": {state: counts[state] for state in states},
             "stale": listed.is_stale,
@@ -190,7 +193,7 @@ class ServiceSearch(Search, parsing.AcrossProjects):
     async def find(self, request: Request) -> _SearchResult[ServiceSummary]:
         """Search the cached list of services, which may be a second or two old."""
         services = view_for_listing(request, self).services
-        return await self._find_in(services, health_of, HEALTHS, self.health, self.sort)
+        return await self._find_in(request, services, health_of, HEALTHS, self.health, self.sort)
 
 
 class JobSearch(Search, parsing.AcrossProjects):
@@ -210,7 +213,7 @@ class JobSearch(Search, parsing.AcrossProjects):
         """Search the cached list of jobs, which may be a second or two old."""
         jobs = view_for_listing(request, self).jobs
         return await self._find_in(
-            jobs, job_state, get_args(JobState), self.state, self.sort, self.owner
+            request, jobs, job_state, get_args(JobState), self.state, self.sort, self.owner
         )
 
 

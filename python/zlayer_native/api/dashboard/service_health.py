@@ -1,7 +1,5 @@
 """The health of services, and counts by health."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from typing import TypedDict, cast, get_args

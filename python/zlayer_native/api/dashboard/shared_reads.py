@@ -1,17 +1,13 @@
 """Coalesces identical reads that many pages make at the same moment."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, TypeVar
+from typing import Any
 
 from zlayer_native.system.supervision import start
 
 #: Seconds for which a result is cached. Pages fetch right after receiving the same update.
 _KEEP_SECS = 1.0
-
-T = TypeVar("T")
 
 
 class SharedReads:
@@ -20,7 +16,7 @@ class SharedReads:
     def __init__(self) -> None:
         self._reads: dict[Hashable, asyncio.Task[Any]] = {}
 
-    async def get(self, key: Hashable, read: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def get[T](self, key: Hashable, read: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Return the result of `read`. Put a change counter in the key, so no change is missed."""
         if key not in self._reads:
             self._reads[key] = start(read())

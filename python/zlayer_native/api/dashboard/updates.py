@@ -1,7 +1,5 @@
 """The updates of the dashboard's stream: what has changed since the previous update."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from zlayer_native._bridge.documents import parse

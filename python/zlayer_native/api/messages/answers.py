@@ -3,20 +3,16 @@
 The OpenAPI document is generated from those types (`tools/gen_openapi.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 from pydantic_core import to_json
 from starlette.responses import JSONResponse
 
 from zlayer_native._bridge.documents import Document
 
-T = TypeVar("T")
 
-
-class Json(JSONResponse, Generic[T]):
+class Json[T](JSONResponse):
     """A 200 response with the JSON of a `T`, built here or by the core."""
 
     status: ClassVar[int] = 200
@@ -29,18 +25,18 @@ class Json(JSONResponse, Generic[T]):
         return content if isinstance(content, bytes) else to_json(content)
 
 
-class Created(Json[T]):
+class Created[T](Json[T]):
     """A 201 response with the created resource."""
 
     status = 201
 
 
-class Unavailable(Json[T]):
+class Unavailable[T](Json[T]):
     """A 503 response that is not a problem document, for probes that read only the status."""
 
     status = 503
 
 
-def pick_fields(kind: type[T], document: Mapping[str, Any]) -> T:
+def pick_fields[T](kind: type[T], document: Mapping[str, Any]) -> T:
     """Return those fields of a document that the `TypedDict` `kind` has."""
     return cast("T", {key: value for key, value in document.items() if key in kind.__annotations__})

@@ -4,8 +4,6 @@ Each GET route declares its kind of `Reads`. A response that may lack such a wri
 `zlayer-consistency: stale`.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """Conditional requests (RFC 9110): the `ETag` header, and 304 for a caller that is up to date."""
 
-from __future__ import annotations
-
 import hashlib
 
 from starlette.requests import Request

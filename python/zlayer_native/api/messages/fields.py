@@ -3,11 +3,9 @@
 `Annotated[int, Whole(1, 999)]` refuses another value with "expected a whole number from 1 to 999".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar, get_args
+from typing import Annotated, Any, TypeVar, get_args
 
 from pydantic import (
     AfterValidator,
@@ -19,16 +17,12 @@ from pydantic import (
     ValidationError,
 )
 from pydantic_core import PydanticCustomError, core_schema
+lazy from pydantic.json_schema import JsonSchemaValue
 
 from zlayer_native.model.scalars import addresses, grants, labels, projects
 
-if TYPE_CHECKING:  # Importing it would add 20 ms to the server's start.
-    from pydantic.json_schema import JsonSchemaValue
-
 #: Largest id of a node, and largest revision.
 ID_MAX = (1 << 63) - 1
-
-_Words = TypeVar("_Words")
 
 
 @dataclass(frozen=True)
@@ -130,6 +124,7 @@ def _parse_dial_address(text: str) -> str:
         raise expected(addresses.EXPECTED_DIAL, f"{error}: ") from None
 
 
+_Words = TypeVar("_Words")
 #: A list of values of a `Literal`, as in `SomeOf[NodeState]`.
 SomeOf = list[Annotated[_Words, _OneOf()]]
 Switch = Annotated[bool, Strict(), Expected("true or false")]

@@ -1,7 +1,5 @@
 """Links between the pages of a list: the header `Link` (RFC 8288)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from urllib.parse import urlencode
 

@@ -1,10 +1,8 @@
 """Strict parsing of requests into models. An invalid or unknown field is named in the error."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import Annotated, Any, TypeVar, get_args, get_origin
+from typing import Annotated, Any, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 from starlette.requests import Request
@@ -24,8 +22,6 @@ _SWITCH = {"true": True, "false": False}
 
 #: Models are built on their first request, so that they don't delay the server's start.
 _CONFIG = ConfigDict(extra="forbid", frozen=True, defer_build=True)
-
-M = TypeVar("M", bound=BaseModel)
 
 
 class Parameters(BaseModel):
@@ -60,7 +56,7 @@ def invalid_field(field: str, why: str) -> Problem:
     return Problem(400, "invalid_request", f"{field}: {why}")
 
 
-def read_query(request: Request, model: type[M]) -> M:
+def read_query[M: BaseModel](request: Request, model: type[M]) -> M:
     """Parse the query. Unknown parameters are rejected, so that a typo is not silently ignored."""
     fields = {field.alias or name: field for name, field in model.model_fields.items()}
     values: dict[str, Any] = {}
@@ -90,7 +86,7 @@ def _convert_query_value(text: str, kinds: tuple[Any, ...]) -> object:
     return int(text) if is_number else text
 
 
-async def read_body(request: Request, model: type[M]) -> M:
+async def read_body[M: BaseModel](request: Request, model: type[M]) -> M:
     """Read the body, a JSON object with the fields of the model."""
     fields = model.model_fields
     document = await read_object(request)
@@ -100,7 +96,7 @@ async def read_body(request: Request, model: type[M]) -> M:
     return _validate_model(model, missing | document)
 
 
-def _validate_model(model: type[M], document: dict[str, Any]) -> M:
+def _validate_model[M: BaseModel](model: type[M], document: dict[str, Any]) -> M:
     try:
         return model.model_validate(document)
     except ValidationError as error:
@@ -127,7 +123,7 @@ async def read_object(request: Request) -> dict[str, Any]:
         document = json.loads(
             text, object_pairs_hook=_dict_without_duplicates, parse_constant=_reject_constant
         )
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise invalid_field("body", "expected a JSON object without duplicate keys") from None
     if not isinstance(document, dict):
         raise invalid_field("body", "expected a JSON object")

@@ -1,24 +1,21 @@
 """Errors in the API's one format: problem documents of RFC 9457, with `code` and `hint`."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
-from typing import Literal, NotRequired
+from typing import Literal, NotRequired, TypedDict
 
 from starlette.responses import JSONResponse
 
 from zlayer_native import errors
 from zlayer_native._bridge.advice import advice_in
-from zlayer_native.api.messages.compat import OldProblemFields
 from zlayer_native.model.generated.services import Advice
 from zlayer_native.model.text.suggestion import with_project
 
 #: Maximum length of a problem's `detail`. It may quote the caller, and must fit a list of all keys
 #: of a job.
-_DETAIL_CHARACTERS_MAX = 640
+_DETAIL_CHARACTERS_MAX = 800
 
 
-class ProblemDocument(OldProblemFields):
+class ProblemDocument(TypedDict):
     """An error in RFC 9457 format."""
 
     #: The same for all errors; use `code` to distinguish them.
@@ -73,7 +70,6 @@ class Problem(Exception):
             "detail": self.detail,
             "code": self.code,
             "hint": self.hint,
-            "error": {"code": self.code, "message": self.detail, "hint": self.hint},
         }
         if self.revision is not None:
             document["revision"] = self.revision
@@ -116,6 +112,7 @@ _PROBLEMS: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
     (errors.JobNotFound, 404, "job_not_found", "list the jobs with `zlayerd job ls`"),
     (errors.SecretNotFound, 404, "secret_not_found", "list the secrets with `zlayerd secret ls`"),
     (errors.InvalidRequest, 400, "invalid_request", ""),
+    (errors.InvalidTtl, 400, "invalid_ttl", ""),
     (errors.LabelNotPermitted, 400, "label_not_permitted", ""),
     (errors.LimitReached, 409, "limit_reached", "remove what is not needed to make room"),
     (errors.ServiceBusy, 429, "service_busy", "other changes are in progress: try again"),

@@ -3,16 +3,19 @@
 It takes 2 MB, and many servers are never scraped. Names are given without the prefix `zlayer_`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from prometheus_client import ProcessCollector, generate_latest
+lazy from prometheus_client.core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    HistogramMetricFamily,
+)
+lazy from prometheus_client.core import Metric as Metric
 
 from zlayer_native.model.scalars.projects import SEPARATOR
-
-if TYPE_CHECKING:
-    from prometheus_client.core import Metric as Metric
 
 
 def family(name: str, text: str, labels: Sequence[str], series: Iterable[Sequence[Any]]) -> Metric:
@@ -21,8 +24,6 @@ def family(name: str, text: str, labels: Sequence[str], series: Iterable[Sequenc
     Each item of `series` has the label values, followed by the sample. A sample of None is omitted.
     A service or job outside `default` also gets the label `project`.
     """
-    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
-
     kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
     metric = kind(f"zlayer_{name}", text, labels=labels)
     for *values, number in series:
@@ -45,15 +46,11 @@ def single(name: str, text: str, number: float | None) -> list[Metric]:
 
 def histogram(name: str, text: str, buckets: Sequence[tuple[str, float]], total: float) -> Metric:
     """Make a histogram of its cumulative buckets, and the sum of what was observed."""
-    from prometheus_client.core import HistogramMetricFamily
-
     return HistogramMetricFamily(f"zlayer_{name}", text, buckets, total)
 
 
 def exposition(families: Iterable[Metric], *, of_process: bool = True) -> bytes:
     """Render the families, and optionally this process's metrics, in the text format."""
-    from prometheus_client import ProcessCollector, generate_latest
-
     process_metrics = ProcessCollector(registry=None).collect() if of_process else ()
     collector: Any = SimpleNamespace(collect=lambda: [*families, *process_metrics])
     return generate_latest(collector)

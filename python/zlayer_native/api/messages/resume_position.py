@@ -6,8 +6,6 @@ history to which a revision belongs. Event ids stay plain numbers for readers th
 marks.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

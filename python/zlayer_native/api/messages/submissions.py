@@ -1,7 +1,5 @@
 """Parses the headers that group several requests into one `apply` operation."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 

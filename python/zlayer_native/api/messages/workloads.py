@@ -1,7 +1,5 @@
 """The declaration of a service or job in the body of a request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from zlayer_native.api.messages import fields, parsing
@@ -11,7 +9,7 @@ from zlayer_native.model.generated.spec import VersionNote
 from zlayer_native.model.workload.artifact import LOCAL_PATH
 from zlayer_native.model.workload.files import check_resolved
 from zlayer_native.model.workload.mounts import LOCAL_MOUNTS
-from zlayer_native.model.workload.workload import W
+from zlayer_native.model.workload.workload import Workload
 
 
 class NoteParameters(parsing.Parameters):
@@ -25,12 +23,17 @@ class NoteParameters(parsing.Parameters):
     source: str = ""
     #: With `dry_run`: check it as a part of a release of this application.
     application: fields.NameOrEmpty = ""
+    #: Names of volumes, separated by commas, that may start empty after a rename, or get the data
+    #: of another service.
+    accept_volumes: str = ""
 
     def note(self) -> VersionNote:
-        """Return the note. Fields that older leaders reject are omitted unless they are set."""
+        """Return the note. Empty fields are omitted, since a leader of 0.6.0 lacks some."""
         note: VersionNote = {"message": self.message, "commit": self.commit}
         if self.source:
             note["source"] = self.source
+        if self.accept_volumes:
+            note["accept_volumes"] = self.accept_volumes.split(",")
         if self.application:
             if not getattr(self, "dry_run", False):
                 reason = (
@@ -41,7 +44,7 @@ class NoteParameters(parsing.Parameters):
         return note
 
 
-def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
+def read_workload[W: Workload](model: type[W], name: str, body: dict[str, Any]) -> W:
     """Validate a body in the format of a service or job file; `name` comes from the URL path."""
     is_job = model.noun == "job"
     if "kind" in body and (body["kind"] == "job") != is_job and body["kind"] is not None:

@@ -1,7 +1,5 @@
 """Warnings that `apply` prints about a workload's Unix account and its project's limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -35,7 +33,7 @@ def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterat
         yield (
             f"it runs as {account}, the account of {whose}, and not as the image's own user. An"
             " image that has to start as root, such as nginx, fails: use one that runs as any user,"
-            f" or a project without an account. `user: {account}` hides this note"
+            f" or a project without --user. `user: {account}` hides this note"
         )
     user = account or (None if workload.image else workload.user)
     for port in ports if user not in (None, "root") else ():

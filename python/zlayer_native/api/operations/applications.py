@@ -1,10 +1,7 @@
 """Operations on applications."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from zlayer_native.api.operations.images import keep_digests, pin_image
 from zlayer_native.api.operations.services import NO_MEMBER, Member
@@ -14,21 +11,20 @@ from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.model.scalars.projects import DEFAULT
 from zlayer_native.model.services import Service, to_spec
+from zlayer_native.model.services.refusals import check_refusals
 from zlayer_native.system.supervision import all_of
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-    from zlayer_native.model.generated.applications import (
-        ApplicationChanged,
-        ApplicationRequest,
-        ApplicationsPage,
-        ApplicationVerb,
-        ApplicationView,
-        PartDeclaration,
-        SourcesPage,
-    )
-    from zlayer_native.model.generated.spec import Spec, VersionNote
-    from zlayer_native.model.workload.workload import Workload
+lazy from zlayer_native._bridge.server import Server
+lazy from zlayer_native.model.generated.applications import (
+    ApplicationChanged,
+    ApplicationRequest,
+    ApplicationsPage,
+    ApplicationVerb,
+    ApplicationView,
+    PartDeclaration,
+    SourcesPage,
+)
+lazy from zlayer_native.model.generated.spec import Spec, VersionNote
+lazy from zlayer_native.model.workload.workload import Workload
 
 
 def _declaration(declared: Workload) -> PartDeclaration:
@@ -43,7 +39,7 @@ def _declaration(declared: Workload) -> PartDeclaration:
 class ApplicationOperations:
     """An `ApplicationBackend` that acts on behalf of `actor`, within the scope of `core`."""
 
-    core: Server
+    core: "(Server)"
     actor: str
     member: Member = NO_MEMBER
 
@@ -72,7 +68,7 @@ class ApplicationOperations:
         declarations = [*map(_declaration, declared)]
         await all_of(
             *(
-                self._pin(workload, declaration["spec"], submission)
+                self._prepare(workload, declaration["spec"], submission)
                 for workload, declaration in zip(declared, declarations, strict=True)
             )
         )
@@ -96,9 +92,10 @@ class ApplicationOperations:
         await self.core.read_barrier()
         return await self.core.admin_request({"sources": {"folder": folder}})
 
-    async def _pin(self, declared: Workload, spec: Spec, submission: Submission) -> None:
-        """Pin a workload's image to its digests. Errors are prefixed with the workload's name."""
+    async def _prepare(self, declared: Workload, spec: Spec, submission: Submission) -> None:
+        """Check a workload, and pin its image. Errors are prefixed with the workload's name."""
         try:
+            check_refusals(declared)
             await keep_digests(self.core, declared, spec)
             await pin_image(self.core, spec, self.actor, submission)
         except ZLayerError as error:

@@ -1,7 +1,5 @@
 """Operations on the artifacts that the servers store."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -9,13 +7,10 @@ import os
 from collections.abc import AsyncIterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.errors import ArtifactError
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.admin import ArtifactVerb
+lazy from zlayer_native.model.generated.admin import ArtifactVerb
 
 #: Number of bytes that are buffered for one write.
 _WRITE_BYTES = 1 << 20

@@ -1,7 +1,5 @@
 """The temporary files to which the core saves a backup before it is downloaded or copied."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 #: Prefix of their names.

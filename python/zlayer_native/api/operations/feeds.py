@@ -1,14 +1,12 @@
 """Async generators that watch the core's events and services, and yield changes in batches."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncGenerator, Sequence
 
 from zlayer_native._bridge.server import Server
-from zlayer_native.client.library.events import NODE_EVENTS, EventsPart
 from zlayer_native.errors import PASSING
+from zlayer_native.library.discovery.events import NODE_EVENTS, EventsPart
 from zlayer_native.model.generated.admin import ServiceWatchQuery
 from zlayer_native.model.generated.services import ServicesNews
 

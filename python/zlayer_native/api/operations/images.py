@@ -1,24 +1,19 @@
 """Pins the tag of an image to its digests, before a declaration becomes a version."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native.api.operations.opening import open_stream
 from zlayer_native.errors import InvalidRequest, Refused, Unreachable
 from zlayer_native.model.scalars.image_reference import IMAGE_LOOKUP_SECS
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-    from zlayer_native.model.applications.submission import Submission
-    from zlayer_native.model.workload.workload import Workload
+lazy from zlayer_native._bridge.server import Server
+lazy from zlayer_native.model.applications.submission import Submission
+lazy from zlayer_native.model.workload.workload import Workload
 
 #: Maximum number of nodes that are tried in turn.
 _NODES_MAX = 3
@@ -91,7 +86,7 @@ async def pin_image(core: Server, spec: Any, actor: str, submission: Submission)
         )
     lookup = _shared_lookup(submission.id, actor, core.scope, name, secret)
     try:
-        async with time_limit(IMAGE_LOOKUP_SECS), lookup.lock:
+        async with asyncio.timeout(IMAGE_LOOKUP_SECS), lookup.lock:
             if lookup.digests is None:
                 lookup.digests = await _ask_nodes(core, nodes, actor, name, login)
     except TimeoutError:

@@ -1,10 +1,8 @@
 """Operations on jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
+from typing import NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.account_notes import account_notes, stop_notes
@@ -24,10 +22,9 @@ from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_to_spec
 from zlayer_native.model.jobs.task_selection import only_to_spec
 from zlayer_native.model.services.advice import advise
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-    from zlayer_native.model.applications.submission import Submission
+from zlayer_native.model.services.refusals import check_refusals
+lazy from zlayer_native._bridge.server import Server
+lazy from zlayer_native.model.applications.submission import Submission
 
 _PAGE = 1000
 
@@ -68,7 +65,7 @@ class JobOperations:
     if_revision: int | None = None
     force: bool = False
     member: Member = NO_MEMBER
-    submission: Submission | None = None
+    submission: "(Submission | None)" = None
 
     async def apply(
         self, job: Job, note: VersionNote | None = None, only: str | None = None
@@ -78,6 +75,7 @@ class JobOperations:
         `only` limits the job's run to some of its tasks. It has the format that `only_text`
         returns.
         """
+        check_refusals(job)
         spec = with_version_note(job_to_spec(job), note)
         await keep_digests(cast("Server", self.core), job, spec)
         if only is not None and (job_spec := spec.get("job")):

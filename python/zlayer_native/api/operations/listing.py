@@ -1,7 +1,5 @@
 """Pages of the leader's lists of services and of jobs."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from zlayer_native._bridge.server import Server

@@ -2,14 +2,20 @@
 
 # ruff: noqa: D102 - see ClusterBackend
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import shutil
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, BinaryIO, cast
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from typing import Any, BinaryIO, cast
 
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.applications import ApplicationOperations
@@ -18,37 +24,48 @@ from zlayer_native.api.operations.feeds import services_of_core, watch_core_even
 from zlayer_native.api.operations.jobs import JobOperations, read_job
 from zlayer_native.api.operations.listing import page_of
 from zlayer_native.api.operations.node_observations import observe
-from zlayer_native.api.operations.nodes import NodeOperations
+from zlayer_native.api.operations.nodes import NodeOperations, check_drain
 from zlayer_native.api.operations.opening import open_stream
 from zlayer_native.api.operations.output import run_parts, service_parts
 from zlayer_native.api.operations.secrets import SecretOperations
 from zlayer_native.api.operations.services import ServiceOperations
 from zlayer_native.api.operations.volumes import VolumeOperations
-from zlayer_native.client.coordination.lock import owner
-from zlayer_native.client.following.backend import Kind
+from zlayer_native.client.following.read_backend import Kind
 from zlayer_native.client.inside.usage import measure
-from zlayer_native.client.library.events import EventsPart
 from zlayer_native.errors import ArtifactError, NodeNotFound, Refused
+from zlayer_native.library.discovery.events import EventsPart
+from zlayer_native.library.locks.acquisitions import owner
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.jobs.spec import job_declaration_of
+from zlayer_native.model.scalars.arguments import checked_text
 from zlayer_native.model.services import declaration_of
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.api.operations.secret_key import SecretKey
-    from zlayer_native.model.applications.submission import Submission
-    from zlayer_native.model.generated.spec import VersionNote
-    from zlayer_native.model.packing.packing import Contents, Packed
+lazy from zlayer_native.identity.secret_key import SecretKey
+lazy from zlayer_native.model.applications.submission import Submission
+lazy from zlayer_native.model.generated.spec import VersionNote
+lazy from zlayer_native.model.packing.packing import NO_SHA256, Contents, Packed
 
 
 class LocalBackend:
-    """A `ClusterBackend` for the in-process core. Operations on secrets need `key`."""
+    """A `ClusterBackend` for the in-process core.
+
+    Args:
+        core: the core.
+        key: needed by the operations on secrets.
+        prepare: awaited before each request.
+    """
 
     least_secs = 0.0
 
-    def __init__(self, core: Server, key: SecretKey | None = None) -> None:
-        self._core, self._key = core, cast("SecretKey", key)
+    def __init__(
+        self,
+        core: Server,
+        key: SecretKey | None = None,
+        prepare: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        self._core = core if prepare is None else core.after(prepare)
+        self._key, self._prepare = cast("SecretKey", key), prepare
 
     @property
     def state(self) -> str:
@@ -90,7 +107,7 @@ class LocalBackend:
         return self
 
     def locate(self, *names: str) -> tuple[LocalBackend, Sequence[str]]:
-        return self, names
+        return self, [checked_text(name, "name") for name in names]
 
     def advising(self) -> contextlib.nullcontext[None]:
         return contextlib.nullcontext()
@@ -154,8 +171,6 @@ class LocalBackend:
         return await measure(self, names, all_projects=all_projects)
 
     async def admit(self, contents: Contents) -> None:
-        from zlayer_native.model.packing.packing import NO_SHA256
-
         try:
             await ArtifactOperations(self._core, NO_SHA256).offer(contents.size)
         except ArtifactError as error:
@@ -203,6 +218,8 @@ class LocalBackend:
         return dict(json.loads(content))
 
     async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Any:
+        if self._prepare is not None:
+            await self._prepare()
         # Reading a page takes milliseconds, so yield to other tasks before each one.
         await (asyncio.sleep(0) if stale or after else self._core.read_barrier())
         if stale:
@@ -227,6 +244,8 @@ class LocalBackend:
         return matches[0]
 
     async def change_node(self, node_id: int, verb: str, **body: Any) -> None:
+        if body.get("draining"):
+            await check_drain(self._core, node_id)
         await getattr(NodeOperations(self._core, owner()), verb)(node_id, **body)
 
     async def preview_drain(self, **query: Any) -> Any:

@@ -1,7 +1,6 @@
 """Fetches what only the leader knows about nodes: their sessions, and therefore their health."""
 
-from __future__ import annotations
-
+import asyncio
 import contextlib
 from collections.abc import Sequence
 
@@ -9,14 +8,10 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.views import Node
-from zlayer_native.system.time_limits import time_limit
 
 #: Time limit for the leader's observations. It is short, so that listing nodes does not wait for a
 #: dead leader.
 _OBSERVE_SECS = 1.0
-#: First feature level at which every leader supports the request. An older leader would reject it,
-#: and it would be retried until the time limit.
-_OBSERVE_LEVEL = 3
 
 
 async def observe(core: Server, nodes: Sequence[Node]) -> bool:
@@ -32,10 +27,10 @@ async def observe(core: Server, nodes: Sequence[Node]) -> bool:
     if not unknown and status.get("leader") == status["node_id"]:
         return False
     ids = unknown or [node["id"] for node in nodes]
-    if status.get("leader") is None or status["feature_level"]["level"] < _OBSERVE_LEVEL:
+    if status.get("leader") is None:
         return False
     with contextlib.suppress(ZLayerError, TimeoutError):
-        async with time_limit(_OBSERVE_SECS):
+        async with asyncio.timeout(_OBSERVE_SECS):
             observed = await core.admin_request({"observed": {"ids": ids}})
         for node in nodes:
             if (observation := observed.get(str(node["id"]))) is None:

@@ -1,12 +1,22 @@
 """Operations on nodes and clients."""
 
-from __future__ import annotations
-
+import contextlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from zlayer_native._bridge.calls import Proposes
+from zlayer_native._bridge.calls import Administers, Proposes
+from zlayer_native.errors import FeatureLevelTooLow, InvalidRequest
 from zlayer_native.model.generated.commands import Command, MachineChoice, RemoveNode, SetDraining
+
+
+async def check_drain(core: Administers, node_id: int) -> None:
+    """Ask the leader whether a node may be drained. Call this before `NodeOperations.drain`.
+
+    Raises:
+        InvalidRequest: a replica on the node has a database that is in no volume.
+    """
+    with contextlib.suppress(FeatureLevelTooLow):  # A leader of 0.6.0 can't tell.
+        await core.admin_request({"check_drain": {"node_id": node_id}})
 
 
 @dataclass(frozen=True)
@@ -31,18 +41,21 @@ class NodeOperations:
         draining: bool,
         force: bool = False,
         reason: str = "",
-        keep_serving: bool = False,
+        keep_serving: bool = True,
     ) -> None:
-        """Start or stop moving a node's replicas to other nodes."""
+        """Start or stop moving a node's replicas to other nodes. A forced drain stays forced."""
         command: SetDraining = {"type": "set_draining", "node_id": node_id, "draining": draining}
-        # These fields need higher feature levels, so they are sent only if they are set.
         if force:
             command["force"] = True
-        if keep_serving:
-            command["keep_serving"] = True
         if reason:
             command["reason"] = reason
-        await self._propose(command)
+        if draining and keep_serving and not force:
+            try:
+                return await self._propose({**command, "keep_serving": True})
+            except InvalidRequest as error:
+                if error.field != "keep_serving":  # The node is being drained by force already.
+                    raise
+        return await self._propose(command)
 
     async def label(self, node_id: int, set: Mapping[str, str], unset: Iterable[str]) -> None:
         """Set labels of a node, and remove those with the keys `unset`."""

@@ -1,20 +1,15 @@
 """Opens a stream from a server to a worker."""
 
-from __future__ import annotations
-
+import asyncio
 import contextlib
 import secrets
 import time
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import FeatureLevelTooLow, Refused
 from zlayer_native.model.streams.socket_stream import SocketStream
 from zlayer_native.model.streams.stream import Stream, broken_stream_error
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-    from zlayer_native.model.generated.commands import NoteAccess
+lazy from zlayer_native._bridge.server import Server
+lazy from zlayer_native.model.generated.commands import NoteAccess
 
 #: Seconds within which a worker has to open a stream.
 _OPEN_SECS = 5.0
@@ -43,7 +38,7 @@ async def open_stream(
     With `lanes`, the worker serves only the files left by the lanes with these fences.
 
     Raises:
-        Refused: the worker is too old, or does not serve this kind.
+        Refused: the worker does not serve streams of this kind.
         Unreachable: the worker is not connected, or does not respond.
     """
     number = secrets.randbits(63)
@@ -51,16 +46,14 @@ async def open_stream(
     try:
         limit = {} if lanes is None else {"lanes": lanes}
         await stream.send({"kind": kind, "caller": caller, "replica": replica, **limit})
-        async with time_limit(_OPEN_SECS):
+        async with asyncio.timeout(_OPEN_SECS):
             is_supported = await core.admin_request(
                 {"open_stream": {"node_id": node_id, "server": core.node_id, "id": number}}
             )
             if is_supported is None:
-                raise broken_stream_error(
-                    "its worker is not connected, or only to a server before 0.2.0"
-                )
+                raise broken_stream_error("its worker is not connected")
             if not is_supported:
-                raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
+                raise Refused("its worker does not support streams", code="older_worker")
             acceptance, _ = await stream.receive()
         if acceptance.get("is_missing"):  # The worker's next frame tells the caller that.
             return stream

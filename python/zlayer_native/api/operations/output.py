@@ -4,12 +4,10 @@ A batch ("part") is yielded as soon as there is new output, and at least every s
 reader stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.jobs import read_job
@@ -24,9 +22,7 @@ from zlayer_native.model.jobs import runs
 from zlayer_native.model.output.lines import Output
 from zlayer_native.model.output.run_part import Position, RunOutput
 from zlayer_native.system.supervision import start
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
+lazy from zlayer_native._bridge.server import Server
 
 #: Seconds between two checks for new replicas of a service.
 _SERVICE_SECS = 0.5

@@ -1,18 +1,16 @@
 """Operations on secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.client.admin.secrets import check_amount
 from zlayer_native.errors import InvalidRequest
+from zlayer_native.identity.secret_key import SecretKey
 from zlayer_native.model.generated.commands import Command, SecretsWritten, SecretWritten
-from zlayer_native.model.limits import VALUE_BYTES_MAX
+from zlayer_native.model.limits import SECRET_BYTES_MAX
 from zlayer_native.model.scalars import labels
 from zlayer_native.model.scalars.projects import local_name, qualify
 
@@ -161,8 +159,8 @@ class SecretOperations:
 
 
 def _check_size(field: str, value: bytes) -> None:
-    if not 1 <= len(value) <= VALUE_BYTES_MAX:
-        reason = f"{field}: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
+    if not 1 <= len(value) <= SECRET_BYTES_MAX:
+        reason = f"{field}: a secret has 1 to {SECRET_BYTES_MAX} bytes, got {len(value)}"
         raise InvalidRequest(reason, code="invalid")
 
 

@@ -1,9 +1,7 @@
 """Operations on services."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from zlayer_native._bridge.calls import Administers
 from zlayer_native.api.operations.account_notes import account_notes
@@ -13,9 +11,8 @@ from zlayer_native.model.generated.services import Change, ServiceChanged, Verb
 from zlayer_native.model.generated.spec import Spec, VersionNote
 from zlayer_native.model.services import Service, to_spec
 from zlayer_native.model.services.advice import advise
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
+from zlayer_native.model.services.refusals import check_refusals
+lazy from zlayer_native._bridge.server import Server
 
 
 def with_version_note(spec: Spec, note: VersionNote | None) -> Spec:
@@ -55,6 +52,7 @@ class ServiceOperations:
 
     async def apply(self, service: Service, note: VersionNote | None = None) -> ServiceChanged:
         """Create or update the service; the result's notes include advice on the declaration."""
+        check_refusals(service)
         spec = with_version_note(to_spec(service), note)
         await keep_digests(cast("Server", self.core), service, spec)
         result = await self.change({"apply": {"replicas": service.replicas, "spec": spec}})

@@ -4,22 +4,17 @@ A *found copy* is volume data that a worker reports but that no volume record re
 after a restore or an interrupted move.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, TypedDict
+from typing import TypedDict
 
 from zlayer_native.api.operations.volume_slots import Slot
 from zlayer_native.api.operations.volume_transfers import REPORT_SECS, check_can_leave
 from zlayer_native.errors import Refused, VolumeNotFound, ZLayerError
 from zlayer_native.model.scalars.projects import project_of
 from zlayer_native.model.scalars.volume_names import volume_name
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-    from zlayer_native.model.generated.admin import FoundCopy
+lazy from zlayer_native._bridge.server import Server
+lazy from zlayer_native.model.generated.admin import FoundCopy
 
 #: Number of services whose volumes are adopted concurrently.
 _CONCURRENCY = 16
@@ -110,7 +105,7 @@ async def _rescan(slot: Slot, node: int | str) -> None:
     """Make a worker rescan its disk, in case the data was put there a moment ago."""
     with contextlib.suppress(ZLayerError, TimeoutError):
         await slot.ask(slot.find_node(node), {"measure": []})
-        async with time_limit(REPORT_SECS):
+        async with asyncio.timeout(REPORT_SECS):
             while not found_copies(slot, node):
                 await asyncio.sleep(0.1)
                 await slot.read()
@@ -132,7 +127,6 @@ async def adopt(
     """
     slot = Slot(core, actor, project, name)
     await slot.read()
-    slot.check_upgraded()
     record = slot.records.get(slot.volume)
     if record and record["has_data"] and not found_copies(slot, node):
         current_node = slot.node(record["node_id"])

@@ -4,8 +4,6 @@ The core keeps that in a bit of the copy's id. An archive has it in a global hea
 ignores.
 """
 
-from __future__ import annotations
-
 import tarfile
 from collections.abc import AsyncIterator
 

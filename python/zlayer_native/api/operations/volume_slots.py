@@ -4,15 +4,13 @@ A *hold* is a lease that keeps the slot's replica stopped. A *switch* is the log
 the slot's volume records at other copies of the data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
 import re
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native.api.operations.opening import VOLUMES_KIND, open_stream
@@ -36,13 +34,10 @@ from zlayer_native.model.streams.stream import (
     unpack_or_raise,
 )
 from zlayer_native.system.supervision import start
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-    from zlayer_native.model.generated.admin import DisksView, VolumeRecord
-    from zlayer_native.model.generated.commands import Command, SlotCopies, VolumeChange
-    from zlayer_native.model.streams.frames import Head
+lazy from zlayer_native._bridge.server import Server
+lazy from zlayer_native.model.generated.admin import DisksView, VolumeRecord
+lazy from zlayer_native.model.generated.commands import Command, SlotCopies, VolumeChange
+lazy from zlayer_native.model.streams.frames import Head
 
 _NAME = re.compile(
     r"([A-Za-z0-9][\w.-]{0,62})\.(0|[1-9]\d{0,9})\.([A-Za-z0-9][\w-]{0,62})", re.ASCII
@@ -82,7 +77,7 @@ async def receive(stream: Stream) -> tuple[Head, bytes]:
     """Wait for a worker's next frame, skipping keep-alives, and fail if it falls silent."""
     while True:
         try:
-            async with time_limit(_SILENCE_SECS):
+            async with asyncio.timeout(_SILENCE_SECS):
                 head, data = unpack_or_raise(await stream.receive_frame())
         except TimeoutError:
             raise broken_stream_error(
@@ -169,14 +164,6 @@ class Slot:
         records = (record for record in self.view["records"] if record["slot"] == self.number)
         self.records = {record["name"]: record for record in records}
 
-    def check_upgraded(self) -> None:
-        """Raise unless the feature level rules out 0.2.0 servers, which lack this operation."""
-        if not self.view["identifies"]:
-            reason = (
-                "this needs feature level 6 on all servers: see `zlayerd raft feature-level show`"
-            )
-            raise Refused(reason, code="feature_level_too_low")
-
     def settings(self) -> Mapping[str, Any]:
         """Return the settings of the volume's project."""
         if self.project == DEFAULT:
@@ -191,6 +178,11 @@ class Slot:
     def is_connected(self, node_id: int) -> bool:
         """Return whether a node's worker has a session."""
         return (self.node(node_id) or {}).get("state") in ("Ready", "Draining")
+
+    def worker_level(self, node_id: int) -> int:
+        """Return the feature level of a node's worker; 0 if it runs no services."""
+        inventory = (self.node(node_id) or {}).get("inventory") or {}
+        return inventory.get("feature_level") or 0
 
     def label(self, node_id: int) -> str:
         """Return a node's label for messages."""
@@ -227,10 +219,10 @@ class Slot:
     async def open(self, node_id: int, request: Mapping[str, Any]) -> Stream:
         """Open a stream to a worker and send a request. The worker must support volume ids."""
         with self.blaming(node_id):
-            if (node := self.node(node_id)) is None:
+            if self.node(node_id) is None:
                 raise Refused("the node was removed", code="refused")
-            if ((node["inventory"] or {}).get("feature_level") or 0) < _LEVEL:
-                reason = "its worker runs no services, or is older than 0.3.0: upgrade it"
+            if self.worker_level(node_id) < _LEVEL:
+                reason = "its worker runs no services, or does not support volume ids"
                 raise Refused(reason, code="older_worker")
             stream = await open_stream(self._core, node_id, VOLUMES_KIND)
             try:

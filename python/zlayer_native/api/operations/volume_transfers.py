@@ -4,13 +4,11 @@ A new copy is staged next to the one in use, and a single log entry switches to 
 before that entry leaves the old data in use, and one after it the new data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any, TypeAlias, TypedDict
+from typing import Any, TypedDict
 
 from zlayer_native.api.operations import volume_naming
 from zlayer_native.api.operations.volume_slots import Slot, new_id, receive
@@ -20,7 +18,6 @@ from zlayer_native.model.scalars.volume_names import is_shared
 from zlayer_native.model.streams.frames import CHUNK_BYTES
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import all_of
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds between two reports of progress.
 _PROGRESS_SECS = 0.1
@@ -28,9 +25,11 @@ _PROGRESS_SECS = 0.1
 _CLEAN_UP_SECS = 60.0
 #: Seconds within which a worker reports changes on its disk.
 REPORT_SECS = 2.0
+#: First feature level at which a worker detects changes during an export.
+_CHECK_LEVEL = 10
 
 #: Raises unless the caller may move the volume with the given name.
-Check: TypeAlias = Callable[[str], Awaitable[None]]
+type Check = Callable[[str], Awaitable[None]]
 
 
 class VolumeCopied(TypedDict):
@@ -60,19 +59,26 @@ class _Progress:
             await self._tell({"done": self.done, "whole": whole})
 
 
-async def export(slot: Slot, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
-    """Write a volume's archive. A failed export lacks the end marker, so `import` rejects it."""
+async def export(slot: Slot, write: Write, tell: Tell, *, stop: bool, live: bool) -> VolumeCopied:
+    """Write a volume's archive. A failed export lacks the end marker, so `import` rejects it.
+
+    Without `stop` or `live`, the export fails if the data changes meanwhile.
+    """
+    if stop and live:
+        raise InvalidRequest("an export takes --stop or --live, but not both", code="invalid")
     await slot.read()
-    node_id = slot.record["node_id"]
-    if stop:
-        slot.check_upgraded()
+    node_id, check = slot.record["node_id"], not (stop or live)
     progress = _Progress(tell, await _size(slot, [slot.volume]))
-    if not stop and slot.record["state"] != "unused":
-        note = f"{slot.name} is in use, so the copy may be inconsistent; --stop stops its replica"
-        await tell({"note": f"{note} meanwhile"})
+    if check and slot.record["state"] != "unused" and slot.worker_level(node_id) < _CHECK_LEVEL:
+        raise Refused(
+            f"volume {slot.name} is in use, and the worker of {slot.label(node_id)} is too old to"
+            " detect changes during an export: use --stop or --live, or upgrade the worker",
+            code="older_worker",
+        )
+    archive = _archive(slot, slot.volume, progress, is_held=stop, check=check)
     async with (
         slot.held() if stop else contextlib.nullcontext(),
-        contextlib.aclosing(_archive(slot, slot.volume, progress, is_held=stop)) as chunks,
+        contextlib.aclosing(archive) as chunks,
     ):
         header = volume_naming.SLOT_NAMED_HEADER if slot.is_slot_named() else b""
         async for chunk in chunks:
@@ -94,7 +100,6 @@ async def import_(
 ) -> VolumeCopied:
     """Replace or create a volume's data from an archive. Its replica stops only at the end."""
     await slot.read()
-    slot.check_upgraded()
     if (target := slot.node_id if node is None else slot.find_node(node)) is None:
         reason = f"there is no volume {slot.name} in project {slot.project} yet"
         raise InvalidRequest(f"{reason}: to make it, choose its node with --node", code="invalid")
@@ -126,7 +131,7 @@ async def import_(
 async def _await_report(slot: Slot, target: int) -> None:
     """Wait briefly until the worker no longer reports the replaced data as unreferenced."""
     with contextlib.suppress(ZLayerError, TimeoutError):
-        async with time_limit(REPORT_SECS):
+        async with asyncio.timeout(REPORT_SECS):
             while (target, slot.number, slot.volume) in (
                 (found["node_id"], found["copy"]["slot"], found["copy"]["name"])
                 for found in slot.view["found"]
@@ -143,7 +148,6 @@ async def move(
     Volumes that are tied to them by shared volumes move too, if `check` allows each of their names.
     """
     await slot.read()
-    slot.check_upgraded()
     source = slot.record["node_id"]
     target = None if to is None else slot.find_node(to)
     if target == source:
@@ -264,14 +268,22 @@ async def _size(slot: Slot, volumes: list[str]) -> int:
 
 
 async def _archive(
-    slot: Slot, volume: str, progress: _Progress, *, is_held: bool
+    slot: Slot, volume: str, progress: _Progress, *, is_held: bool, check: bool = False
 ) -> AsyncGenerator[bytes]:
-    """Yield a volume's archive. With `is_held`, renew the hold before the final chunk."""
+    """Yield a volume's archive. With `is_held`, renew the hold before the final chunk.
+
+    With `check`, the worker fails instead of sending the final chunk if the data has changed.
+    """
     record = slot.records[volume]
     # Without a hold, the leader knows whether a "superseded" mark comes from a move that never
     # switched.
     void = record["failed_moves"] + (not is_held and bool(record["has_data"]))
-    request = {"export": slot.qualified(volume), "id": record["id"], "idle": is_held}
+    request = {
+        "export": slot.qualified(volume),
+        "id": record["id"],
+        "idle": is_held,
+        "check": check,
+    }
     with await slot.open(record["node_id"], request | {"failed_moves": void}) as stream:
         while True:
             with slot.blaming(record["node_id"]):
@@ -322,7 +334,7 @@ async def _stage(
 async def _clean_up(slot: Slot, target: int, ids: Mapping[str, int]) -> bool:
     """Activate or delete the staged copies, according to the log; return whether activated."""
     with contextlib.suppress(ZLayerError, TimeoutError):
-        async with time_limit(_CLEAN_UP_SECS):
+        async with asyncio.timeout(_CLEAN_UP_SECS):
             await slot.read()
             if ids.items() <= {(name, record["id"]) for name, record in slot.records.items()}:
                 for volume, copy_id in ids.items():
@@ -341,7 +353,7 @@ async def _delete_sources(slot: Slot, source: int, ids: Mapping[str, int]) -> li
     left = [*ids]
     for volume, copy_id in ids.items():
         with contextlib.suppress(ZLayerError, TimeoutError):
-            async with time_limit(_CLEAN_UP_SECS):
+            async with asyncio.timeout(_CLEAN_UP_SECS):
                 await slot.ask(source, {"remove": slot.qualified(volume), "id": copy_id})
                 left.remove(volume)
     return left

@@ -1,12 +1,10 @@
 """Operations on named volumes. The core knows where they are, and the workers have the data."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, NotRequired, TypedDict, cast
+from typing import Literal, NotRequired, TypedDict, cast
 
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
@@ -29,12 +27,9 @@ from zlayer_native.model.scalars.projects import DEFAULT, local_name, project_of
 from zlayer_native.model.scalars.volume_names import is_shared, volume_name
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.services.spec import to_spec
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.admin import Announced, FoundCopy
-    from zlayer_native.model.jobs.declaration import Job
-    from zlayer_native.model.workload.workload import Workload
+lazy from zlayer_native.model.generated.admin import Announced, FoundCopy
+lazy from zlayer_native.model.jobs.declaration import Job
+lazy from zlayer_native.model.workload.workload import Workload
 
 #: Maximum number of workers that are queried concurrently.
 _CONCURRENT_WORKERS_MAX = 32
@@ -43,8 +38,6 @@ _NAMES_MAX = 200
 #: Time limit for measuring all volumes.
 _MEASURE_SECS = 15.0
 _UNMEASURED = "not measured"
-#: Below this feature level the leader may run 0.2.0, which does not track disks.
-_DISKS_LEVEL = 6
 
 
 class _Located(TypedDict):
@@ -162,14 +155,8 @@ class VolumeOperations:
     async def listing(self, *, sizes: bool) -> VolumesAnswer:
         """List volumes and unreferenced data on workers. With `sizes`, also measure them."""
         await self.core.read_barrier()
-        missing: set[str] = set()
-        found: list[FoundVolume] = []
-        try:
-            disks = await self.core.admin_request({"volumes": {}})
-            missing, found = {*disks["missing"]}, [*map(_describe_found_copy, disks["found"])]
-        except ZLayerError:
-            if parse(self.core.status())["feature_level"]["level"] >= _DISKS_LEVEL:
-                raise
+        disks = await self.core.admin_request({"volumes": {}})
+        missing, found = {*disks["missing"]}, [*map(_describe_found_copy, disks["found"])]
         recorded = parse(self.core.within(self.scope).volumes())
         items: list[VolumeSummary] = [
             {
@@ -236,7 +223,7 @@ class VolumeOperations:
 
         async def ask(batch: list[VolumeSummary | FoundVolume]) -> None:
             try:
-                async with time_limit(_MEASURE_SECS), slots:
+                async with asyncio.timeout(_MEASURE_SECS), slots:
                     while batch:
                         await self._measure(batch[:_NAMES_MAX])
                         batch = batch[_NAMES_MAX:]
@@ -268,9 +255,7 @@ class VolumeOperations:
         if node is not None:
             return await self._remove_found(name, node)
         volume, slot = await self.find(name), self._slot(name)
-        slot.records = {}
-        with contextlib.suppress(Refused):  # A leader of 0.2.0 does not support this request.
-            await slot.read()
+        await slot.read()
         record = slot.records.get(slot.volume)
         if record and record["is_held"]:
             raise VolumeInUse(f"volume {name} is being copied: wait for that", code="volume_in_use")
@@ -278,7 +263,7 @@ class VolumeOperations:
         is_gone = volume["is_missing"] or node_state in ("Unreachable", "Left")
         # The replica is still assigned to a node, but as far as is known it is not running on the
         # data.
-        is_awaited = volume["state"] == "in_use" and is_gone and record and slot.view["identifies"]
+        is_awaited = volume["state"] == "in_use" and is_gone and record
         stop = f"run `zlayerd service stop {volume['service']} --wait` first"
         if volume["shared"]:
             stop = f"stop or remove its users first ({', '.join(volume['users'][:10])})"
@@ -338,9 +323,11 @@ class VolumeOperations:
         """Adopt unreferenced volume data in all projects, skipping ambiguous copies."""
         return await volume_adoption.adopt_all(self.core, self.actor)
 
-    async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
+    async def export(
+        self, name: str, write: Write, tell: Tell, *, stop: bool, live: bool
+    ) -> VolumeCopied:
         """Write a volume's archive."""
-        return await volume_transfers.export(self._slot(name), write, tell, stop=stop)
+        return await volume_transfers.export(self._slot(name), write, tell, stop=stop, live=live)
 
     async def import_(
         self,

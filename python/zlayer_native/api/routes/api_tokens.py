@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/cluster/api-tokens`: the tokens that authorize requests to this API."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Annotated, NotRequired, TypedDict
 

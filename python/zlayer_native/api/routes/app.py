@@ -1,7 +1,5 @@
 """The ASGI application: the middleware, and every route with its scope and consistency."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 
@@ -216,6 +214,35 @@ def create_app(
         _shared_route("PUT", value, Scope.OPERATE, values.put, grant=needed_grants.write_value),
         _shared_route(
             "DELETE", value, Scope.OPERATE, values.delete, grant=needed_grants.write_value
+        ),
+        _shared_route(
+            "POST",
+            "/api/v1/value-lookup",
+            Scope.OPERATE,
+            values.get_many,
+            grant=needed_grants.read_values,
+        ),
+        _shared_route(
+            "GET",
+            "/api/v1/value-count",
+            Scope.OPERATE,
+            values.count,
+            Reads.LINEARIZABLE,
+            grant=needed_grants.read_values,
+        ),
+        _shared_route(
+            "POST",
+            "/api/v1/value-increment/{key:path}",
+            Scope.OPERATE,
+            values.increment,
+            grant=needed_grants.write_value,
+        ),
+        _shared_route(
+            "POST",
+            "/api/v1/value-expire/{key:path}",
+            Scope.OPERATE,
+            values.expire,
+            grant=needed_grants.write_value,
         ),
         _shared_route("GET", "/api/v1/locks", Scope.READ, locks.index, Reads.SELECTABLE),
         _shared_route("POST", lock, Scope.OPERATE, locks.acquire, grant=needed_grants.take_lock),

@@ -1,10 +1,9 @@
 """Handlers of `/api/v1/applications`. Any server forwards these requests to the leader."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Annotated, Any
 
+from pydantic import Field
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse
@@ -25,6 +24,7 @@ from zlayer_native.model.generated.applications import (
     ApplicationsPage,
     SourcesPage,
 )
+from zlayer_native.model.generated.spec import VersionNote
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 from zlayer_native.model.scalars.projects import project_of
@@ -44,6 +44,8 @@ class NewRelease(parsing.Body):
     commit: str = ""
     #: Remove the application's other services and jobs once the release has succeeded.
     prune: fields.Switch = False
+    #: The volumes that may start empty after a rename, or get the data of another service.
+    accept_volumes: list[fields.Name] = Field(default_factory=list)
     #: Also cancel other owners' runs. Not needed in the project `default` or with the scope admin.
     force: fields.Switch = False
     #: Change nothing; only report what would happen.
@@ -101,10 +103,13 @@ class Applications:
             reason = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
             raise parsing.invalid_field("declarations", reason)
         declared = [*map(_parse_declaration, body.declarations)]
+        note: VersionNote = {"message": body.message, "commit": body.commit}
+        if body.accept_volumes:  # A leader of 0.6.0 rejects the field.
+            note["accept_volumes"] = body.accept_volumes
         result = await _operations_for_caller(request).release(
             name,
             declared,
-            {"message": body.message, "commit": body.commit},
+            note,
             prune=body.prune,
             force=access.may_force(request, body.force),
             dry_run=body.dry_run,

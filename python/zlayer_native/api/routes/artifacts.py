@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/artifacts`: the files that hold the programs of services."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Annotated, TypedDict
 

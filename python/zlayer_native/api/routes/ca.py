@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/cluster/ca`: the CA that signs certificates, and its rotation."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated, TypedDict
 

@@ -1,14 +1,12 @@
 """Handler of `/api/v1/cluster/certificates`: when certificates expire, and who renews them."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import math
 import time
 from collections.abc import AsyncIterator, Callable
 from datetime import datetime, timedelta
-from typing import Literal, TypeAlias, TypedDict, TypeVar
+from typing import Literal, TypedDict
 
 from starlette.requests import Request
 
@@ -20,9 +18,7 @@ from zlayer_native.api.messages.parsing import PAGE_MAX, Page
 from zlayer_native.model.certificates import SERVER_LIFE, WORKER_LIFE, ShownCertificate
 from zlayer_native.model.generated.views import ClientView, Node, NodesQuery, NodeState
 
-_Member = TypeVar("_Member", Node, ClientView)
-
-RenewedBy: TypeAlias = Literal["itself", "ca_rotate", "operator"]
+RenewedBy = Literal["itself", "ca_rotate", "operator"]
 
 #: Seconds between scans of all nodes for the metrics. Certificates are valid for a day.
 _SCAN_SECS = 300.0
@@ -125,9 +121,9 @@ def _node_expiries(core: Server, states: list[NodeState]) -> AsyncIterator[tuple
     return _member_expiries(lambda after: parse(core.nodes({**wanted, "after_id": after}))["items"])
 
 
-async def _member_expiries(
-    read: Callable[[int], list[_Member]],
-) -> AsyncIterator[tuple[_Member, int]]:
+async def _member_expiries[Member: (Node, ClientView)](
+    read: Callable[[int], list[Member]],
+) -> AsyncIterator[tuple[Member, int]]:
     """Yield each member that has a certificate, with its expiry. `read` pages by id."""
     after = 0
     while True:
@@ -141,8 +137,8 @@ async def _member_expiries(
         await asyncio.sleep(0)  # Reading a page takes milliseconds, so yield to other tasks.
 
 
-def _member_certificate_view(
-    kind: Literal["node", "client"], member: _Member, end_ms: int
+def _member_certificate_view[Member: (Node, ClientView)](
+    kind: Literal["node", "client"], member: Member, end_ms: int
 ) -> CertificateView:
     return {
         "kind": kind,

@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/dashboard` for the whole cluster: summary, stream and history."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

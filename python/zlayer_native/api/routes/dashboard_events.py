@@ -1,7 +1,5 @@
 """Handler of `/api/v1/dashboard/events`: a search of the event log, newest first."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated, NotRequired, TypedDict
 

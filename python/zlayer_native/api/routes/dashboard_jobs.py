@@ -1,7 +1,5 @@
 """Handler of `/api/v1/dashboard/jobs`, an alias of a search of the list of jobs."""
 
-from __future__ import annotations
-
 from starlette.requests import Request
 
 from zlayer_native.api.dashboard import paging

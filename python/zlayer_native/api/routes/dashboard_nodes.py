@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/dashboard` for nodes: the map, load, replicas, and the list's alias."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field
@@ -75,16 +73,20 @@ async def replicas(request: Request, query: paging.Window) -> Json[NodeReplicas]
     """List the replicas and tasks that are assigned to a node."""
     node_id, view = _existing_node_id(request), view_of(request)
     found = await view.core.admin_request({"node_replicas": {"node_id": node_id}})
-    return Json(query.page(found["items"]))
+    return Json(query.page(access.shown_rows(request, found["items"])))
 
 
 async def load(request: Request, query: LoadedNodes) -> Json[NodeLoads]:
     """Get the capacity, reservations and measured use of nodes, and what runs on them.
 
-    Unknown ids are skipped. The list is empty while there is no leader, or one older than 0.5.0.
+    Unknown ids are skipped. The list is empty while there is no leader.
     """
     view, ids = view_of(request), tuple(query.node_id)
-    return Json({"items": await view.reads.get(("load", ids), lambda: node_loads(view.core, ids))})
+    shared = await view.reads.get(("load", ids), lambda: node_loads(view.core, ids))
+    loads = [node.copy() for node in shared]
+    for node in loads:
+        node["work"] = access.shown_rows(request, node["work"])
+    return Json({"items": loads})
 
 
 async def history(request: Request) -> Json[NodeColumns]:

@@ -3,8 +3,6 @@
 Responses may be a second or two old.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any, TypedDict
 

@@ -1,7 +1,5 @@
 """Handlers of service discovery: the endpoints of services, and targets for Prometheus."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from typing import NotRequired, TypedDict
@@ -16,8 +14,8 @@ from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.routes.services import service_name
 from zlayer_native.api.security import access
-from zlayer_native.client.library import endpoints
 from zlayer_native.errors import InvalidRequest
+from zlayer_native.library.discovery import endpoints
 from zlayer_native.model.scalars.projects import DEFAULT, local_name, project_of, qualify
 
 _STALE_NOTE = "these endpoints may be stale: the server could not catch up with the leader in time"

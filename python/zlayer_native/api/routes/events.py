@@ -5,13 +5,11 @@ client that falls behind the retention of a class of events gets a `lost` event,
 retained ones. A client that stops reading is disconnected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from typing import Annotated, Any, Literal, TypedDict, TypeVar, get_args
+from typing import Annotated, Any, Literal, TypedDict, get_args
 
 from pydantic import Field
 from starlette.requests import Request
@@ -31,7 +29,6 @@ from zlayer_native.api.security.stream_limits import OpenStreams, watch_token
 from zlayer_native.errors import PASSING
 from zlayer_native.model.generated.views import EventClass, EventsPage
 from zlayer_native.system.supervision import first_of, start
-from zlayer_native.system.time_limits import time_limit
 
 #: Events that a stream reads from the core at once. This bounds the memory for a slow client.
 _BATCH = 100
@@ -48,7 +45,6 @@ SEND_TIMEOUT = 30.0
 CLASSES: tuple[EventClass, ...] = get_args(EventClass)
 
 
-_T = TypeVar("_T")
 _GapReason = Literal["ahead_of_the_log", "other_history", "no_longer_kept"]
 
 
@@ -138,9 +134,9 @@ class Events:
         """Return a response that streams what `run` sends. It fails if too many are open."""
         return EventStream(self._streams, run)
 
-    async def until_stop(
-        self, work: Coroutine[Any, Any, _T], timeout: float | None = None
-    ) -> _T | None:
+    async def until_stop[T](
+        self, work: Coroutine[Any, Any, T], timeout: float | None = None
+    ) -> T | None:
         """Return the result of `work`; None on a timeout or if the server stops first."""
         waiting = start(work)
         stopping = start(self._stopping.wait())
@@ -156,9 +152,9 @@ class Events:
             raise ended[0]
         return None if isinstance(ended[0], BaseException) else ended[0]
 
-    async def keeping_alive(
-        self, work: Coroutine[Any, Any, _T], send: Send, *, needs_leader: bool = False
-    ) -> _T | None:
+    async def keeping_alive[T](
+        self, work: Coroutine[Any, Any, T], send: Send, *, needs_leader: bool = False
+    ) -> T | None:
         """Return the result of `work`, sending keep-alives meanwhile; None if the stream must end.
 
         Args:
@@ -278,7 +274,7 @@ class EventStream(Response):
             if scope["method"] != "HEAD" and not await self._run(scope, receive, send):
                 return  # The client stopped reading or disconnected, so drop the connection.
         with suppress(TimeoutError):
-            async with time_limit(SEND_TIMEOUT):
+            async with asyncio.timeout(SEND_TIMEOUT):
                 await send({"type": "http.response.body", "body": b"", "more_body": False})
 
     async def _run(self, scope: Scope, receive: Receive, send: Send) -> bool:
@@ -307,7 +303,7 @@ async def _wait_for_disconnect(receive: Receive) -> None:
 
 async def send_chunk(send: Send, chunk: bytes) -> None:
     """Send a part of a stream; fail if the client does not read it in time."""
-    async with time_limit(SEND_TIMEOUT):
+    async with asyncio.timeout(SEND_TIMEOUT):
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
 
 

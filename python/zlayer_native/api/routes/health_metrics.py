@@ -1,17 +1,12 @@
 """Health metrics. Each series has the value 1, and carries the health state in its labels."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, get_args
+from typing import Any, get_args
 
 from zlayer_native.api.messages import prometheus
 from zlayer_native.model.generated.admin import ClusterHealth
 from zlayer_native.model.generated.services import HealthState
-from zlayer_native.model.views.verdicts import verdict_of
-
-if TYPE_CHECKING:
-    from zlayer_native.model.views.verdicts import Assessed
+from zlayer_native.model.views.verdicts import Assessed, verdict_of
 
 
 def health_family(

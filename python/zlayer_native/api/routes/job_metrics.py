@@ -1,7 +1,5 @@
 """The job series of `/metrics`. Their label is `job_name`, since Prometheus has its own `job`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -3,9 +3,7 @@
 Jobs are written and read in the job file's format, as JSON. The core's format is not exposed.
 """
 
-from __future__ import annotations
-
-from typing import Annotated, Any, TypeAlias, cast
+from typing import Annotated, Any, cast
 
 from pydantic import Field
 from starlette.requests import Request
@@ -32,9 +30,10 @@ from zlayer_native.model.jobs.runs import WAIT_MS_MAX
 from zlayer_native.model.jobs.spec import job_declaration_of
 from zlayer_native.model.output.run_part import Position, RunOutput
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
+from zlayer_native.model.workload.private_parts import masked_env
 
 #: A job in the job file's form; `read_workload` checks it.
-JobDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Job)]
+JobDocument = Annotated[dict[str, Any], DocumentedAs(Job)]
 
 #: More than the live and former lanes that the core retains for a run.
 _LANES_MAX = 10_000
@@ -59,7 +58,7 @@ class JobsParameters(parsing.Page, JobSearch):
     ended_since_ms: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
     #: Include `tasks` and `declared`. A page may then end early, with `more`.
     tasks: fields.Switch = False
-    #: Include the variables with this prefix in `declared`.
+    #: Include the variables with this prefix in `declared`. Their values need the scope `operate`.
     env_prefix: Annotated[
         str | None, Field(max_length=200), fields.Expected("at most 200 characters")
     ] = None
@@ -188,6 +187,10 @@ class Jobs:
         if is_all:
             await core.read_barrier()  # A project may have been created through another server.
         page = await page_of(core, "jobs", query.after, query.limit, all_projects=is_all, **filters)
+        if query.env_prefix is not None and not access.may_read_env(request):
+            for declared in filter(None, (job.get("declared") for job in page["items"])):
+                declared["env"] = masked_env(declared["env"])
+        page["items"] = access.shown_rows(request, page["items"])
         names = [job["name"] for job in page["items"]]
         full = len(names) if page.get("more") else query.limit
         return Json(cast("JobsListed", page), next_page(request, full, names))
@@ -200,6 +203,7 @@ class Jobs:
         """
         name = job_name(request)
         job = await read_job(access.core(request), name, **query.model_dump(exclude={"max_lanes"}))
+        (job,) = access.shown_rows(request, [job])
         # If not all lanes fit, prefer the running ones, and then those that were stopped.
         lanes = sorted(
             job["lanes"],
@@ -208,7 +212,7 @@ class Jobs:
         return Json(
             {
                 **job,
-                "spec": job_declaration_of(name, job["spec"]),
+                "spec": access.shown(request, job_declaration_of(name, job["spec"])),
                 "lanes": lanes[: query.max_lanes],
                 "lane_count": len(lanes),
             }

@@ -3,8 +3,6 @@
 The caller renews the lock itself, and counts the TTL from when it sent its last request.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, TypedDict
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """Handler of `/api/v1/log-level`."""
 
-from __future__ import annotations
-
 from typing import Annotated, TypedDict
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """The HELP lines of the core's metrics in `/metrics`."""
 
-from __future__ import annotations
-
 #: By the name without `zlayer_` and `_total`.
 TEXTS = {
     "accepted_connections": "sockets accepted on the worker port",

@@ -1,7 +1,6 @@
 """Handler of `/api/v1/cluster/nodes/{node_id}/checks`."""
 
-from __future__ import annotations
-
+import asyncio
 from typing import Any, Literal, TypedDict
 
 from starlette.requests import Request
@@ -13,7 +12,6 @@ from zlayer_native.api.operations.opening import open_stream
 from zlayer_native.api.routes.nodes import node_id_of
 from zlayer_native.api.security import access, actor
 from zlayer_native.errors import NodeNotFound, ZLayerError
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds to wait for a node. The dashboard's requests time out after 20.
 _CHECKS_SECS = 15.0
@@ -58,7 +56,7 @@ class Checks(Handlers):
         if not (inventory := parse(document)["inventory"]):
             return _unavailable("this node runs no replicas")
         try:
-            async with time_limit(_CHECKS_SECS):
+            async with asyncio.timeout(_CHECKS_SECS):
                 with await open_stream(self._core, node_id, "checks", actor.name(request)) as node:
                     response, _ = await node.receive()
             items = [_sanitize_check(check) for check in response["checks"][:_CHECKS_MAX]]
@@ -66,7 +64,7 @@ class Checks(Handlers):
             return _unavailable(f"the node has not finished them within {_CHECKS_SECS:g} s")
         except ZLayerError as error:
             return _unavailable(str(error))
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             return _unavailable("the node's answer is malformed")
         for item in items:
             is_usable = item["name"] == "images" and item["status"] == "ok"

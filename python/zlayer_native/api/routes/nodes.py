@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/cluster/nodes`."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, TypedDict, cast
 
@@ -18,7 +16,7 @@ from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.operations.node_observations import observe
-from zlayer_native.api.operations.nodes import NodeOperations
+from zlayer_native.api.operations.nodes import NodeOperations, check_drain
 from zlayer_native.api.security import access, actor
 from zlayer_native.errors import ConfigError, NodeNotFound
 from zlayer_native.model.generated.admin import DrainPreview, DrainQuery
@@ -60,8 +58,8 @@ class Draining(parsing.Body):
     force: fields.Switch = False
     #: Human-readable reason, stored with the node.
     reason: Annotated[str, fields.Expected("text")] = ""
-    #: Wait for replicas that have no other place, instead of stopping them. Needs feature level 7.
-    keep_serving: fields.Switch = False
+    #: Wait for replicas that have no other place, instead of stopping them. Ignored with `force`.
+    keep_serving: fields.Switch = True
 
 
 class PlannedDrain(parsing.Body):
@@ -75,8 +73,8 @@ class PlannedDrain(parsing.Body):
     ]
     #: The drain stops all replicas immediately.
     force: fields.Switch = False
-    #: The drain waits for replicas that have no other place.
-    keep_serving: fields.Switch = False
+    #: The drain waits for replicas that have no other place. Ignored with `force`.
+    keep_serving: fields.Switch = True
 
 
 class Cordoned(parsing.Body):
@@ -230,8 +228,8 @@ class Nodes(Handlers):
         if not draining and (body.force or body.reason):
             reason = "force and reason apply only when starting a drain"
             raise parsing.invalid_field("draining", reason)
-        if not draining and body.keep_serving:
-            raise parsing.invalid_field("keep_serving", "it applies only when starting a drain")
+        if draining:
+            await check_drain(self._core, node_id)
         await self._operations_for_caller(request).drain(
             node_id,
             draining=draining,
@@ -250,7 +248,7 @@ class Nodes(Handlers):
         query: DrainQuery = {
             "nodes": body.nodes,
             "force": body.force,
-            "keep_serving": body.keep_serving,
+            "keep_serving": body.keep_serving and not body.force,
         }
         return Json(await self._core.admin_request({"preview_drain": query}))
 

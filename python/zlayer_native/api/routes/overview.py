@@ -1,7 +1,5 @@
 """Handlers of `/health`, `/readyz`, `/metrics`, and the cluster's status and health."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable
@@ -14,7 +12,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.dashboard.leader_list import pages_of
 from zlayer_native.api.handlers import Handlers
-from zlayer_native.api.messages import compat, prometheus
+from zlayer_native.api.messages import prometheus
 from zlayer_native.api.messages.answers import Json, Unavailable
 from zlayer_native.api.messages.consistency import Consistency, stale_if, wait_until_fresh
 from zlayer_native.api.protocol import ApiOptions
@@ -135,7 +133,6 @@ class Overview(Handlers):
             *service_metrics,
             *job_metrics,
             *queue_metrics,
-            *compat.old_metrics(metrics, status),
         ]
         return Metrics(await asyncio.to_thread(prometheus.exposition, families))
 

@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/projects`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, TypedDict
 
@@ -20,7 +18,7 @@ from zlayer_native.model.generated.commands import ProjectDefaults, ProjectRecor
 from zlayer_native.model.generated.views import ProjectView
 from zlayer_native.model.scalars import units
 from zlayer_native.model.scalars.labels import is_name
-from zlayer_native.model.scalars.projects import is_project_name
+from zlayer_native.model.scalars.projects import DEFAULT, is_project_name
 
 #: Likely typos. Each would otherwise be a kind of device that nothing requests, and limit nothing.
 _TYPOS = {"cpus": "cpu", "cores": "cpu", "gpus": "gpu", "mem": "memory", "ram": "memory"}
@@ -37,7 +35,7 @@ _Amounts = Annotated[
 class ProjectSettings(parsing.Body):
     """Settings of a project. In an update, omitted fields keep their values."""
 
-    #: Account that its programs run as; null for the worker's own.
+    #: Account that its programs run as; null for the one that the cluster assigns.
     user: fields.Name | None = None
     #: The most that it may reserve of `cpu`, `memory` and each kind of device, such as `gpu`, in
     #: the units of the service file. Null removes a limit; resources that are left out keep theirs.
@@ -66,6 +64,9 @@ class ProjectSettings(parsing.Body):
     hard_limits: fields.Switch = False
     #: Whether its new jobs get `preemptible: true`, unless they are interactive.
     preemptible: fields.Switch = False
+    #: Whether nodes that can't switch accounts run its programs, which can then read those nodes'
+    #: keys and the other work there.
+    trusted: fields.Switch = False
 
 
 class NewProject(ProjectSettings):
@@ -79,6 +80,8 @@ class ProjectShown(TypedDict):
 
     name: str
     user: str | None
+    #: The uid and gid that its programs run as, unless it has a `user`.
+    uid: int
     #: Cores of `cpu`, bytes of `memory`, and devices by kind; what is not listed has no limit.
     quota: dict[str, float]
     weight: int
@@ -93,6 +96,7 @@ class ProjectShown(TypedDict):
     no_services: bool
     hard_limits: bool
     preemptible: bool
+    trusted: bool
     #: Number of its services.
     services: int
     #: Number of its jobs.
@@ -205,7 +209,7 @@ def _parse_amount(field: str, kind: str, value: float | str) -> int:
     read = {"cpu": units.millicores, "memory": units.byte_count}.get(kind, units.thousandths)
     try:
         amount = read(int(value) if isinstance(value, float) and value.is_integer() else value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         amount = -1
     if not 0 <= amount < 2**53:
         expected = "a size such as 64GiB" if kind == "memory" else "a number such as 4 or 0.5"
@@ -215,6 +219,7 @@ def _parse_amount(field: str, kind: str, value: float | str) -> int:
 
 def _project_response(view: ProjectView) -> ProjectShown:
     switches = dict.fromkeys(("no_services", "hard_limits", "preemptible"), False)
+    switches["trusted"] = view["settings"]["name"] == DEFAULT
     settings: Mapping[str, Any] = {"max_time_ms": None, **switches, **view["settings"]}
     amounts = {key: _to_api_units(settings.get(key, {})) for key in _AMOUNTS}
     return pick_fields(ProjectShown, {**settings, **view, **amounts, "notes": [*_notes(view)]})
@@ -230,13 +235,17 @@ def _to_api_units(core_amounts: Mapping[str, Any]) -> dict[str, float]:
 
 def _notes(view: ProjectView) -> Iterator[str]:
     settings = view["settings"]
-    if view["revision"] and settings.get("user") in (None, "root"):
-        account = settings.get("user") or "the worker's account"
+    if settings.get("user") == "root":
         what = "its requirements are installed outside the sandbox"
         what = what if settings["sandbox"] else "its programs run"
         yield (
-            f"{what} as {account}, and so are not kept apart from other projects or"
-            " from the worker's keys; give it an account of its own with --user"
+            f"{what} as root, and so are not kept apart from other projects or from the worker's"
+            " keys; `--user none` gives it an account of its own"
+        )
+    elif view["revision"] and not (settings.get("user") or view["is_uid_in_use"]):
+        yield (
+            "its programs are not kept apart from other projects until the feature level is 10:"
+            " run `zlayerd upgrade --finish`"
         )
     if view["outdated"]:
         names = ", ".join(view["outdated"])

@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/queue` and `/api/v1/accounting`. Any server forwards to the leader."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from starlette.requests import Request
@@ -49,6 +47,7 @@ async def queue(request: Request, query: QueueParameters) -> Json[QueueView]:
             }
         }
     )
+    view["items"] = access.shown_rows(request, view["items"])
     return Json(view)
 
 

@@ -1,7 +1,5 @@
 """The queue series of `/metrics`: what projects reserve, and the demand that fits on no node."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from typing import Any

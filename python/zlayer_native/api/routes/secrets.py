@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/secrets`. No response contains a secret's value."""
 
-from __future__ import annotations
-
 import base64
 from typing import TypedDict
 

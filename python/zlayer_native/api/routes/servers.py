@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/raft`: members, leadership and backups. Any server accepts them."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Handler of `/api/v1/services/{name}/logs`: the output of all replicas, merged by time."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

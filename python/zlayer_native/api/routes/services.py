@@ -4,10 +4,8 @@ Services are written and read in the service file's format, as JSON. The core's 
 exposed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
-from typing import Annotated, Any, TypeAlias, TypedDict, cast
+from typing import Annotated, Any, TypedDict, cast
 
 from pydantic import ConfigDict
 from starlette.requests import Request
@@ -31,8 +29,8 @@ from zlayer_native.api.published_ports import WithPublished, published_ports
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.security import access, accounts, actor
 from zlayer_native.api.security.auth import Scope
-from zlayer_native.client.library.service_watch import follow_services
 from zlayer_native.errors import VersionNotFound
+from zlayer_native.library.discovery.service_watch import follow_services
 from zlayer_native.model.generated.services import (
     PlainVerb,
     ServiceChanged,
@@ -47,7 +45,7 @@ from zlayer_native.model.workload.fields import REPLICAS_MAX
 from zlayer_native.model.workload.private_parts import without_private_parts
 
 #: A service in the service file's form; `read_workload` checks it.
-ServiceDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Service)]
+ServiceDocument = Annotated[dict[str, Any], DocumentedAs(Service)]
 
 
 class ServicesParameters(parsing.Page, ServiceSearch):
@@ -207,9 +205,9 @@ class Services:
         """Get a service: its declaration, versions and replicas, and what it is waiting for.
 
         `why=true` adds the reason for every node that has no replica. If the caller accepts a
-        stream, the format is that of the stream of all services. A token with only the grant
-        `services:read` gets the declaration without the values of `env` and the arguments of
-        `exec`.
+        stream, the format is that of the stream of all services. Below the scope `operate`, the
+        declaration lacks the values of `env`, and passwords. With only the grant `services:read`,
+        it also lacks the arguments of `exec`.
         """
         if accepts_stream(request):
             names = [service_name(request)]
@@ -220,8 +218,9 @@ class Services:
         superseded: SupersededShown | None = None
         if lost is not None:
             spec = lost["spec"] and declaration_of(name, lost["wanted"], lost["spec"])
+            spec = spec and access.shown(request, spec)
             superseded = {"leader": lost["leader"], "at_ms": lost["at_ms"], "spec": spec}
-        declared = declaration_of(name, found["wanted"], found["spec"])
+        declared = access.shown(request, declaration_of(name, found["wanted"], found["spec"]))
         if request.scope["state"]["token"].scope < Scope.READ:
             declared, superseded = without_private_parts([declared, superseded])
         return Json({**found, "spec": declared, "superseded": superseded})
@@ -238,7 +237,7 @@ class Services:
             raise VersionNotFound(
                 f"version {version} of service {name} does not exist or is no longer kept"
             )
-        declared = declaration_of(name, None, parse(spec))
+        declared = access.shown(request, declaration_of(name, None, parse(spec)))
         return Json({"name": name, "version": version, "spec": declared})
 
     async def apply(

@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/sign-in` and `/api/v1/whoami`: sessions for browsers."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, NotRequired, TypedDict, cast
 
 from starlette.requests import Request
@@ -120,7 +118,7 @@ class SignIn(Handlers):
             return await self._core.admin_request(
                 {"take_code": {"server": server, "hash": secret_hash(code)}}
             )
-        except (NoLeader, OutcomeUnknown):
+        except NoLeader, OutcomeUnknown:
             reason = f"server {server} made this link, and does not answer"
             raise Problem(401, "invalid_code", reason, SIGN_IN_HINT) from None
 

@@ -1,7 +1,5 @@
 """Handlers of the WebSockets: output, watches, and streams to workers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from functools import partial

@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/cluster/tokens`: bootstrap tokens of workers and servers."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, TypedDict
 
@@ -13,7 +11,6 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Created, Json, pick_fields
-from zlayer_native.api.messages.compat import OldTokenFields
 from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
@@ -87,7 +84,7 @@ class NewToken(parsing.Body):
     grants: fields.Grants = Field(default_factory=list)
 
 
-class TokenMade(OldTokenFields):
+class TokenMade(TypedDict):
     """A new bootstrap token. The token string is returned only once."""
 
     jti: str
@@ -131,7 +128,6 @@ class Tokens(Handlers):
         """Get a bootstrap token, without its secret."""
         jti = _jti(request)
         headers = await wait_until_fresh(query, self._core)
-        # Only the listing includes `uses`.
         found = parse(self._core.tokens({"prefix": jti}))["items"]
         if not found:
             raise TokenNotFound(f"there is no token {jti}")
@@ -192,7 +188,6 @@ class Tokens(Handlers):
             "cluster_id": self._issuer.cluster_id,
             "grants": body.grants,
             "join_addresses": list(dict.fromkeys([*own, *filter(None, others)])),
-            "join_address": address,
         }
         return Created(pick_fields(TokenMade, {**command, **shown}))
 

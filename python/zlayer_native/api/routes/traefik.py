@@ -1,7 +1,5 @@
 """Handlers that list routes, and serve them with their endpoints to Traefik's HTTP provider."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from starlette.requests import Request
@@ -24,9 +22,6 @@ from zlayer_native.api.traefik_configuration import (
 from zlayer_native.model.scalars.projects import local_name, project_of
 from zlayer_native.model.services.ingress import server_balancer
 from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADER
-
-#: Feature level from which every server tells an ingress which URLs to poll.
-_SERVERS_LEVEL = 7
 
 
 class TraefikParameters(parsing.Parameters):
@@ -85,7 +80,8 @@ class Traefik:
     async def servers(self, request: Request) -> Json[ApiServers]:
         """Get the URLs and CAs of the servers' APIs, for a proxy that polls them."""
         urls = self._options.remote_urls() or self._origins.all()
-        ca_pem, level = self._options.https_ca(), self._level()
+        ca_pem = self._options.https_ca()
+        level = parse(self._core.status())["feature_level"]["level"]
         return Json({"urls": sorted(urls), "ca_pem": ca_pem, "feature_level": level})
 
     async def index(self, request: Request, query: parsing.AcrossProjects) -> Json[RoutesAnswer]:
@@ -112,14 +108,11 @@ class Traefik:
         document = configuration(
             routes_with_endpoints(routes, services, by_service=False), query.ping
         )
-        if (header := request.headers.get(SERVERS_HEADER)) and self._level() >= _SERVERS_LEVEL:
+        if header := request.headers.get(SERVERS_HEADER):
             urls = self._urls_to_poll(address, header)
             for key, part in server_balancer(urls, self._options.https_ca(), priority=2).items():
                 document["http"].setdefault(key, {}).update(part)
         return Json(document)
-
-    def _level(self) -> int:
-        return parse(self._core.status())["feature_level"]["level"]
 
     def _urls_to_poll(self, address: str, header: str) -> list[str]:
         """Return the URLs that a proxy should poll.

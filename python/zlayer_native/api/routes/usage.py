@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/usage` and `/metrics/usage`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any, TypedDict

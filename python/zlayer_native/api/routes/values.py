@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/values`: keys and values, and a stream of their changes."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib
@@ -13,7 +11,7 @@ from starlette.requests import Request
 from starlette.types import Send
 
 from zlayer_native._bridge.server import Server
-from zlayer_native.api.messages import compat, fields, parsing
+from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
@@ -22,12 +20,16 @@ from zlayer_native.api.routes.events import Events, EventStream, accepts_stream,
 from zlayer_native.api.security import access
 from zlayer_native.errors import PASSING
 from zlayer_native.model.coordination import watch_numbers
-from zlayer_native.model.generated.coordination import ValueDocument, ValueUpdates
+from zlayer_native.model.generated.coordination import ValueDocument, ValueRead, ValueUpdates
 from zlayer_native.model.generated.views import ValuesPage
-from zlayer_native.model.limits import VALUE_BYTES_MAX
+from zlayer_native.model.limits import READ_KEYS_MAX, VALUE_BYTES_MAX
+from zlayer_native.model.scalars.arguments import checked_key
+from zlayer_native.model.values import Updated
 
 #: Maximum length of a value in base64.
 _VALUE_CHARACTERS_MAX = (VALUE_BYTES_MAX + 2) // 3 * 4
+#: A revision, a TTL or a limit. The core refuses a TTL that is out of its range.
+_NUMBER = fields.Whole(0, fields.ID_MAX)
 
 
 class ValuesParameters(Marks):
@@ -39,14 +41,23 @@ class ValuesParameters(Marks):
     after: str = ""
     #: Only changes since this revision. For streams only; the `Last-Event-ID` header takes
     #: precedence.
-    after_revision: Annotated[int, fields.Whole(0, fields.ID_MAX)] = 0
+    after_revision: Annotated[int, _NUMBER] = 0
 
 
-class SnapshotParameters(parsing.Parameters):
-    """Query parameters for a snapshot of values."""
+class ScopeParameters(parsing.Parameters):
+    """Query parameters that select keys."""
 
     #: Only keys with this prefix.
     prefix: str = ""
+
+
+class SnapshotParameters(ScopeParameters):
+    """Query parameters for a snapshot of values."""
+
+    #: Only keys after this one.
+    after: str = ""
+    #: Only the first keys up to this number.
+    limit: Annotated[int | None, _NUMBER] = None
 
 
 class PrefixParameters(parsing.Parameters):
@@ -60,16 +71,18 @@ class ValueParameters(parsing.Parameters):
     """Query parameters for a conditional delete."""
 
     #: Delete only if the key has this revision.
-    if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
+    if_revision: Annotated[int | None, _NUMBER] = None
 
 
 class NewValue(parsing.Body):
     """A value to write."""
 
-    #: The value in Base64; at most 64 KiB before encoding.
+    #: The value in Base64; at most 512 KiB before encoding.
     value: str
+    #: Delete the key after this many milliseconds. Without it, the key does not expire.
+    ttl_ms: Annotated[int | None, _NUMBER] = None
     #: Write only if the key has this revision; 0 means that the key must not exist.
-    if_revision: Annotated[int | None, fields.Whole(0, fields.ID_MAX)] = None
+    if_revision: Annotated[int | None, _NUMBER] = None
 
 
 class Transaction(parsing.Body):
@@ -78,9 +91,57 @@ class Transaction(parsing.Body):
     #: New values by key, in Base64; null deletes the key. At most 128.
     writes: dict[str, str | None]
     #: Required revisions by key; 0 means that the key must not exist.
-    if_revisions: dict[str, Annotated[int, fields.Whole(0, fields.ID_MAX)]] = Field(
-        default_factory=dict
-    )
+    if_revisions: dict[str, Annotated[int, _NUMBER]] = Field(default_factory=dict)
+    #: TTLs in milliseconds, for those of the written keys that expire.
+    ttls_ms: dict[str, Annotated[int, _NUMBER]] = Field(default_factory=dict)
+
+
+class KeyList(parsing.Body):
+    """Keys to read."""
+
+    #: At most 10,000. Each must start with the parameter `prefix`.
+    keys: Annotated[list[str], Field(max_length=READ_KEYS_MAX)]
+
+
+class Increment(parsing.Body):
+    """An addition to a counter."""
+
+    #: The amount; may be negative.
+    by: Annotated[int, fields.Whole(-fields.ID_MAX - 1, fields.ID_MAX)] = 1
+    #: If this request creates the key, delete it after this many milliseconds.
+    ttl_ms: Annotated[int | None, _NUMBER] = None
+
+
+class Expiry(parsing.Body):
+    """A new TTL of a key."""
+
+    #: Delete the key after this many milliseconds. Without it, the key no longer expires.
+    ttl_ms: Annotated[int | None, _NUMBER] = None
+    #: Only if the key has this revision.
+    if_revision: Annotated[int | None, _NUMBER] = None
+
+
+class ExpiryChanged(TypedDict):
+    """A key after a write."""
+
+    key: str
+    #: The new revision; 0 if the key does not exist.
+    revision: int
+    #: When the key expires, in Unix milliseconds; null if it does not.
+    expires_ms: int | None
+
+
+class Incremented(ExpiryChanged):
+    """A counter after an addition."""
+
+    #: The new value.
+    counter: int
+
+
+class KeyCount(TypedDict):
+    """The number of keys with a prefix."""
+
+    count: int
 
 
 class Transacted(TypedDict):
@@ -133,17 +194,14 @@ class Values:
         """
         if accepts_stream(request):
             reader = Resumption.of(request, query, query.after_revision)
-            own_ids = compat.prints_ids(request)
             await self._core.read_barrier()  # If this fails, the client can try another server.
-            return self._events.new_stream(
-                lambda send: self._watch(query.prefix, reader, send, own_ids=own_ids)
-            )
+            return self._events.new_stream(lambda send: self._watch(query.prefix, reader, send))
         items = await self._core.list_values(query.prefix, query.after, stale=False)
         # The page size depends on the values' sizes, so only an empty page marks the end.
         link = next_page(request, max(len(items), 1), [item["key"] for item in items])
         return Json({"items": list(items)}, link)
 
-    async def _watch(self, prefix: str, reader: Resumption, send: Send, *, own_ids: bool) -> None:
+    async def _watch(self, prefix: str, reader: Resumption, send: Send) -> None:
         watch, is_listing = next(watch_numbers), False
         try:
             while not self._events.is_stopping:
@@ -152,7 +210,7 @@ class Values:
                 if news is None:
                     return
                 is_listing = is_listing or news["reset"]
-                if parts := b"".join(_frames(news, reader, is_listing=is_listing, own_ids=own_ids)):
+                if parts := b"".join(_frames(news, reader, is_listing=is_listing)):
                     await send_chunk(send, parts)
                 is_listing = is_listing and news["more"]
         except PASSING:
@@ -161,8 +219,27 @@ class Values:
             self._core.close_watch(watch)
 
     async def snapshot(self, request: Request, query: SnapshotParameters) -> Json[ValuesPage]:
-        """Get all values with a prefix, as they were at one revision."""
-        return Json(await self._core.snapshot_document(query.prefix))
+        """Get the values with a prefix, as they were at one revision."""
+        read: ValueRead = {
+            "list": {"prefix": query.prefix, "after": query.after, "limit": query.limit}
+        }
+        return Json(await self._core.read_document(read))
+
+    async def get_many(
+        self, request: Request, query: ScopeParameters, body: KeyList
+    ) -> Json[ValuesPage]:
+        """Get those of several keys that exist, at one revision.
+
+        A token that has a grant instead of the scope must give a `prefix` that the grant covers.
+        """
+        if not all(checked_key(key, "keys").startswith(query.prefix) for key in body.keys):
+            raise parsing.invalid_field("keys", "each must start with the parameter prefix")
+        return Json(await self._core.read_document({"get": {"keys": body.keys}}))
+
+    async def count(self, request: Request, query: ScopeParameters) -> Json[KeyCount]:
+        """Count the keys with a prefix."""
+        count = await self._core.read({"count": {"prefix": query.prefix}}, stale=False)
+        return Json({"count": count})
 
     async def show(self, request: Request) -> Json[ValueDocument]:
         """Get a value."""
@@ -175,18 +252,45 @@ class Values:
     async def put(self, request: Request, body: NewValue) -> Json[ValueWritten]:
         """Write a value. On success, it is on disk on a majority of the servers."""
         key = request.path_params["key"]
-        revision = await self._core.put_value(key, _decode_base64(body.value), body.if_revision)
+        value = _decode_base64(body.value)
+        if body.ttl_ms is None:
+            revision = await self._core.put_value(key, value, body.if_revision)
+        else:
+            conditions = [] if body.if_revision is None else [(key, body.if_revision)]
+            transaction = ([(key, value, None)], conditions, [(key, body.ttl_ms)])
+            revision, _, _ = await self._core.update(transaction)
         return Json({"key": key, "revision": revision})
+
+    async def increment(self, request: Request, body: Increment) -> Json[Incremented]:
+        """Add to a counter, which is a decimal integer of 64 bits. A missing key counts as 0."""
+        key = request.path_params["key"]
+        updated = await self._core.update(
+            {"increment": {"key": key, "by": body.by, "ttl_ms": body.ttl_ms}}
+        )
+        return Json({**_written_key(key, updated), "counter": updated[1]})
+
+    async def expire(self, request: Request, body: Expiry) -> Json[ExpiryChanged]:
+        """Change when a key expires. The key keeps its value, and gets a new revision."""
+        key = request.path_params["key"]
+        updated = await self._core.update(
+            {"expire": {"key": key, "ttl_ms": body.ttl_ms, "if_revision": body.if_revision}}
+        )
+        return Json(_written_key(key, updated))
 
     async def transact(self, request: Request, body: Transaction) -> Json[Transacted]:
         """Write and delete several keys at once, if all conditions hold."""
-        for key in (*body.writes, *body.if_revisions):
+        for key in (*body.writes, *body.if_revisions, *body.ttls_ms):
+            checked_key(key, "key")
             access.check_within(request, f"kv:rw:{key}")
         values = body.writes.items()
         writes = [
             (key, None if text is None else _decode_base64(text), None) for key, text in values
         ]
-        return Json({"revision": await self._core.transact(writes, [*body.if_revisions.items()])})
+        conditions = [*body.if_revisions.items()]
+        if not body.ttls_ms:
+            return Json({"revision": await self._core.transact(writes, conditions)})
+        revision, _, _ = await self._core.update((writes, conditions, [*body.ttls_ms.items()]))
+        return Json({"revision": revision})
 
     async def delete(self, request: Request, query: ValueParameters) -> Json[ValueWritten]:
         """Delete a key. Deleting a key that does not exist is not an error."""
@@ -199,10 +303,14 @@ class Values:
         return Json({"deleted": await self._core.delete_prefix(query.prefix)})
 
 
-def _frames(
-    news: ValueUpdates, reader: Resumption, *, is_listing: bool, own_ids: bool
-) -> Iterator[bytes]:
-    """Encode a batch of changes as server-sent events. With `own_ids`, each id is its revision."""
+def _written_key(key: str, updated: Updated) -> ExpiryChanged:
+    revision, _, expires_at = updated
+    expires_ms = None if expires_at is None else round(expires_at * 1000)
+    return {"key": key, "revision": revision, "expires_ms": expires_ms}
+
+
+def _frames(news: ValueUpdates, reader: Resumption, *, is_listing: bool) -> Iterator[bytes]:
+    """Encode a batch of changes as server-sent events."""
     changes, end = news["changes"], {"revision": news["revision"]}
     if news["reset"]:
         yield frame(0, "reset", end)
@@ -216,7 +324,7 @@ def _frames(
         # Only the end of a batch has a mark, so a client that wants marks can resume only there.
         is_whole = is_last and not is_listing and not reader.wants_marks
         kind = "deleted" if change["value"] is None else "put"
-        yield frame(revision if is_whole or own_ids else 0, kind, change)
+        yield frame(revision if is_whole else 0, kind, change)
     if news["more"]:
         return
     position = reader.id_at(news["revision"], news.get("mark", 0))

@@ -1,7 +1,5 @@
 """Handlers of `/api/v1/volumes`. docs/protocol.md describes the frames of the WebSockets."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncIterator, Coroutine, Mapping
 from typing import Annotated, Any, TypedDict
@@ -79,6 +77,7 @@ class VolumeUsersChecked(TypedDict):
 
 class _Export(parsing.Parameters):
     stop: fields.Switch = False
+    live: fields.Switch = False
 
 
 class _Import(parsing.Parameters):
@@ -165,7 +164,8 @@ class Volumes(Handlers):
 
         await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
-        await _respond(socket, operations.export(name, write, socket.send_frame, stop=query.stop))
+        export = operations.export(name, write, socket.send_frame, stop=query.stop, live=query.live)
+        await _respond(socket, export)
 
     async def stream_import(self, socket: Socket, query: _Import) -> None:
         """Import an archive as a volume's data. After the upload, the caller may disconnect."""

@@ -1,9 +1,8 @@
 """Authorises requests and determines their project. Every route and WebSocket calls `admit`."""
 
-from __future__ import annotations
-
 import enum
-from typing import cast
+from collections.abc import Mapping
+from typing import Any, cast
 
 from starlette.requests import Request
 
@@ -21,6 +20,7 @@ from zlayer_native.model.scalars.projects import (
     PROJECT_EXPECTED,
     is_project_name,
 )
+from zlayer_native.model.workload.private_parts import masked, masked_row
 
 #: The kinds of grants that are followed by a key prefix or a lock name.
 _WITH_PREFIX = ("kv:r:", "kv:rw:", "lock:", "elect:")
@@ -99,6 +99,21 @@ def other_projects(request: Request) -> dict[str, str]:
 def may_force(request: Request, is_requested: bool) -> bool:
     """Return whether a change may cancel the runs of other owners. `default` has no such rule."""
     return project(request) != DEFAULT and (is_requested or token(request).scope is Scope.ADMIN)
+
+
+def may_read_env(request: Request) -> bool:
+    """Return whether the caller is shown the values of `env`, and passwords in declarations."""
+    return token(request).scope >= Scope.OPERATE
+
+
+def shown(request: Request, declaration: dict[str, Any]) -> dict[str, Any]:
+    """Return a service's or job's declaration as the caller may see it."""
+    return declaration if may_read_env(request) else masked(declaration)
+
+
+def shown_rows[Row: Mapping[str, object]](request: Request, rows: list[Row]) -> list[Row]:
+    """Return rows that have a job's `title` or a `command`, as the caller may see them."""
+    return rows if may_read_env(request) else [*map(masked_row, rows)]
 
 
 def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -> None:

@@ -1,7 +1,5 @@
 """Denies project members access to replicas and volumes of another member's Unix account."""
 
-from __future__ import annotations
-
 from starlette.requests import Request
 
 from zlayer_native._bridge.documents import parse

@@ -1,7 +1,5 @@
 """The actor of a request: the name of the caller's API token, as events record it."""
 
-from __future__ import annotations
-
 from starlette.requests import Request
 
 from zlayer_native.api.security.auth import ApiToken

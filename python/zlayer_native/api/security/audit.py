@@ -1,7 +1,5 @@
 """The audit log of writes, sensitive reads, and requests without a valid token."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """API tokens: bearer secrets with scopes, and the file with this server's own tokens."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Finds the API token of a request's secret, in this server's file or in the cluster's state."""
 
-from __future__ import annotations
-
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.messages.problem import Problem

@@ -1,7 +1,5 @@
 """The grant that allows a request if the caller's API token lacks the route's scope."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from starlette.requests import Request

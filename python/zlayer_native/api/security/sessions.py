@@ -7,8 +7,6 @@ token in it. A session is therefore valid on every server and across restarts, a
 token.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import struct
@@ -100,5 +98,5 @@ class Sessions:
         try:
             sealed = base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
             return self._cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], purpose)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             return None

@@ -1,7 +1,5 @@
 """Limits the open streams of each caller, and ends them when their token is revoked."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator

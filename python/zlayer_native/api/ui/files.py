@@ -1,7 +1,5 @@
 """Serves the dashboard's files. They hold no data, so they need no token."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import re

@@ -1,7 +1,5 @@
 """Refuses to run without pytest-benchmark, and says when the core is not optimised."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 They do what the disk and the network require, and nothing else: no TLS, elections or state machine.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,22 +1,18 @@
 """Benchmark rounds that each need untimed preparation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from pytest_benchmark.fixture import BenchmarkFixture
 
-_Result = TypeVar("_Result")
 
-
-def measure(
+def measure[Result](
     benchmark: BenchmarkFixture,
-    target: Callable[..., _Result],
+    target: Callable[..., Result],
     prepare: Callable[[], tuple[Any, ...]],
     *,
     rounds: int,
-) -> _Result:
+) -> Result:
     """Time `target(*prepare())` in each round; return its last result."""
-    pedantic: Callable[..., _Result] = benchmark.pedantic
+    pedantic: Callable[..., Result] = benchmark.pedantic
     return pedantic(target, setup=lambda: (prepare(), {}), rounds=rounds)

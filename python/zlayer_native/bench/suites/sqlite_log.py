@@ -1,7 +1,5 @@
 """A baseline of the Raft log: a table of SQLite, whose commits survive a power cut."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Loading a worker-tier configuration: from text to a validated, frozen value."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Cost of a crossing between Python and Rust, by kind."""
 
-from __future__ import annotations
-
 import array
 
 import pytest

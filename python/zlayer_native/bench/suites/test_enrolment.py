@@ -1,7 +1,5 @@
 """Cost of one enrolment: request, token, certificate. No network, no log."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from pathlib import Path
@@ -10,11 +8,11 @@ from typing import Any
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.claims import SignedClaims
-from zlayer_native.node.identity.csr import check_csr, new_csr
-from zlayer_native.node.identity.keys import new_key
+from zlayer_native.identity import profiles
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.claims import SignedClaims
+from zlayer_native.identity.csr import check_csr, new_csr
+from zlayer_native.identity.keys import new_key
 
 pytestmark = pytest.mark.benchmark(group="enrolment")
 

@@ -4,8 +4,6 @@ Each round renews a different batch at a later time. Otherwise a renewal would n
 and would write nothing, and a repeated batch would stay in the CPU cache.
 """
 
-from __future__ import annotations
-
 import array
 import heapq
 import itertools

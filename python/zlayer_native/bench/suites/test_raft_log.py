@@ -6,8 +6,6 @@ entry. All sync before they return. The files are in pytest's temporary folder; 
 `--basetemp`, because a tmpfs does not sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -15,7 +13,6 @@ import os
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
@@ -33,18 +30,15 @@ from zlayer_native.bench.suites.plain_log import (
     replay_bytes,
 )
 from zlayer_native.bench.suites.rounds import measure
-from zlayer_native.client.coordination.kv import KV
+from zlayer_native.library.values.kv import KV
 from zlayer_native.model.generated.server_options import ServerOptions
-from zlayer_native.node.cluster import Cluster
+from zlayer_native.node.cluster.modes.open import Cluster
 from zlayer_native.node.config import Config
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts
 from zlayer_native.system.files.deletion import delete_tree
-from zlayer_native.system.time_limits import time_limit
+lazy from zlayer_native.bench.suites.sqlite_log import SqliteLog
 
-if TYPE_CHECKING:
-    from zlayer_native.bench.suites.sqlite_log import SqliteLog
-
-    OpenSqlite = Callable[[], contextlib.closing[SqliteLog]]
+type OpenSqlite = Callable[[], contextlib.closing[SqliteLog]]
 
 GROUP, ENTRIES = 64, 5_000
 DATA = bytes(100)
@@ -74,7 +68,7 @@ class Servers:
     async def _start(self, all_options: Sequence[ServerOptions]) -> Server:
         for options in all_options:
             self._running.append(await Server.start(options))
-        async with time_limit(_ELECTION_SECS):
+        async with asyncio.timeout(_ELECTION_SECS):
             while True:
                 for server in self._running:
                     status = parse(server.status())
@@ -143,8 +137,6 @@ def log(folder: Path) -> Iterator[RaftLog]:
 @pytest.fixture
 def open_sqlite(folder: Path) -> OpenSqlite:
     pytest.importorskip("sqlite3")  # CPython can be built without it.
-    from zlayer_native.bench.suites.sqlite_log import SqliteLog
-
     return lambda: contextlib.closing(SqliteLog(folder / "log.db"))
 
 

@@ -1,7 +1,5 @@
 """The adaptive TTL: one call from Python into Rust, next to the same formula in Python."""
 
-from __future__ import annotations
-
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 

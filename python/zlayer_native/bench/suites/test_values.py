@@ -1,25 +1,22 @@
-"""One call at a time on an embedded single node, beside SQLite with a sync for each write."""
-
-from __future__ import annotations
+"""One call at a time in the serving process of a folder and in a guest, beside a synced SQLite."""
 
 import asyncio
 import contextlib
 import itertools
+import subprocess
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import sqlite3
 
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from zlayer_native import blocking
-from zlayer_native.client.coordination.kv import KV
-from zlayer_native.node.cluster import Cluster
+from zlayer_native.library.values.kv import KV
+from zlayer_native.node.cluster.modes.open import Cluster
 from zlayer_native.node.config import Config
 from zlayer_native.system.files.deletion import delete_tree
-
-if TYPE_CHECKING:
-    import sqlite3
 
 VALUE = bytes(100)
 KEY, PREFIX = "key", "listed/"
@@ -30,7 +27,21 @@ CALLS = 100
 get = pytest.mark.benchmark(group=f"Values: {CALLS} gets, one at a time")
 put = pytest.mark.benchmark(group=f"Values: {CALLS} puts, one at a time")
 listing = pytest.mark.benchmark(group="Values: list 5,000 keys")
+counter = pytest.mark.benchmark(group=f"Values: {CALLS} increments, one at a time")
+lock = pytest.mark.benchmark(group=f"Locks: {CALLS} times lock and unlock")
+many = pytest.mark.benchmark(group="Values: get 100 keys")
 look_up = pytest.mark.benchmark(group=f"Values: {CALLS} local look-ups")
+
+
+#: Serves a folder until its standard input ends.
+_SERVE = """
+import sys
+from zlayer_native import blocking
+with blocking.Cluster.open(data_dir=sys.argv[1]) as cluster:
+    cluster.wait_ready()
+    print(flush=True)
+    sys.stdin.read()
+"""
 
 
 @pytest.fixture
@@ -61,6 +72,17 @@ def blocking_values(folder: Path) -> Iterator[blocking.KV]:
     with blocking.Cluster.open(Config(data_dir=folder)) as cluster:
         cluster.values.put_many({KEY: VALUE, **LISTED})
         yield cluster.values
+
+
+@pytest.fixture
+def guest(folder: Path) -> Iterator[blocking.Cluster]:
+    command = [sys.executable, "-c", _SERVE, str(folder)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as serving:  # noqa: S603
+        assert serving.stdout is not None
+        assert serving.stdout.readline()
+        with blocking.Cluster.open(data_dir=folder) as cluster:
+            cluster.values.put_many({KEY: VALUE, **LISTED})
+            yield cluster
 
 
 @pytest.fixture
@@ -97,6 +119,11 @@ def test_get_blocking(benchmark: BenchmarkFixture, blocking_values: blocking.KV)
 
 
 @get
+def test_get_guest(benchmark: BenchmarkFixture, guest: blocking.Cluster) -> None:
+    assert benchmark(_repeat, lambda: guest.values.get(KEY)).value == VALUE
+
+
+@get
 def test_get_sqlite(benchmark: BenchmarkFixture, database: sqlite3.Connection) -> None:
     query = "select value from kv where key = ?"
     assert benchmark(_repeat, lambda: database.execute(query, (KEY,)).fetchone()) == (VALUE,)
@@ -114,11 +141,35 @@ def test_put_blocking(benchmark: BenchmarkFixture, blocking_values: blocking.KV)
 
 
 @put
+def test_put_guest(benchmark: BenchmarkFixture, guest: blocking.Cluster) -> None:
+    assert benchmark(_repeat, lambda: guest.values.put(KEY, VALUE)) > 0
+
+
+@put
 def test_put_sqlite(benchmark: BenchmarkFixture, database: sqlite3.Connection) -> None:
     # SQLite skips the sync if a write changes nothing.
     rows = ((b"%0100d" % number, KEY) for number in itertools.count())
     update = "update kv set value = ? where key = ?"
     assert benchmark(_repeat, lambda: database.execute(update, next(rows)).rowcount) == 1
+
+
+@many
+def test_get_many_guest(benchmark: BenchmarkFixture, guest: blocking.Cluster) -> None:
+    assert len(benchmark(guest.values.get_many, [*LISTED][:100])) == 100
+
+
+@counter
+def test_increment_guest(benchmark: BenchmarkFixture, guest: blocking.Cluster) -> None:
+    assert benchmark(_repeat, lambda: guest.values.increment("counter")) >= CALLS
+
+
+@lock
+def test_lock_guest(benchmark: BenchmarkFixture, guest: blocking.Cluster) -> None:
+    def lock_and_unlock() -> int:
+        with guest.lock("lock") as held:
+            return held.fence
+
+    assert benchmark(_repeat, lock_and_unlock) > 0
 
 
 @listing

@@ -4,8 +4,6 @@ Tables are styled only on a terminal. A pipe or a dumb terminal gets aligned col
 or truncation. JSON and YAML output is the API's own response.
 """
 
-from __future__ import annotations
-
 import enum
 import functools
 import json
@@ -14,9 +12,15 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
+lazy import shutil
+
+lazy from rich.console import Console
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from zlayer_native.model.text import text
 from zlayer_native.model.text.text_table import display_width
+lazy from zlayer_native.model.text.yaml_text import is_utf8, yaml_text
 
 _GAP = "  "
 #: The number of each style in an escape sequence; colours are from 30 on.
@@ -112,8 +116,6 @@ def document(output_format: Format, content: Any) -> None:
     if output_format.value == "json":
         _write(json.dumps(content, indent=2))
         return
-    from zlayer_native.model.text.yaml_text import is_utf8, yaml_text
-
     _write(yaml_text(content, allow_unicode=is_utf8(sys.stdout)).rstrip("\n"))
 
 
@@ -143,8 +145,6 @@ def table(
     ]
     room = sys.maxsize
     if on_terminal():
-        import shutil  # It loads the compression modules, which scripts should not wait for.
-
         room = shutil.get_terminal_size().columns
     kept = list(range(len(headers)))
     left_out = []
@@ -168,10 +168,6 @@ def table(
 
 def _fold(rows: Sequence[Sequence[Cell]]) -> None:
     """Print a table that is too wide. Only this needs rich, which is slow to load."""
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
-
     drawn = Table(box=None, pad_edge=False, header_style="bold")
     for header in rows[0]:
         drawn.add_column(Text(header.text), overflow="fold")

@@ -1,15 +1,10 @@
 """The checks of a machine, as `doctor`, `setup` and `node inspect` print them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import NodeCheck
+lazy from zlayer_native.client.generated.documents import NodeCheck
 
 _STYLES = {"ok": "green", "warning": "yellow", "failed": "red"}
 _WIDTHS = (0, 7, 15, 0)

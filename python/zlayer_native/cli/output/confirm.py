@@ -1,7 +1,5 @@
 """Confirmation prompts for irreversible changes."""
 
-from __future__ import annotations
-
 import sys
 
 import typer

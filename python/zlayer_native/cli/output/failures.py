@@ -1,7 +1,5 @@
 """The report of a failure: one cause, the last output, further reasons, a fix and one command."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,15 +1,8 @@
 """Cells that show the core's verdicts."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from zlayer_native.cli.output import Cell
 from zlayer_native.model.text import suggested
-from zlayer_native.model.views.verdicts import verdict_of, verdict_text
-
-if TYPE_CHECKING:
-    from zlayer_native.model.views.verdicts import Assessed
+from zlayer_native.model.views.verdicts import Assessed, verdict_of, verdict_text
 
 _STYLES = {"ok": "green", "updating": "cyan", "stopped": "dim", "down": "red", "failed": "red"}
 
@@ -25,12 +18,9 @@ def verdict_cell(judged: Assessed) -> Cell:
     return Cell(suggested.completed(verdict_text(verdict_of(judged))), health_cell(judged).style)
 
 
-def reason_cell(judged: Assessed, older: object = None) -> Cell:
-    """Make a table cell that shows a verdict's reason.
-
-    Releases before 0.2.0 send no verdict; the cell then shows `older`.
-    """
-    return advice_cell(judged["verdict"]["reason"] if "verdict" in judged else older)
+def reason_cell(judged: Assessed) -> Cell:
+    """Make a table cell that shows a verdict's reason."""
+    return advice_cell(verdict_of(judged)["reason"])
 
 
 def advice_cell(message: object, style: str = "") -> Cell:

@@ -1,7 +1,5 @@
 """Prints interleaved lines from several writers, including unfinished ones like progress bars."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Hashable

@@ -1,22 +1,16 @@
 """Printing of the API's lists."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
-
-if TYPE_CHECKING:
-    from zlayer_native.client.http.paging import Page
-
-_Item = TypeVar("_Item")
+lazy from zlayer_native.client.http.paging import Page
 
 
 @dataclass(frozen=True)
-class Listing(Generic[_Item]):
+class Listing[Item]:
     """How the items of one kind are printed.
 
     Attributes:
@@ -32,23 +26,23 @@ class Listing(Generic[_Item]):
     """
 
     headers: Sequence[str]
-    row: Callable[[_Item, bool], list[Cell]]
-    name: Callable[[_Item], object]
+    row: Callable[[Item, bool], list[Cell]]
+    name: Callable[[Item], object]
     empty: str
     wide_headers: Sequence[str] = ()
     gives_way: Sequence[str] = ()
     afterwards: Callable[[], None] | None = None
     optional: Sequence[str] = ()
-    order: Callable[[_Item], Any] | None = None
+    order: Callable[[Item], Any] | None = None
 
-    def show(self, output_format: Format, page: Page[_Item]) -> None:
+    def show(self, output_format: Format, page: Page[Item]) -> None:
         """Print a page of the API in the wanted format."""
         names = map(self.name, page["items"])
         output.show(output_format, page, names, lambda wide: self.draw(page["items"], wide))
         if self.afterwards:
             self.afterwards()
 
-    def draw(self, items: Sequence[_Item], wide: bool) -> None:
+    def draw(self, items: Sequence[Item], wide: bool) -> None:
         """Print the table. With `wide`, add the wide columns and drop none."""
         headers = [*self.headers, *(self.wide_headers if wide else ())]
         ordered = sorted(items, key=self.order) if self.order else items

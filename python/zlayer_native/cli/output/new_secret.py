@@ -1,7 +1,5 @@
 """Outputs a new secret, which is shown only once, to standard output or a new file of mode 0600."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

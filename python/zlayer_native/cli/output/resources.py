@@ -1,15 +1,9 @@
 """Amounts of resources as text."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from zlayer_native.model.jobs.queue import amounts
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.commands import Quota
-    from zlayer_native.model.generated.jobs import Amounts
+lazy from zlayer_native.model.generated.commands import Quota
+lazy from zlayer_native.model.generated.jobs import Amounts
 
 
 def _amount(name: str, count: float) -> str:

@@ -1,12 +1,13 @@
 """A progress bar for bytes, on a terminal."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import sys
 from collections.abc import Callable, Iterator
 from typing import Any
+
+lazy from rich import progress
+lazy from rich.console import Console
 
 #: Smaller transfers finish too quickly to need a bar.
 _BAR_BYTES_MIN = 1 << 20
@@ -20,9 +21,6 @@ def transfer_bar() -> Iterator[Callable[[str, int, int | None], None]]:
 
         @functools.cache
         def start_bar() -> tuple[Any, Any]:
-            from rich import progress
-            from rich.console import Console
-
             bar = progress.Progress(
                 progress.TextColumn("{task.description}", markup=False),
                 progress.BarColumn(),

@@ -1,7 +1,5 @@
 """`--watch`: prints a response again whenever it changes."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import io
@@ -9,26 +7,23 @@ import shutil
 import sys
 from collections.abc import Callable
 from time import sleep
-from typing import TypeVar
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Format
-from zlayer_native.client.following.backend import TransientErrors
+from zlayer_native.client.following.read_backend import TransientErrors
 from zlayer_native.client.http.client import Api
-
-_Found = TypeVar("_Found")
 
 #: Poll interval in seconds. A lost connection makes a node Suspect within a second.
 _PERIOD_SECS = 1.0
 _UP, _CLEAR_LINE, _CLEAR_BELOW = "\x1b[{lines}A", "\x1b[K", "\x1b[J"
 
 
-def show(
+def show[Found](
     api: Api,
     watch: bool,
     output_format: Format,
-    fetch: Callable[[], _Found],
-    draw: Callable[[_Found], None],
+    fetch: Callable[[], Found],
+    draw: Callable[[Found], None],
 ) -> None:
     """Print what a server answers; with `watch` again and again, until Ctrl-C.
 
@@ -49,7 +44,7 @@ def show(
         return
     trouble = TransientErrors(output.note)
     screen = _Screen()
-    document: _Found | None = fetch()
+    document: Found | None = fetch()
     while True:
         if document is None:
             screen.leave()  # A warning was printed below the last frame.

@@ -1,10 +1,8 @@
 """`zlayerd bench`: benchmarks with real processes, real mTLS and real clocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal, cast
+from typing import Annotated, Any, Literal, cast
 
 import typer
 
@@ -12,10 +10,15 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.client.generated.paths import STATUS
 from zlayer_native.model.text.text_table import aligned
-
-if TYPE_CHECKING:
-    from zlayer_native.cli.verbs.bench_reports import HeartbeatReport, PlacementReport
-    from zlayer_native.client.generated.documents import Status
+lazy from zlayer_native._bridge import build
+lazy from zlayer_native._bridge.load import run_load
+lazy from zlayer_native.bench import dispatch as bench_dispatch
+lazy from zlayer_native.bench import raft as bench_raft
+lazy from zlayer_native.bench import watches as bench_watches
+lazy from zlayer_native.bench.raft_server import run
+lazy from zlayer_native.cli.verbs.bench_reports import HeartbeatReport, PlacementReport
+lazy from zlayer_native.client.generated.documents import Status
+lazy from zlayer_native.node.temporary.local_cluster import LocalCluster
 
 app = options.new_app(group=True)
 
@@ -33,8 +36,6 @@ _Json = Annotated[bool, typer.Option("--json", help="Print JSON on one line; ove
 @app.callback()
 def bench() -> None:
     """Benchmark this machine. Everything runs on loopback, in a temporary directory."""
-    from zlayer_native._bridge import build
-
     if not build.is_optimised():
         output.note(f"warning: {build.UNOPTIMISED}")
 
@@ -62,10 +63,7 @@ def heartbeats(
     ] = 50,
     transport: Annotated[
         Literal["compact", "grpc"],
-        typer.Option(
-            help="compact: what workers use; grpc: what earlier releases and clients in other"
-            " languages use."
-        ),
+        typer.Option(help="compact: what workers use; grpc: what clients in other languages use."),
     ] = "compact",
     output_format: options.Output = Format.TABLE,
     as_json: _Json = False,
@@ -78,9 +76,6 @@ def heartbeats(
     Example:
         zlayerd bench heartbeats
     """
-    from zlayer_native._bridge.load import run_load
-    from zlayer_native.node.temporary.local_cluster import LocalCluster
-
     settings = {
         "cluster.max_heartbeats_per_second": cap,
         # In the in-turn phase, a connection sends more than a real worker would.
@@ -139,8 +134,6 @@ def raft(
         zlayerd bench raft
         zlayerd bench raft --in-flight 1 --breakdown
     """
-    from zlayer_native.bench import raft as bench_raft
-
     if kills and servers < _QUORUM_SERVERS:
         raise typer.BadParameter(
             "killing the leader needs at least three servers; raise --servers", param_hint="--kills"
@@ -172,8 +165,6 @@ def placement(
     Example:
         zlayerd bench placement
     """
-    from zlayer_native._bridge.load import run_load
-
     load = {"kind": "placement", "nodes": nodes, "repeats": repeats}
     report = cast("PlacementReport", run_load(load))
     _show(report, output_format, as_json, lambda: _placement_text(report))
@@ -216,8 +207,6 @@ def dispatch(
     Example:
         zlayerd bench dispatch
     """
-    from zlayer_native.bench import dispatch as bench_dispatch
-
     report = bench_dispatch.measure(
         workers=workers, assignments=assignments, scales=scales, replicas=replicas
     )
@@ -256,8 +245,6 @@ def watches(
     Example:
         zlayerd bench watches --workers 1000
     """
-    from zlayer_native.bench import watches as bench_watches
-
     report = bench_watches.measure(
         workers=workers, rate=rate, seconds=seconds, as_clients=as_clients
     )
@@ -269,8 +256,6 @@ def raft_server(
     file: Annotated[Path, typer.Argument(help="JSON file with the server's options.")],
 ) -> None:
     """Run a server of `bench raft` for the parent process."""
-    from zlayer_native.bench.raft_server import run
-
     run(file)
 
 

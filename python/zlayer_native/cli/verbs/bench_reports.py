@@ -1,7 +1,5 @@
 """The figures that `zlayerd bench` prints from the reports of `rust/zlayer-load`."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 

@@ -1,7 +1,5 @@
 """`zlayerd clock`: compares the servers' wall clocks with the cluster's time."""
 
-from __future__ import annotations
-
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.client.admin.clocks import ClockReading, Clocks, read_clocks

@@ -1,12 +1,13 @@
 """`zlayerd completion`: completion scripts of shells."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import typer
+lazy from typer.completion import shell_complete
 
 from zlayer_native.cli import options
+lazy from zlayer_native.cli.main import COMPLETE_VARIABLE, command, register_shells
+lazy from zlayer_native.cli.verb_table import PROGRAM
 
 app = options.new_app()
 
@@ -24,11 +25,6 @@ def completion(
         eval "$(zlayerd completion bash)"
         zlayerd completion fish > ~/.config/fish/completions/zlayerd.fish
     """
-    from typer.completion import shell_complete
-
-    from zlayer_native.cli.main import COMPLETE_VARIABLE, command, register_shells
-    from zlayer_native.cli.verb_table import PROGRAM
-
     register_shells()
     code = shell_complete(command(), {}, PROGRAM, COMPLETE_VARIABLE, f"source_{shell}")
     raise typer.Exit(code)

@@ -1,7 +1,5 @@
 """`zlayerd debug`: collects diagnostics for a bug report."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Annotated
@@ -12,6 +10,8 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import text
+lazy from zlayer_native.cli.verbs.debug_bundle import Bundle
+lazy from zlayer_native.system.files.new_file import NewFile
 
 app = options.new_app("Collect diagnostic information for a bug report.", group=True)
 
@@ -49,9 +49,6 @@ def bundle(
         zlayerd debug bundle -c /etc/zlayer/server.yaml
         journalctl -u zlayerd --since -1h | zlayerd debug bundle --log -
     """
-    from zlayer_native.cli.verbs.debug_bundle import Bundle
-    from zlayer_native.system.files.new_file import NewFile
-
     collected = Bundle()
     collected.add_machine(config)
     # Add the cluster first: that collects the values of its services' variables, which are then

@@ -4,8 +4,6 @@ All content passes through `_without_secrets`. Files in the data directory are l
 read.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json
@@ -16,6 +14,7 @@ import stat
 import tarfile
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -30,8 +29,16 @@ from zlayer_native.client.http.node_lookup import list_clients, list_nodes
 from zlayer_native.client.http.paging import list_services
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.reporting.redaction import redacted
-from zlayer_native.model.workload.private_parts import HIDDEN, env_values, without_private_parts
+from zlayer_native.model.workload.private_parts import (
+    HIDDEN,
+    env_values,
+    program_name,
+    without_private_parts,
+)
 from zlayer_native.system.files.limited_input import opened, too_large
+lazy from zlayer_native.cli.verbs.daemons.server import resolve_as_server
+lazy from zlayer_native.enrollment.profile import cpu_cores, memory_bytes
+lazy from zlayer_native.node.config import resolve, show_resolved
 
 #: Folder of all files in the archive.
 _FOLDER = "zlayerd-debug"
@@ -161,8 +168,6 @@ def _metrics(api: Api) -> str:
 
 
 def _machine() -> dict[str, Any]:
-    from zlayer_native.node.enroll.profile import cpu_cores, memory_bytes
-
     return {
         "host": platform.node(),
         "kernel": platform.version(),
@@ -177,16 +182,15 @@ def _machine() -> dict[str, Any]:
 
 
 def _configuration(config: Path | None) -> str:
-    from zlayer_native.cli.verbs.daemons.server import resolve_as_server
-    from zlayer_native.node.config import show_resolved
-
-    return show_resolved(resolve_as_server(config))
+    resolved = resolve_as_server(config)
+    if command := resolved.config.ca.passphrase_command:
+        ca = resolved.config.ca.model_copy(update={"passphrase_command": program_name(command)})
+        resolved = replace(resolved, config=resolved.config.model_copy(update={"ca": ca}))
+    return show_resolved(resolved)
 
 
 def _listing(config: Path | None) -> str:
     """List the data folder: mode, owner, size, time and name of each file."""
-    from zlayer_native.node.config import resolve
-
     folder = resolve(config).config.data_dir
     lines = [f"{folder}\n"]
     folder.stat()  # Raises if the directory can't be read.

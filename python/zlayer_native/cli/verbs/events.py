@@ -1,11 +1,9 @@
 """`zlayerd events`: prints or follows the event log."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -14,15 +12,12 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.node.choice import listed
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.event_stream import LOST, follow
 from zlayer_native.errors import ApiError
 from zlayer_native.model.scalars.projects import shown as shown_name
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Event, EventsAnswer, Lost
+lazy from zlayer_native.client.generated.documents import Event, EventsAnswer, Lost
 
 app = options.new_app()
 
@@ -247,11 +242,7 @@ def newest(api: Api, wanted: EventFilter, most: int) -> EventsAnswer:
         size = (
             _PAGE_MAX if wanted.kinds or wanted.nodes else min(max(most - len(items), 1), _PAGE_MAX)
         )
-        try:
-            read = api.events_index(before=before, limit=size, class_=wanted.classes)
-        except OlderServer:  # Older servers can only read forwards.
-            read = oldest(api, 0, wanted, _REVISION_MAX)
-            return {**read, "items": _last(read["items"], most), "lost": None}
+        read = api.events_index(before=before, limit=size, class_=wanted.classes)
         page = page or read
         items = [item for item in read["items"] if wanted.takes(item)] + items
         if len(items) >= most or len(read["items"]) < size:
@@ -363,8 +354,7 @@ def _print_gap(lost: Lost | None) -> None:
             " read from its start"
         )
     else:
-        # A server of an earlier release keeps all events from where it resumes.
-        first, last = lost["after"] + 1, lost.get("complete_from", lost["resumes_after"] + 1) - 1
+        first, last = lost["after"] + 1, lost["complete_from"] - 1
         output.note(f"some events from {first} to {last} are no longer kept")
 
 

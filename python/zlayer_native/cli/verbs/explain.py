@@ -1,16 +1,17 @@
 """`zlayerd explain`: the keys of service and job files."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import shutil
+lazy import textwrap
 
 import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
-
-if TYPE_CHECKING:
-    from zlayer_native.cli.file_keys import FileKey
+lazy from zlayer_native.cli.file_keys import FileKey, file_keys, key_types
+lazy from zlayer_native.model.jobs.declaration import Job
+lazy from zlayer_native.model.reporting.problems import nearest, shown
+lazy from zlayer_native.model.services.declaration import Service
 
 app = options.new_app()
 
@@ -38,10 +39,6 @@ def explain(
         zlayerd explain service.health
         zlayerd explain job.retries
     """
-    from zlayer_native.cli.file_keys import file_keys, key_types
-    from zlayer_native.model.jobs.declaration import Job
-    from zlayer_native.model.services.declaration import Service
-
     known = {item.key: item for item in (*file_keys(Service, "service."), *file_keys(Job, "job."))}
     path = _full_key_path(key, ["service", "job", *known])
     items = [item for name, item in known.items() if f"{name}.".startswith(f"{path}.")]
@@ -53,8 +50,6 @@ def explain(
 
 def _full_key_path(key: str, paths: list[str]) -> str:
     """Return the full path of a key, which may lack `service.` or `job.`."""
-    from zlayer_native.model.reporting.problems import nearest, shown
-
     for path in (key, f"service.{key}", f"job.{key}"):
         if path in paths:
             return path
@@ -74,9 +69,6 @@ def _full_key_path(key: str, paths: list[str]) -> str:
 
 def _draw(path: str, items: list[FileKey], types: dict[str, str], wide: bool) -> None:
     """Print each key with its meaning. Of a whole file, print only the top level unless `wide`."""
-    import shutil
-    import textwrap
-
     width = min(shutil.get_terminal_size().columns, _WIDTH_MAX)
     is_overview = "." not in path and not wide
     for item in items:

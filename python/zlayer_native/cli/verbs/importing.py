@@ -1,22 +1,28 @@
 """`zlayerd import`: service and job files from a Compose file."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.errors import ConfigError
 from zlayer_native.system.files.new_file import NewFile
-
-if TYPE_CHECKING:
-    from zlayer_native.client.compose.document import Document
-    from zlayer_native.client.compose.importing import Imported
-    from zlayer_native.client.compose.secrets import Secret
+lazy from zlayer_native.compose.choices import Choices
+lazy from zlayer_native.compose.document import Document
+lazy from zlayer_native.compose.importing import Imported, import_project
+lazy from zlayer_native.compose.reading import read_project
+lazy from zlayer_native.compose.secret_lock import (
+    LOCK_NAME,
+    read_data_folders,
+    read_lock,
+    write_lock,
+)
+lazy from zlayer_native.compose.secrets import Secret
+lazy from zlayer_native.compose.skopeo import read_config
+lazy from zlayer_native.model.text.yaml_text import is_utf8
 
 app = options.new_app()
 
@@ -30,11 +36,19 @@ def command(
     network: Annotated[
         bool,
         typer.Option(
-            "--network",
-            help="Use private networks, as Compose does. Without it, containers use their node's"
-            " network, where all their ports are open.",
+            "--network/--host-network",
+            help="Use private networks, as Compose does, which needs workers that run as root. With"
+            " --host-network, containers use their node's network, where all their ports are open.",
         ),
-    ] = False,
+    ] = True,
+    allow_outbound: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME",
+            help="Let this service connect to any address, although `internal` or `network_mode`"
+            " restricts it in Compose; repeatable.",
+        ),
+    ] = None,
     registry: Annotated[
         str | None,
         typer.Option(
@@ -83,24 +97,18 @@ def command(
 
     Compose itself reads the file, so `docker compose` or `docker-compose` must be installed. No
     Docker engine has to run. Standard error names each key that has no equivalent, with what to do.
-    Passwords are replaced by secrets, and are never printed. With --network, a service without a
-    health check gets that of its image, if `skopeo` is installed to read it from the registry.
+    Passwords are replaced by secrets, and are never printed. A service without a health check gets
+    that of its image, if `skopeo` is installed to read it from the registry.
 
     Secrets' names, and folders that became volumes, are recorded in zlayer-import.lock, next to the
     first FILE. A later import then gives no service the secret of another, or the checkout's files
     in place of its data.
 
     Examples:
-        zlayerd import --network compose.yaml > shop/app.yaml
-        zlayerd import --network compose.yaml --registry registry.example.com/team --out app.yaml
-        zlayerd import --network compose.yaml compose.prod.yaml --out app.yaml --secrets passwords
+        zlayerd import compose.yaml > shop/app.yaml
+        zlayerd import compose.yaml --registry registry.example.com/team --out app.yaml
+        zlayerd import compose.yaml compose.prod.yaml --out app.yaml --secrets passwords
     """
-    from zlayer_native.client.compose.choices import Choices
-    from zlayer_native.client.compose.importing import import_project
-    from zlayer_native.client.compose.reading import read_project
-    from zlayer_native.client.compose.secret_lock import LOCK_NAME, read_data_folders, read_lock
-    from zlayer_native.client.compose.skopeo import read_config
-
     for option, path in (("--out", out), ("--secrets", secrets)):
         if path is not None and (path.exists() or path.is_symlink()):
             raise ConfigError(f"{option}: {path} exists; remove it, or choose another name")
@@ -117,14 +125,16 @@ def command(
         read_config=None if offline else read_config,
         earlier=earlier,
         data_folders=data_folders,
-        choices=Choices(registry, ship or (), job or (), service or ()),
+        choices=Choices(registry, ship or (), job or (), service or (), allow_outbound or ()),
     )
     if secrets is not None:
         _check_not_shipped(secrets, imported.documents, out)
+    is_lock_changed = imported.holders != earlier or {*imported.data_folders} != {*data_folders}
+    if is_lock_changed:
+        _write_lock(lock, imported)
+    if secrets is not None:
         _write_secrets(secrets, imported.secrets)
     if out is None:
-        from zlayer_native.model.text.yaml_text import is_utf8
-
         sys.stdout.write(imported.text(allow_unicode=is_utf8(sys.stdout)))
         sys.stdout.flush()
     else:
@@ -143,15 +153,10 @@ def command(
         output.note(line)
     if imported.has_data:
         output.note("Docker's volumes are not copied: fill the new ones by `zlayerd volume import`")
-    if network and any("volumes" in document for document in imported.documents):
-        output.note(
-            "if it already runs here from an import without --network, put the old names of its"
-            " volumes back, or it starts with empty ones"
-        )
     if any("image_build" in document for document in imported.documents):
         output.note("`zlayerd apply --build` builds and pushes the images")
-    if imported.holders != earlier or {*imported.data_folders} != {*data_folders}:
-        _update_lock(lock, imported, is_new=not (earlier or data_folders))
+    if is_lock_changed and not (earlier or data_folders):
+        output.note(f"keep {lock}: with it, a later import keeps each service's secrets and data")
     _print_needed_secrets(imported.secrets, secrets)
 
 
@@ -166,19 +171,14 @@ def _check_not_shipped(secrets: Path, documents: Sequence[Document], out: Path |
             )
 
 
-def _update_lock(lock: Path, imported: Imported, *, is_new: bool) -> None:
-    from zlayer_native.client.compose.secret_lock import write_lock
-
+def _write_lock(lock: Path, imported: Imported) -> None:
     try:
         write_lock(lock, imported.holders, imported.data_folders)
     except OSError as error:
-        output.note(
-            f"warning: {lock} can't be written ({error.strerror}), so a later import may give a"
+        raise ConfigError(
+            f"{lock} can't be written ({error.strerror}), and without it a later import may give a"
             " service the secret of another: import from a folder that you can write to"
-        )
-        return
-    if is_new:
-        output.note(f"keep {lock}: with it, a later import keeps each service's secrets and data")
+        ) from None
 
 
 def _write_secrets(folder: Path, secrets: Sequence[Secret]) -> None:

@@ -1,7 +1,5 @@
 """`zlayerd ingress`: Traefik in front of the services that have a route."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from pathlib import Path
@@ -11,17 +9,12 @@ import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.client.http.target import check_secrecy, parse_addresses
 from zlayer_native.model.services.ingress import Ingress
 from zlayer_native.model.services.ingress_middlewares import read_middlewares
+lazy from zlayer_native.model.services import Service
 
 app = options.new_app("Print the service file that runs Traefik for all routes.", group=True)
-
-#: Feature level of the key `certificates`.
-_CERTIFICATES_LEVEL = 6
-#: Feature level of a `build` without an artifact.
-_TRIAL_LEVEL = 7
 
 
 @app.callback()
@@ -96,8 +89,6 @@ def print_command(
         zlayerd ingress print --select role=edge --acme ops@example.com
         zlayerd ingress print --cert-secret shop-cert --key-secret shop-key
     """
-    from zlayer_native.model.services import Service
-
     certs = cert_secret or []
     keys = key_secret or []
     if len(certs) != len(keys):
@@ -111,7 +102,7 @@ def print_command(
     trusted = _networks(trust or [])
     read_secs = options.seconds(read_timeout, "--read-timeout")
     defined = {} if middlewares is None else read_middlewares(middlewares)
-    servers, ca_pem, level = _servers(remote, server)
+    servers, ca_pem = _servers(remote, server)
     ingress = Ingress(
         name=name,
         program=traefik,
@@ -124,26 +115,12 @@ def print_command(
         certificates=[*zip(certs, keys, strict=True)],
         acme=acme,
         acme_server=acme_server,
-        checks_certificates=level >= _CERTIFICATES_LEVEL,
         trusted=trusted,
         read_secs=read_secs,
         middlewares=defined,
-        tries_middlewares=bool(defined)
-        and level >= _TRIAL_LEVEL
-        and _can_test_middlewares(remote, select),
         follows_servers=not server,
     )
     Service(**ingress.declaration())  # Checks the names, the ports and the selector.
-    if certs and not ingress.checks_certificates:
-        output.note(
-            "warning: this cluster can't check that a certificate fits its key yet; print the file"
-            " again once it is upgraded"
-        )
-    if defined and not ingress.tries_middlewares:
-        output.note(
-            "warning: a mistake in the middlewares takes a node's ingress down, because servers and"
-            " workers before 0.4.0 can't try them first; print the file again after the upgrade"
-        )
     if acme:
         output.note("run it on one node: Traefik can't share ACME challenges between nodes")
     output.plain_line("# Traefik for all routes, from `zlayerd ingress print`. It needs a token:")
@@ -162,16 +139,8 @@ def _networks(given: list[str]) -> list[str]:
     raise typer.BadParameter("--trust: expected an address, or a network such as 10.0.0.0/24")
 
 
-def _can_test_middlewares(remote: Remote, select: str | None) -> bool:
-    """Return whether all of these nodes can try the middlewares."""
-    with remote.connect() as api:
-        nodes = list_nodes(api, selector=select or "")["items"]
-    inventories = [node["inventory"] for node in nodes]
-    return all((known.get("feature_level") or 0) >= _TRIAL_LEVEL for known in inventories if known)
-
-
-def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str, int]:
-    """Return the URLs that Traefik polls, their CAs, and the feature level; 0 if unknown."""
+def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str]:
+    """Return the URLs that Traefik polls, and their CAs."""
     with remote.connect() as api:
         stored = api.traefik_servers()
         addresses = parse_addresses(",".join(given or stored["urls"] or [api.url]))
@@ -181,4 +150,4 @@ def _servers(remote: Remote, given: list[str] | None) -> tuple[list[str], str, i
             "warning: the API is on loopback, so Traefik gets routes only on a server's machine;"
             " set http.bind, or pass --server"
         )
-    return [address.url for address in addresses], stored["ca_pem"], stored.get("feature_level", 0)
+    return [address.url for address in addresses], stored["ca_pem"]

@@ -1,7 +1,5 @@
 """`zlayerd log-level`: change what a running server logs."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`zlayerd man`: manual pages, for people and for packagers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -11,6 +9,11 @@ import typer
 
 from zlayer_native.cli import options, output, suggestions
 from zlayer_native.errors import ConfigError
+lazy from zlayer_native import __version__
+lazy from zlayer_native.cli.command_tree import load
+lazy from zlayer_native.cli.verb_table import PROGRAM, SUMMARY, VERBS
+lazy from zlayer_native.cli.verbs.man_page import configuration_page, program_page, verb_page
+lazy from zlayer_native.node.config.display.reference import reference
 
 app = options.new_app()
 
@@ -55,20 +58,12 @@ def man(
 
 def pages() -> dict[Path, Callable[[], str]]:
     """Return the function that renders each page, by the page's path in a `man` folder."""
-    from zlayer_native import __version__
-    from zlayer_native.cli.verb_table import PROGRAM, SUMMARY, VERBS
-    from zlayer_native.cli.verbs.man_page import configuration_page, program_page, verb_page
-
     version = f"zlayer-native {__version__}"
 
     def verb(name: str, module: str, summary: str) -> str:
-        from zlayer_native.cli.command_tree import load
-
         return verb_page(PROGRAM, name, summary, load(module), version)
 
     def configuration() -> str:
-        from zlayer_native.node.config.display.reference import reference
-
         return configuration_page(PROGRAM, reference(), version)
 
     verbs = [(name, summary) for name, _, summary in VERBS]

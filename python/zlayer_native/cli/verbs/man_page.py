@@ -1,19 +1,15 @@
 """Manual pages in roff, made from the commands' own help and from the keys of the configuration."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from typer.core import TyperCommand
 
 from zlayer_native.cli.command_tree import KEEP_LINES, Command, leaves
 from zlayer_native.node.config.environment import PREFIX
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config.display.reference import Key
+lazy from zlayer_native.node.config.display.reference import Key
 
 #: Options that many verbs share; a page has them once.
 _SHARED = ("--addr", "--context", "--token-file", "--ca", "--timeout", "--output", "--help")

@@ -1,7 +1,5 @@
 """`zlayerd new`: a first service or job file for the project in the current folder."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 
@@ -9,6 +7,12 @@ import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.errors import ConfigError
+lazy from zlayer_native.scaffolding.first_file import (
+    FILE_NAME,
+    IGNORE_FILE,
+    exclude_from_upload,
+    first_file,
+)
 
 app = options.new_app()
 
@@ -23,15 +27,14 @@ def new(
 
     The command that starts the project is taken from its Procfile, its Django, Flask, FastAPI,
     Streamlit or Gradio app, or its script. The packages are taken from its lock file or its
-    requirements. It prints what it has guessed, and what you must still do. None of the project's
+    requirements. Its SQLite databases and uploads are kept in a volume, and its .env is added to
+    .zlayerignore. It prints what it has guessed, and what you must still do. None of the project's
     code is run, and an existing file is never overwritten.
 
     Examples:
         zlayerd new
         zlayerd new --job
     """
-    from zlayer_native.model.scaffolding.first_file import FILE_NAME, first_file
-
     file = first_file(Path(), is_job=job)
     try:
         with Path(FILE_NAME).open("x", encoding="utf-8", newline="\n") as stream:
@@ -44,6 +47,11 @@ def new(
     output.plain_line(f"{written}, which starts {file.subject}" if file.subject else written)
     for note in file.notes:
         output.note(f"  {note}")
+    try:
+        if file.env_file and exclude_from_upload(Path(), file.env_file):
+            output.note(f"  {IGNORE_FILE} now keeps {file.env_file} from being uploaded")
+    except OSError as error:
+        output.note(f"to do: add {file.env_file} to {IGNORE_FILE}, which can't be written: {error}")
     for warning in file.warnings:
         output.note(f"warning: {warning}")
     for step in file.steps:

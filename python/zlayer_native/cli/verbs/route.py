@@ -1,17 +1,11 @@
 """`zlayerd route`: the hosts and paths that lead to services."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from zlayer_native.cli import options, projects
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.scalars.projects import qualify
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import RouteSummary
+lazy from zlayer_native.client.generated.documents import RouteSummary
 
 app = options.new_app("List the hosts and paths that lead to services.", group=True)
 

@@ -1,7 +1,5 @@
 """`zlayerd status`: the cluster at a glance."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Mapping
@@ -14,25 +12,25 @@ from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.health import advice_cell, verdict_cell
 from zlayer_native.cli.verbs.clock import signed_span
 from zlayer_native.client.admin.clocks import lacks_measurements, wrong_clocks
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.http.compat import OlderServer
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import verdict_of, verdict_text
 from zlayer_native.system.processes import exits
+lazy from zlayer_native.client.generated.documents import (
+    ClusterHealth,
+    Finding,
+    Member,
+    ServerList,
+    Status,
+    Verdict,
+)
+lazy from zlayer_native.client.http.node_lookup import State, list_nodes
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        ClusterHealth,
-        Finding,
-        Member,
-        ServerList,
-        Status,
-        Verdict,
-    )
 
     class _Report(Status):
         """The document that the command prints."""
@@ -166,8 +164,6 @@ def _fetch_once_connected(api: Api, deadline: float) -> _Report:
 
 
 def _has_connecting_nodes(api: Api) -> bool:
-    from zlayer_native.client.http.node_lookup import State, list_nodes
-
     try:
         suspects = list_nodes(api, states=[State.SUSPECT])["items"]
     except ApiError:  # Such as for a token that may not list nodes.
@@ -189,7 +185,7 @@ def _workloads(api: Api) -> list[tuple[str, Cell]]:
         )
         if len(page["items"]) == _COUNTED_MAX or page.get("more"):
             by_state = api.jobs_index(all_projects=everywhere, offset=0, limit=1)["counts"]
-    except ApiError:  # No leader, an older server, or a token that may only monitor.
+    except ApiError:  # No leader, or a token that may only monitor.
         return []
     return [("services", _counts(by_health)), ("jobs", _counts(by_state))]
 
@@ -203,10 +199,7 @@ def _fetch(api: Api) -> _Report:
     """Read the status, the servers and the cluster's health, as one document."""
     status = api.overview_status()
     servers = api.servers_index()
-    if (health := _health(api)) is None:
-        from zlayer_native.cli.verbs.compat import health_of_older
-
-        health = health_of_older(api, status, servers)
+    health = api.overview_cluster_health()
     further = []
     if not health["alarms"] and _out_of_contact(status):
         # A node has connected between the two reads, or a large cluster has reused its verdict.
@@ -226,15 +219,6 @@ def _fetch(api: Api) -> _Report:
 def _out_of_contact(status: Status) -> list[str]:
     counts = status["workers"]
     return [f"{counts[state]} {state}" for state in ("Suspect", "Unreachable") if counts[state]]
-
-
-def _health(api: Api) -> ClusterHealth | None:
-    """Return the cluster's health; None if the server or its leader is too old to give it."""
-    try:
-        health = api.overview_cluster_health()
-    except OlderServer:
-        return None
-    return None if health["is_leader_older"] else health
 
 
 def _clocks(report: _Report) -> Cell:
@@ -315,7 +299,7 @@ def _print(state: _Report, workloads: list[tuple[str, Cell]]) -> None:
             ("server", Cell(server)),
             *([("servers", _quorum(servers, down))] if servers["items"] else []),
             *(("peers", advice_cell(note, "yellow")) for note in servers.get("notes", ())),
-            *([("clocks", _clocks(state))] if "clock" in state else []),
+            ("clocks", _clocks(state)),
             *([("backups", _backups(health))] if health["by_leader"] else []),
             ("workers", Cell(f"{workers['total']}{connected}")),
             ("states", Cell(by_state)),

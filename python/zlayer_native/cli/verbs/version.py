@@ -1,18 +1,17 @@
 """`zlayerd version`: versions of the package and of what it runs on."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import platform
 from typing import TypedDict
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
+lazy from zlayer_native.model.version import COMMIT, VERSION
 
 app = options.new_app()
 
 #: Packages whose version matters when something on the wire or in a certificate is strange.
-_PACKAGES = ("cryptography", "grpcio", "httpx", "protobuf")
+_PACKAGES = ("cryptography", "grpcio", "protobuf")
 
 
 @app.command()
@@ -41,8 +40,6 @@ class Versions(TypedDict):
 
 def versions() -> Versions:
     """Return the versions as a document."""
-    from zlayer_native.model.version import COMMIT, VERSION
-
     return {
         "zlayer_native": VERSION,
         "commit": COMMIT or None,

@@ -1,8 +1,6 @@
 """`zlayerd volume`: the named volumes of services."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -15,15 +13,13 @@ from zlayer_native.cli.verbs.volume_transfers import Name, node_option
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        FoundVolume,
-        VolumeAdopted,
-        VolumeSkipped,
-        VolumeSummary,
-    )
-    from zlayer_native.client.http.paging import Page
+lazy from zlayer_native.client.generated.documents import (
+    FoundVolume,
+    VolumeAdopted,
+    VolumeSkipped,
+    VolumeSummary,
+)
+lazy from zlayer_native.client.http.paging import Page
 
 app = options.new_app("List, copy, move and remove the named volumes of services.", group=True)
 

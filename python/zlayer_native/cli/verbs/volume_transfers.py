@@ -1,12 +1,11 @@
 """`zlayerd volume export`, `import` and `move`."""
 
-from __future__ import annotations
-
 import contextlib
+import functools
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, BinaryIO
+from typing import Annotated, Any, BinaryIO
 
 import typer
 
@@ -16,14 +15,23 @@ from zlayer_native.cli.output.confirm import check_can_ask, confirm
 from zlayer_native.cli.output.transfer import transfer_bar
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.errors import ApiError, Refused, ZLayerError
+from zlayer_native.errors import Refused, ZLayerError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.following.volumes import Tell, TransferProgress
-    from zlayer_native.client.generated.documents import VolumeCopied, VolumeSummary
-    from zlayer_native.client.http.volumes import HttpVolumes
+lazy from zlayer_native.cli.following import backend_of, complete, each
+lazy from zlayer_native.cli.verbs.inside.signals import Signals
+lazy from zlayer_native.client.following.volumes import (
+    Tell,
+    TransferProgress,
+    move_failure,
+    move_off,
+    read_chunks,
+    size_of,
+)
+lazy from zlayer_native.client.following.waits import start_failure
+lazy from zlayer_native.client.generated.documents import VolumeCopied, VolumeSummary
+lazy from zlayer_native.client.http.volumes import HttpVolumes
+lazy from zlayer_native.system.files.whole_file import undone_on_error, whole_file
 
 Name = Annotated[
     str,
@@ -45,9 +53,6 @@ def node_option(flag: str, about: str) -> Any:
 @contextlib.contextmanager
 def _transfers(api: Api) -> Iterator[tuple[HttpVolumes, Callable[[str], Tell]]]:
     """Yield the volume backend, and a factory for progress callbacks by label."""
-    from zlayer_native.cli.following import backend_of
-    from zlayer_native.cli.verbs.inside.signals import Signals
-    from zlayer_native.client.http.volumes import HttpVolumes
 
     def progress_callback(label: str) -> Tell:
         async def tell(news: TransferProgress) -> None:
@@ -85,31 +90,32 @@ def export(
     stop: Annotated[
         bool, typer.Option("--stop", help="Stop the volume's replica during the export.")
     ] = False,
+    live: Annotated[
+        bool,
+        typer.Option("--live", help="Accept an inconsistent copy if files change meanwhile."),
+    ] = False,
 ) -> None:
     """Write a volume to standard output as a tar archive, with owners, modes and links.
 
-    The copy of a volume in use may be inconsistent, unless you use --stop. The replica starts
-    again when the export ends, however it ends.
+    The export fails if a file changes meanwhile, unless you use --stop or --live. After --stop, the
+    replica starts again when the export ends, however it ends.
 
     Examples:
-        zlayerd volume export db.0.data --stop > db.tar
-        zlayerd volume export db.0.data --file db.tar
+        zlayerd volume export db.0.data --stop --file db.tar
+        zlayerd volume export uploads --live > uploads.tar
     """
-    from zlayer_native.cli.following import complete
-    from zlayer_native.system.files.whole_file import whole_file
-
     if file is None and sys.stdout.isatty():
         raise typer.BadParameter("an archive is not for a terminal: redirect it, or use --file")
     with (
         remote.connect() as api,
         _transfers(api) as (volumes, progress_callback),
-        whole_file(file) if file else contextlib.nullcontext(sys.stdout.buffer) as archive,
+        whole_file(file) if file else undone_on_error(sys.stdout.buffer) as archive,
     ):
 
         async def write(chunk: bytes) -> None:
             archive.write(chunk)
 
-        complete(volumes.export(name, write, progress_callback(name), stop=stop))
+        complete(volumes.export(name, write, progress_callback(name), stop=stop, live=live))
         archive.flush()
     if file:
         output.note(f"{name}: exported to {file}")
@@ -138,9 +144,6 @@ def import_(
         zlayerd volume import db.0.data < db.tar
         zlayerd volume import db.0.data --file db.tar --node worker-2 --yes
     """
-    from zlayer_native.cli.following import complete
-    from zlayer_native.client.following.volumes import read_chunks, size_of
-
     if file is None and sys.stdin.isatty():
         raise typer.BadParameter("expected a tar archive on standard input, or --file")
     with remote.connect() as api:
@@ -192,16 +195,14 @@ def move(
 
     The replica is stopped during the copy, and starts on the new node once the copy is complete.
     The old copy is then deleted. If the move is interrupted, the replica restarts where it was.
-    Exit code 3 means that the volume has moved, but a replica fails on the new node, or has not
-    started there after five minutes.
+    The command waits until the replica has been healthy for `update.healthy_for`. Exit code 3 means
+    that the volume has moved, but a replica fails there, or has not started after five minutes.
 
     A shared volume stops all services and jobs that name it, and their other volumes move with it.
 
     Example:
         zlayerd volume move db.0.data --to worker-2
     """
-    from zlayer_native.cli.following import complete
-
     check_can_ask(yes)
     with remote.connect() as api:
         item = api.volumes_show(name)
@@ -225,44 +226,11 @@ def move(
 
 def _watch_start(api: Api, before: VolumeSummary, done: VolumeCopied) -> bool:
     """Watch the users of the moved volumes start; warn and return False if one does not."""
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.client.following.waits import start_trouble
-
-    if before["node_id"] == done["node_id"]:
-        return True
-    project = done["project"]
-    in_project = api.in_project(project)
-    for service, slot in _users_of(in_project, done["names"]):
-        if trouble := complete(
-            start_trouble(backend_of(in_project), service, slot, done["node_id"])
-        ):
-            name, node_id = before["name"], before["node_id"]
-            back = f"`zlayerd volume move {name} --to {node_id} --project {project}` moves it back"
-            output.note(f"warning: {trouble}; {back}")
-            return False
-    return True
-
-
-def _users_of(api: Api, volume_names: list[str]) -> list[tuple[str, int | None]]:
-    """Return the services and slots that use these volumes; None stands for all slots."""
-    users: list[tuple[str, int | None]] = []
-    for volume in map(api.volumes_show, volume_names):
-        if volume.get("shared"):
-            users += [(user, None) for user in volume["users"] if _is_service(api, user)]
-        elif volume["state"] != "unused":
-            users.append((volume["service"], volume["slot"]))
-    return list(dict.fromkeys(users))
-
-
-def _is_service(api: Api, name: str) -> bool:
-    """Whether a user of a shared volume is a service, and not a job."""
-    try:
-        api.services_show(name)
-    except ApiError as error:
-        if error.code != "service_not_found":
-            raise
-        return False
-    return True
+    backend = backend_of(api.in_project(done["project"]))
+    watch = functools.partial(start_failure, backend, node_id=done["node_id"])
+    if failure := complete(move_failure(HttpVolumes(backend), before, done, watch)):
+        output.note(f"warning: {failure}")
+    return failure is None
 
 
 def _move_message(done: VolumeCopied) -> str:
@@ -271,9 +239,6 @@ def _move_message(done: VolumeCopied) -> str:
 
 def move_all(api: Api, node_ids: list[int]) -> bool:
     """Move all volumes off these nodes; return whether all have moved, and no replica fails."""
-    from zlayer_native.cli.following import each
-    from zlayer_native.client.following.volumes import move_off
-
     succeeded = True
     with _transfers(api) as (volumes, progress_callback):
         for node_id in node_ids:

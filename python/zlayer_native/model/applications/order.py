@@ -1,7 +1,5 @@
 """The order in which the services and jobs of an application are applied."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 

@@ -1,7 +1,5 @@
 """Identifies a file of declarations, so that a later `apply` can tell what was removed from it."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

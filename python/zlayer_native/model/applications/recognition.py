@@ -4,8 +4,6 @@ A declaration with a typo or a syntax error must not be skipped, and a file of d
 `apply`. So a file is judged by the keys at its top level, even if it can't be parsed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import difflib
 import re

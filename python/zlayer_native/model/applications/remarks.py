@@ -1,11 +1,6 @@
 """Messages about the side effects of applying an application."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.applications import ApplicationChanged
+lazy from zlayer_native.model.generated.applications import ApplicationChanged
 
 
 def remarks(response: ApplicationChanged, *, dry_run: bool = False) -> list[str]:

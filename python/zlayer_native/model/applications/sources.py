@@ -1,7 +1,5 @@
 """The files of an application: its documents, with their variables filled in."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -33,7 +31,6 @@ class Sources:
     Attributes:
         documents: the documents that could be read, in file order.
         problems: problems with the other documents, and with the variables.
-        warnings: warnings for the user.
         skipped: the files in folders that declare no service or job.
         files: real paths of the files that were used. They are left out of artifacts, since editing
             one would otherwise restart every service that shares the folder.
@@ -47,7 +44,6 @@ class Sources:
     ) -> None:
         self.documents: list[Document] = []
         self.problems: list[ConfigProblem] = []
-        self.warnings: list[str] = []
         self.skipped: list[str] = []
         self._what = ", ".join(map(documents.name_of, paths))
         values, origins = self._values(given, var_files)
@@ -58,7 +54,7 @@ class Sources:
             if not (items := [*self._read(path, var_paths)]):
                 message = f"{documents.name_of(path)}: contains no service or job"
                 if any("compose" in Path(item).name for item in self.skipped):
-                    message += "; Compose files are not read: use `zlayerd import --network FILE`"
+                    message += "; Compose files are not read: use `zlayerd import FILE`"
                 raise ConfigError(message)
             for item in items:
                 self._add(item, variables)
@@ -80,7 +76,6 @@ class Sources:
         if isinstance(item, ConfigProblem):
             self.problems.append(item)
             return
-        self.warnings += item.vars_warnings()
         self.problems += (problems := item.expand(variables))
         if not problems:
             self.documents.append(item)

@@ -1,17 +1,12 @@
 """The id and the start time of one `apply`, which may take several requests."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from zlayer_native.model.generated import services
+lazy from zlayer_native.model.generated import services
 
-#: The id and the age are sent as headers, because a server of an earlier release ignores an unknown
-#: header but refuses an unknown parameter.
+#: The headers with a submission's id and age.
 ID_HEADER, AGE_HEADER = "zlayer-apply-id", "zlayer-apply-age-ms"
 
 #: The largest id or age: the largest integer that every JSON parser represents exactly.

@@ -1,8 +1,5 @@
 """The documents of service and job files, as plain data with the location of each key."""
 
-from __future__ import annotations
-
-import codecs
 import dataclasses
 import functools
 import itertools
@@ -17,7 +14,7 @@ from typing import Any, NamedTuple
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.env_differences import EnvLine
 from zlayer_native.model.documents.env_files import merge_env_files
-from zlayer_native.model.documents.file_vars import REFERENCE, FileVars
+from zlayer_native.model.documents.file_vars import FileVars
 from zlayer_native.model.documents.shared_settings import SharedSettings
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.model.readers.json_source import read_json
@@ -30,6 +27,8 @@ from zlayer_native.model.reporting.problems import (
     shown,
 )
 from zlayer_native.model.reporting.redaction import shown_path
+from zlayer_native.system.files.decoding import UndecodableText, decode_text, wide_encoding
+lazy from zlayer_native.model.readers.yaml_source import Expansion, read_yaml
 
 #: The path that means standard input.
 STDIN = "-"
@@ -55,13 +54,6 @@ class Document(NamedTuple):
     env_files: list[Path]
     #: The line that sets each variable in `env_files`. `expand` fills this map.
     env_lines: dict[str, EnvLine]
-
-    def vars_warnings(self) -> list[str]:
-        """Warn of a `${var.NAME}` that will not be replaced. Call it before `expand`."""
-        if "vars" in self.data or not (reference := REFERENCE.search(repr(self.data))):
-            return []
-        message = f"{reference[0]} is passed on as written, because this document has no `vars`"
-        return [f"{self.places[()]}: {message}"]
 
     def expand(self, variables: FileVars) -> list[ConfigProblem]:
         """Substitute `vars` and merge `env_file` into the data; return the problems."""
@@ -145,8 +137,6 @@ def read(path: str) -> Iterator[Document | ConfigProblem]:
 
 def _yaml_reader() -> Callable[[str, Builder], None]:
     """Return a reader for the documents of one file."""
-    from zlayer_native.model.readers.yaml_source import Expansion, read_yaml
-
     return functools.partial(read_yaml, expansion=Expansion())
 
 
@@ -178,11 +168,9 @@ def _text(path: str, name: str) -> str:
         raise ConfigError(f"{name}: can't be read: {reason}") from None
     if len(content) > SOURCE_BYTES_MAX:
         raise ConfigError(f"{name}: too long (expected at most {SOURCE_BYTES_MAX} bytes)")
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        raise ConfigError(f"{name} is UTF-16: save it as UTF-8")
+    if encoding := wide_encoding(content):
+        raise ConfigError(f"{name} is {encoding}: save it as UTF-8")
     try:
-        return content.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = error.object.count(b"\n", 0, error.start) + 1
-        byte = error.object[error.start]
-        raise ConfigError(f"{name}:{line}: byte {byte:#04x} is not UTF-8") from None
+        return decode_text(content)
+    except UndecodableText as error:
+        raise ConfigError(f"{name}:{error.line}: {error}") from None

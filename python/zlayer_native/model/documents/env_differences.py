@@ -1,10 +1,8 @@
-"""Warnings about `env_file` lines that Docker Compose would read differently.
+"""Errors and warnings about `env_file` lines that Docker Compose would read differently.
 
-A warning names the line and its variable. It has no part of the value, which may be a password,
+A message names the line and its variable. It has no part of the value, which may be a password,
 except the name of a variable that an earlier line has set.
 """
-
-from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -31,12 +29,26 @@ class EnvLine(NamedTuple):
     value: str
     #: The variables that the value refers to as `$NAME` or `$${NAME}`, if earlier lines set them.
     earlier: frozenset[str]
+    #: Whether the value keeps a reference to a variable, outside single quotes.
+    has_unresolved: bool = False
 
 
 def env_line(place: str, written: str, value: str, defined: Collection[str]) -> EnvLine:
     """Describe a line; `defined` are the variables that earlier lines set."""
     names = (match["bare"] or match["escaped"] for match in _DOLLAR.finditer(value))
     return EnvLine(place, written, value, frozenset(name for name in names if name in defined))
+
+
+def unbraced_references(lines: Mapping[str, EnvLine]) -> Iterator[str]:
+    """Yield an error for each line that refers to an earlier variable as `$NAME`."""
+    for name, line in lines.items():
+        text = "" if line.written.startswith("'") else line.value.replace("\\$", "")
+        names = (match["bare"] for match in _DOLLAR.finditer(text) if match["bare"] in line.earlier)
+        if other := next(names, None):
+            yield (
+                f"{line.place}: {name} has a ${other} without braces, which would stay as written:"
+                f" write ${{{other}}}, or use single quotes to keep it"
+            )
 
 
 def env_warnings(lines: Mapping[str, EnvLine], given: Collection[str]) -> list[str]:
@@ -74,10 +86,9 @@ def _differences(line: EnvLine, given: Collection[str]) -> Iterator[str]:
         yield "a # after a tab, which begins a comment here, but not in Compose: quote the value"
     for match in _DOLLAR.finditer(text):
         if match["bare"]:
-            name = match["bare"] if match["bare"] in line.earlier else "NAME"
             yield (
-                f"a ${name} without braces, which stays as written, but which Compose would"
-                f" replace: write ${{{name}}}, or use single quotes to keep it"
+                "a $NAME without braces, which stays as written, but which Compose would"
+                " replace: write ${NAME}, or use single quotes to keep it"
             )
         elif match["end"] != ":-" and not (
             match["escaped"] in given or match["escaped"] in line.earlier

@@ -1,24 +1,26 @@
 """The key `env_file`, which is read on the caller's machine and merged into `env`."""
 
-from __future__ import annotations
-
 import io
 import re
 from pathlib import Path
 from typing import Any
+
+lazy from dotenv.parser import parse_stream
 
 from zlayer_native.model.documents.env_differences import EnvLine, env_line
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
 from zlayer_native.model.readers.text_files import read_text
 from zlayer_native.model.reporting.problems import is_null, shown
 from zlayer_native.model.reporting.redaction import shown_path
-from zlayer_native.model.workload.variables import fill
+from zlayer_native.model.workload.variables import fill, substituted_variables
 
 #: Maximum bytes of all variables; the same limit as in the core.
 _BYTES_MAX = 32 << 10
 _FILES_MAX = 16
 #: `${NAME:-default}`, or its escape. The default may have plain references.
 _DEFAULT = re.compile(r"(\$?)\$\{(\w+):-((?:[^{}]|\$\{\w+\})*)\}", re.ASCII)
+#: What other programs would take for a reference: `${…`, or `$NAME` in upper case.
+_UNRESOLVED = re.compile(r"\$(?:\{|[A-Z][A-Z_]{2,}\b)")
 
 
 def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine]) -> list[Path]:
@@ -57,14 +59,14 @@ def merge_env_files(data: dict[str, Any], folder: Path, lines: dict[str, EnvLine
     return [folder / name for name in names]
 
 
-def read_env_file(path: Path) -> dict[str, str]:
-    """Return the variables of one file.
+def read_env_file(path: Path, lines: dict[str, EnvLine] | None = None) -> dict[str, str]:
+    """Return the variables of one file. `lines` gets the line of each.
 
     Raises:
         ValueError: the file can't be read or understood. The message has none of its values.
     """
     variables: dict[str, str] = {}
-    _read(path, variables, {})
+    _read(path, variables, {} if lines is None else lines)
     return variables
 
 
@@ -75,8 +77,6 @@ def secret_name(prefix: str, variable: str) -> str:
 
 def _read(path: Path, variables: dict[str, str], lines: dict[str, EnvLine]) -> None:
     # Not `dotenv_values`: it skips bad lines, and fills in the caller's own variables.
-    from dotenv.parser import parse_stream
-
     size = sum(len(name) + len(value) for name, value in variables.items())
     for name, value, (written, first), is_invalid in parse_stream(
         io.StringIO(read_text(path, SOURCE_BYTES_MAX))
@@ -89,7 +89,12 @@ def _read(path: Path, variables: dict[str, str], lines: dict[str, EnvLine]) -> N
         right = written.partition("=")[2].lstrip()
         lines[name] = env_line(f"{shown_path(str(path))}:{line}", right, value, variables)
         if len(value) <= _BYTES_MAX and not right.startswith("'"):
-            value = fill(_with_defaults(value, variables), variables)
+            value = _with_defaults(value, variables)
+            # Without the earlier values, which may have a literal `$`.
+            rest = fill(value, dict.fromkeys(substituted_variables(value) & variables.keys(), " "))
+            if _UNRESOLVED.search(rest) or lines[name].earlier:
+                lines[name] = lines[name]._replace(has_unresolved=True)
+            value = fill(value, variables)
         size += len(value) + (-len(variables[name]) if name in variables else len(name))
         variables[name] = value
         if size > _BYTES_MAX:

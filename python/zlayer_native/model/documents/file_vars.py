@@ -1,7 +1,5 @@
 """The key `vars`: `${var.NAME}` is replaced in parsed values, so a value never becomes YAML."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -65,7 +63,9 @@ class FileVars:
     def fill(self, data: dict[str, Any]) -> list[ConfigProblem]:
         """Take `vars` out of a document, and replace its references; return the problems."""
         if is_null(declared := data.pop("vars", None)):
-            return []
+            if undeclared := _undeclared_references(data):
+                return undeclared
+            declared = {}
         if not isinstance(declared, dict):
             return [ConfigProblem(("vars",), f"got {shown(declared)}", "names with their defaults")]
         self.declared |= declared.keys()
@@ -125,3 +125,15 @@ class FileVars:
         # brackets.
         text = UntypedText(REFERENCE.sub(substitute, value))
         return str(text) if is_null(text) else text
+
+
+def _undeclared_references(data: Mapping[str, Any]) -> list[ConfigProblem]:
+    """Return a problem for each key with a reference, in a document that has no `vars`."""
+    problems = []
+    for key, value in data.items():
+        references = (match for match in REFERENCE.finditer(repr(value)) if not match["escape"])
+        if reference := next(references, None):
+            message = f"it has {reference[0]}, but this document has no `vars`"
+            expected = f"the variable in `vars`; to keep the text, ${reference[0]}"
+            problems.append(ConfigProblem((key,), message, expected))
+    return problems

@@ -4,12 +4,11 @@
 sent to a server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Generic, NamedTuple
+from typing import NamedTuple
 
+from zlayer_native.model.packing.credentials import looks_like_credential
 from zlayer_native.model.reporting import origins
 from zlayer_native.model.reporting.problems import ConfigProblem, report
 from zlayer_native.model.workload.artifact import Artifact
@@ -21,20 +20,20 @@ from zlayer_native.model.workload.files import (
 )
 from zlayer_native.model.workload.image_build import is_remote_context
 from zlayer_native.model.workload.inputs import pack_inputs, read_inputs
-from zlayer_native.model.workload.workload import W
+from zlayer_native.model.workload.plaintext import credential_file_reason
+from zlayer_native.model.workload.workload import Workload
+lazy from zlayer_native.model.packing.mounted import pack_mounts
+lazy from zlayer_native.model.packing.packing import Contents, Packed, pack
 
-if TYPE_CHECKING:
-    from zlayer_native.model.packing.packing import Contents, Packed
 
-
-class Resolved(NamedTuple, Generic[W]):
+class Resolved[W: Workload](NamedTuple):
     """A service that names no local path, and the artifact that the cluster needs for it."""
 
     service: W
-    upload: Packed | None = None
+    upload: "Packed | None" = None
 
 
-def resolve_local_paths(
+def resolve_local_paths[W: Workload](
     service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
 ) -> W | ConfigProblem:
     """Make the local paths absolute and read `files` and `each`, or return the first problem.
@@ -68,7 +67,7 @@ def resolve_local_paths(
     return _with_contents(mounted, folder, places)
 
 
-def _with_absolute_mounts(
+def _with_absolute_mounts[W: Workload](
     service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
 ) -> W | ConfigProblem:
     if service.artifact is not None or not service.mounts:
@@ -84,7 +83,7 @@ def _with_absolute_mounts(
     return _with_mount_paths(service, paths)
 
 
-def _with_mount_paths(service: W, paths: Mapping[str, Path | str]) -> W:
+def _with_mount_paths[W: Workload](service: W, paths: Mapping[str, Path | str]) -> W:
     mounts = {
         at: mount.model_copy(update={"path": str(paths[at])})
         for at, mount in service.mounts.items()
@@ -92,7 +91,7 @@ def _with_mount_paths(service: W, paths: Mapping[str, Path | str]) -> W:
     return service.model_copy(update={"mounts": mounts})
 
 
-def _with_contents(
+def _with_contents[W: Workload](
     service: W, folder: Path, places: Mapping[origins.Path, origins.Origin]
 ) -> W | ConfigProblem:
     """Replace each `from` of `files` with the file's content, or report the first that fails."""
@@ -104,19 +103,23 @@ def _with_contents(
         key = ("files", name)
         try:
             with path.open("rb") as file:
-                files[name] = source_of(file.read(CONTENT_BYTES_MAX + 1))
-            files[name] |= {key: value for key, value in source.items() if key != "from"}
+                content = file.read(CONTENT_BYTES_MAX + 1)
         except OSError as error:
             message = f"{path}: {error.strerror}"
             expected = f"a file, relative to the {service.noun} file"
             return ConfigProblem(key, message, expected, origin=places.get(key))
+        # The servers check the content again, but don't learn the name of the local file.
+        if name not in service.allow_plaintext and looks_like_credential(path.name, content):
+            return ConfigProblem(key, credential_file_reason(name), origin=places.get(key))
+        options = {option: value for option, value in source.items() if option != "from"}
+        files[name] = source_of(content) | options
         if content_bytes(files) > CONTENT_BYTES_MAX:
             message = f"with {path} the files are too large"
             return ConfigProblem(key, message, TOO_LARGE, origin=places.get(key))
     return service if files == service.files else service.model_copy(update={"files": files})
 
 
-def resolve_inputs(job: W) -> Resolved[W]:
+def resolve_inputs[W: Workload](job: W) -> Resolved[W]:
     """Replace the `each` of a job by the file that the servers store; raises as `resolve`."""
     if not isinstance(each := getattr(job, "each", None), str | tuple):
         return Resolved(job)
@@ -129,7 +132,7 @@ def resolve_inputs(job: W) -> Resolved[W]:
     return Resolved(job.model_copy(update=keys), upload)
 
 
-def resolve(
+def resolve[W: Workload](
     service: W,
     admit: Callable[[Contents], None] | None = None,
     packer: Callable[..., Packed] | None = None,
@@ -154,12 +157,8 @@ def resolve(
         service = service.model_copy(update={"image_build": None})
     service.model_fields_set.discard("image_build")
     if service.artifact is not None and service.artifact.path is not None:
-        from zlayer_native.model.packing.packing import pack  # Most commands pack nothing.
-
         upload = (packer or pack)(Path(service.artifact.path), admit)
     elif service.artifact is None and service.mounts:
-        from zlayer_native.model.packing.mounted import pack_mounts
-
         sources = {at: Path(mount.path) for at, mount in service.mounts.items()}
         others = {volume.at: True for volume in service.volumes.values() if volume.at}
         others |= {source["at"]: False for source in service.files.values() if "at" in source}

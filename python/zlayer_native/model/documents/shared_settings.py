@@ -1,7 +1,5 @@
 """The key `settings_from`, with which a document repeats the settings of an earlier one."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 
@@ -14,7 +12,8 @@ KEY = "settings_from"
 SHARED_KEYS = (
     *("artifact", "requirements", "extra_requirements", "python_version", "build"),
     *("image", "image_secret", "sandbox", "user", "network"),
-    *("vars", "env", "env_file", "env_from_secret", "files", "volumes"),
+    *("vars", "env", "env_file", "env_from_secret", "files", "allow_plaintext", "volumes"),
+    *("keep", "keep_with"),
 )
 #: Maximum characters that the documents of one file may repeat.
 _CHARACTERS_MAX = 16 << 20
@@ -38,6 +37,8 @@ class SharedSettings:
             if self._characters > _CHARACTERS_MAX:
                 message = f"the file repeats more than {_CHARACTERS_MAX >> 20} MiB of settings"
                 return ConfigProblem((KEY,), message, "several files", origin=places[(KEY,)])
+            if data.get("keep") == []:
+                settings = {key: settings[key] for key in settings if key != "keep_with"}
             _merge(data, copy.deepcopy(settings))
             for path, place in their_places.items():
                 if path and path[0] in settings:
@@ -45,6 +46,8 @@ class SharedSettings:
         if isinstance(own_name := data.get("name"), str):
             # A copy, because the caller fills in the document's variables.
             own = copy.deepcopy({key: data[key] for key in SHARED_KEYS if key in data})
+            if own.get("keep") and is_null(own.get("keep_with")):
+                own["keep_with"] = own_name
             self._earlier[own_name] = _without_ports(own), places
         return None
 

@@ -114,6 +114,17 @@ class LocksRenewed(TypedDict):
     gone: list[HeldLock]
 
 
+class LastRenewals(TypedDict):
+    """When the leases of locks were last renewed during one leadership."""
+
+    term: int
+    """Term of the leadership."""
+    node: int
+    """Id of the leader."""
+    ages_ms: list[tuple[int, int]]
+    """Fences, each with the milliseconds since one of its renewals."""
+
+
 class AdminRequestAdd(TypedDict):
     """Add a new server as a learner, which receives the log and does not vote."""
 
@@ -175,15 +186,6 @@ class AdminRequestReadLogs(TypedDict):
     """
 
     read_logs: LogsQuery
-
-
-class AdminRequestServiceNews(TypedDict):
-    """
-    Wait for changes of all services in the leader's feed. Followers send this if they or the
-    leader are older than 0.4.0.
-    """
-
-    service_news: TablePosition
 
 
 class AdminRequestChangeApplication(TypedDict):
@@ -380,6 +382,11 @@ class DrainQuery(TypedDict):
     """Whether the drain waits for all replicas that have no other place."""
 
 
+class AdminRequestCheckDrainFields(TypedDict):
+    node_id: int
+    """Id of the node."""
+
+
 class NodeReplicasQuery(TypedDict):
     """The replicas of services and jobs on one node."""
 
@@ -453,6 +460,11 @@ class AdminRequestArtifactsFields(TypedDict):
 class AdminRequestRenewLocksFields(TypedDict):
     items: list[HeldLock]
     """The locks."""
+
+
+class AdminRequestLastRenewalsFields(TypedDict):
+    server: int
+    """Id of the server."""
 
 
 class KeptCode(TypedDict):
@@ -643,6 +655,12 @@ class AdminRequestPreviewDrain(TypedDict):
     preview_drain: DrainQuery
 
 
+class AdminRequestCheckDrain(TypedDict):
+    """Refuse to drain a node if a replica there has a database that is in no volume."""
+
+    check_drain: AdminRequestCheckDrainFields
+
+
 class AdminRequestNodeReplicas(TypedDict):
     """List the replicas and tasks on a node."""
 
@@ -703,6 +721,12 @@ class AdminRequestRenewLocks(TypedDict):
     renew_locks: AdminRequestRenewLocksFields
 
 
+class AdminRequestLastRenewals(TypedDict):
+    """Read the renewals of locks that a server recorded when it last led; null if it has none."""
+
+    last_renewals: AdminRequestLastRenewalsFields
+
+
 class AdminRequestKeepCode(TypedDict):
     """Store a one-time sign-in code of the dashboard on this server."""
 
@@ -743,7 +767,7 @@ class Member(TypedDict):
     refused: str | None
     """Why the server refuses the leader's connection."""
     verdict: NotRequired[Verdict]
-    """Health of the server. Absent while the leader runs a release before 0.2.0."""
+    """Health of the server."""
     can_lead: NotRequired[bool]
     """Whether the leadership can be transferred to it."""
     commit: NotRequired[str]
@@ -943,6 +967,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestHealth
     | AdminRequestObserved
     | AdminRequestPreviewDrain
+    | AdminRequestCheckDrain
     | AdminRequestNodeReplicas
     | AdminRequestClusterLoad
     | AdminRequestNodeLoads
@@ -960,7 +985,6 @@ AdminRequest: TypeAlias = (
     | AdminRequestOpenStream
     | AdminRequestServiceWatch
     | AdminRequestSelectedNews
-    | AdminRequestServiceNews
     | AdminRequestChangeApplication
     | AdminRequestApplications
     | AdminRequestApplication
@@ -968,6 +992,7 @@ AdminRequest: TypeAlias = (
     | AdminRequestArtifact
     | AdminRequestArtifacts
     | AdminRequestRenewLocks
+    | AdminRequestLastRenewals
     | AdminRequestKeepCode
     | AdminRequestTakeCode
 )

@@ -274,7 +274,7 @@ class ApplicationRequest(TypedDict):
     dry_run: NotRequired[bool]
     """Change nothing, and say what would be changed."""
     submission: NotRequired[Submission | None]
-    """The apply that the request belongs to. Requires feature level 8."""
+    """The apply that the request belongs to."""
 
 
 class ApplicationsPage(TypedDict):

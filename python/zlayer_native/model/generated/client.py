@@ -5,6 +5,8 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Literal, NotRequired, TypeAlias, TypedDict
 
+from zlayer_native.model.generated.coordination import ValueRead
+
 
 class ClientOptions(TypedDict):
     """Options of a client with a connection of its own. As JSON."""
@@ -43,6 +45,7 @@ class LockHolderDocument(TypedDict):
     fence: int
     since_ms: int
     waiters: int
+    holders: int
 
 
 class NodeDocument(TypedDict):
@@ -97,6 +100,13 @@ class ClientRequestListValuesFields(TypedDict):
 class ClientRequestSnapshotValuesFields(TypedDict):
     prefix: str
     """Only keys with this prefix."""
+    stale: NotRequired[bool]
+    """As in `GetValue`."""
+
+
+class ClientRequestReadValuesFields(TypedDict):
+    read: ValueRead
+    """What to read."""
     stale: NotRequired[bool]
     """As in `GetValue`."""
 
@@ -233,6 +243,12 @@ class ClientRequestSnapshotValues(TypedDict):
     snapshot_values: ClientRequestSnapshotValuesFields
 
 
+class ClientRequestReadValues(TypedDict):
+    """Carry out any read of values. Answered as `SnapshotValues` is, or by a number."""
+
+    read_values: ClientRequestReadValuesFields
+
+
 class ClientRequestGetLock(TypedDict):
     """Read who holds a lock. Answered by a document."""
 
@@ -305,6 +321,7 @@ ClientRequest: TypeAlias = (
     ClientRequestGetValue
     | ClientRequestListValues
     | ClientRequestSnapshotValues
+    | ClientRequestReadValues
     | ClientRequestGetLock
     | ClientRequestListNodes
     | ClientRequestReplicaMaterial

@@ -5,7 +5,7 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict, Union
 
-from zlayer_native.model.generated.coordination import Condition, HeldLock, Write
+from zlayer_native.model.generated.coordination import Condition, HeldLock, LockMode, Write
 from zlayer_native.model.generated.inventory import Inventory
 from zlayer_native.model.generated.services import Verb
 from zlayer_native.model.generated.session import DeferredDeletion, DiskVolume, GuardDeath
@@ -28,17 +28,11 @@ class SetDraining(TypedDict):
     draining: bool
     """Whether the node is to drain."""
     force: NotRequired[bool]
-    """
-    Stop the node's replicas immediately, before their successors run elsewhere. Requires
-    feature level 2.
-    """
+    """Stop the node's replicas immediately, before their successors run elsewhere."""
     keep_serving: NotRequired[bool]
-    """
-    Wait for replicas that have no other place, instead of stopping them. Requires feature
-    level 7.
-    """
+    """Wait for replicas that have no other place, instead of stopping them."""
     reason: NotRequired[str]
-    """Human-readable reason; may be empty. Requires feature level 2."""
+    """Human-readable reason; may be empty."""
 
 
 class RemoveNode(TypedDict):
@@ -51,10 +45,7 @@ class RemoveNode(TypedDict):
     node_id: int
     """Id of the node."""
     force: NotRequired[bool]
-    """
-    Remove the node even if it has named volumes, or has a lease and runs a singleton.
-    Requires feature level 4.
-    """
+    """Remove the node even if it has named volumes, or has a lease and runs a singleton."""
 
 
 class HoldExpiry(TypedDict):
@@ -73,7 +64,7 @@ class HoldExpiry(TypedDict):
 class NoteLeaders(TypedDict):
     """
     Records that the nodes of a cluster in mode `static` follow several leaders. Returns
-    `Done`. Requires feature level 2.
+    `Done`.
     """
 
     type: Literal["note_leaders"]
@@ -82,7 +73,7 @@ class NoteLeaders(TypedDict):
 
 
 class NameServer(TypedDict):
-    """Changes the name of a server. Returns `Done`. Requires feature level 5."""
+    """Changes the name of a server. Returns `Done`."""
 
     type: Literal["name_server"]
     id: int
@@ -92,7 +83,7 @@ class NameServer(TypedDict):
 
 
 class NoteSoftware(TypedDict):
-    """Records which software a worker runs now. Returns `Done`. Requires feature level 5."""
+    """Records which software a worker runs now. Returns `Done`."""
 
     type: Literal["note_software"]
     node_id: int
@@ -182,11 +173,24 @@ class Transact(TypedDict):
 
 
 class DeletePrefix(TypedDict):
-    """Deletes all keys that begin with a prefix. Returns `Deleted`. Requires feature level 9."""
+    """Deletes all keys that begin with a prefix. Returns `Deleted`."""
 
     type: Literal["delete_prefix"]
     prefix: str
     """The prefix; not empty."""
+
+
+class ExpireValues(TypedDict):
+    """
+    Advances the expiry time, which ends the keys that are due. Returns `Done`. Requires
+    feature level 10.
+    """
+
+    type: Literal["expire_values"]
+    now_ms: NotRequired[int]
+    """The expiry time, which the leader fills in."""
+    skew_ms: NotRequired[int]
+    """The cluster's time minus the expiry time, which the leader fills in."""
 
 
 class AcquireLock(TypedDict):
@@ -205,7 +209,28 @@ class AcquireLock(TypedDict):
     owner: NotRequired[str]
     """Human-readable description of the holder."""
     queue: NotRequired[bool]
-    """Wait in the queue while another holder has the lock. Requires feature level 3."""
+    """Wait in the queue while another holder has the lock."""
+
+
+class AcquireInMode(TypedDict):
+    """
+    As `AcquireLock`, for a lock that can have several holders. A claim that had to wait
+    accepts its item by repeating the command. Requires feature level 10.
+    """
+
+    type: Literal["acquire_in_mode"]
+    name: str
+    """Name of the lock."""
+    holder: str
+    """Random id of this acquisition, 32 lower-case hex digits."""
+    owner: str
+    """Human-readable description of the holder."""
+    ttl_ms: int
+    """Time without a renewal after which the lock is released, milliseconds."""
+    queue: bool
+    """Wait in the queue while there is no room."""
+    mode: LockMode
+    """How the holder shares the lock."""
 
 
 class ReleaseLocks(TypedDict):
@@ -626,7 +651,7 @@ class SealedSecret(TypedDict):
     for_job: NotRequired[bool]
     """
     The secret holds variables for jobs. Only its author may use it, nobody can change it, and
-    it is removed with the last of those jobs. Requires feature level 6.
+    it is removed with the last of those jobs.
     """
 
 
@@ -776,7 +801,7 @@ class CreateToken(TypedDict):
     uses_max: int
     """Maximum number of distinct keys that the token admits, at least 1."""
     grants: NotRequired[list[str]]
-    """Grants of every identity of this token. Requires feature level 3."""
+    """Grants of every identity of this token."""
     labels: NotRequired[dict[str, str]]
     """Labels of every node that the token admits; see [`crate::record::TokenRecord::labels`]."""
     labels_allowed: NotRequired[list[str]]
@@ -898,12 +923,9 @@ class CreateApiToken(TypedDict):
     grants: NotRequired[list[str]]
     """Additional permissions."""
     project: NotRequired[str | None]
-    """The project that the token is limited to. Requires feature level 5."""
+    """The project that the token is limited to."""
     user: NotRequired[str | None]
-    """
-    The account that the token's workloads run as, instead of the project's account. Requires
-    feature level 6.
-    """
+    """The account that the token's workloads run as, instead of the project's account."""
 
 
 class RotateApiToken(TypedDict):
@@ -934,7 +956,7 @@ class PutSecret(TypedDict):
 class PutSecrets(TypedDict):
     """
     Sets several secrets of one project atomically. Each service that uses a changed secret
-    gets one new version. Returns `SecretsWritten`. Requires feature level 6.
+    gets one new version. Returns `SecretsWritten`.
     """
 
     type: Literal["put_secrets"]
@@ -945,7 +967,7 @@ class PutSecrets(TypedDict):
 class SwitchVolumes(TypedDict):
     """
     Atomically switches the volumes of several slots, which are kept stopped for the move, to
-    their copies on one node. Returns `Done`, also for a retry. Requires feature level 6.
+    their copies on one node. Returns `Done`, also for a retry.
     """
 
     type: Literal["switch_volumes"]
@@ -956,10 +978,7 @@ class SwitchVolumes(TypedDict):
 
 
 class NoteDisks(TypedDict):
-    """
-    Records the data on workers' disks that belongs to no volume. Returns `Done`. Requires
-    feature level 7.
-    """
+    """Records the data on workers' disks that belongs to no volume. Returns `Done`."""
 
     type: Literal["note_disks"]
     disks: list[DiskNote]
@@ -1066,7 +1085,7 @@ class TransitionItem(TypedDict):
     too fast.
     """
     closed_by_peer: NotRequired[bool]
-    """Whether the node closed or reset the connection. Requires feature level 6."""
+    """Whether the node closed or reset the connection."""
 
 
 class ProjectRecord(TypedDict):
@@ -1075,7 +1094,7 @@ class ProjectRecord(TypedDict):
     name: str
     """Name of the project."""
     user: NotRequired[str | None]
-    """Account that the project's programs run as; none for the worker's own account."""
+    """Account that the project's programs run as; none for the project's uid."""
     quota: Quota
     """Maximum resources that the project's replicas and tasks may reserve at a time."""
     weight: int
@@ -1103,6 +1122,11 @@ class ProjectRecord(TypedDict):
     """Maximum resources that each owner in the project may reserve at a time."""
     preemptible: NotRequired[bool]
     """Whether the project's jobs get `preemptible: true`, unless they are interactive."""
+    trusted: NotRequired[bool]
+    """
+    Whether a worker that can't switch accounts runs the project's programs under its own.
+    Requires feature level 10.
+    """
 
 
 class VolumeChangeSwitch(TypedDict):
@@ -1146,7 +1170,7 @@ Incident: TypeAlias = IncidentStalled | IncidentGuardDied | IncidentDeletionDefe
 class ChangeVolumes(TypedDict):
     """
     Takes a step of a move, an import or an adoption of a slot's volumes. Returns `Done`, also
-    for a retry. Requires feature level 6.
+    for a retry.
     """
 
     type: Literal["change_volumes"]
@@ -1199,7 +1223,9 @@ Command: TypeAlias = Union[
     Transact,
     DeletePrefix,
     "IfHeld",
+    ExpireValues,
     AcquireLock,
+    AcquireInMode,
     ReleaseLocks,
     CorrectClock,
     "By",
@@ -1256,16 +1282,15 @@ class ByLeader(TypedDict):
 
 
 class IfHeld(TypedDict):
-    """
-    Applies a write of values only while a lock is held. Returns the write's outcome. Requires
-    feature level 9.
-    """
+    """Applies a write of values only while locks are held. Returns the write's outcome."""
 
     type: Literal["if_held"]
     lock: HeldLock
     """The lock, and the fence with which it must be held."""
     write: Command
     """`Put`, `Delete`, `Transact` or `DeletePrefix`."""
+    also_held: NotRequired[list[HeldLock]]
+    """Further locks that must be held. Requires feature level 10."""
 
 
 class By(TypedDict):

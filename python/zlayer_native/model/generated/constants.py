@@ -4,14 +4,24 @@ Generated from the Rust types by `make bridge`; never edited.
 """
 
 #: Of the package.
-VERSION = "0.6.0"
+VERSION = "0.7.0"
 #: What every way into the cluster goes by.
 LIMITS = {
     "answer_bytes_max": 268435456,
+    "item_attempts_max": 1000,
     "key_bytes_max": 256,
+    "lock_ttl_ms_max": 3600000,
+    "lock_ttl_ms_min": 1000,
+    "permits_max": 10000,
+    "queue_name_bytes_max": 200,
+    "read_keys_max": 10000,
+    "secret_bytes_max": 65536,
     "transaction_bytes_max": 1048576,
-    "value_bytes_max": 65536,
+    "value_bytes_max": 524288,
+    "value_ttl_ms_max": 3155760000000,
     "request_bytes_max": 262144,
+    "values_max": 1000000,
+    "values_bytes_max": 536870912,
 }
 #: A job's spec with every default.
 SPEC_DEFAULTS: dict[str, object] = {

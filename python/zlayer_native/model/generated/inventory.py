@@ -66,13 +66,13 @@ class Inventory(TypedDict):
     there are none, the worker runs replicas as processes.
     """
     containers: NotRequired[ContainerSupport]
-    """Which containers the worker can run; omitted for `no_crun`. From feature level 5."""
+    """Which containers the worker can run; omitted for `no_crun`."""
     feature_level: NotRequired[int | None]
     """Highest feature level of the services that the worker can run; 3 if omitted."""
     gpu_model: NotRequired[str]
     """
     Model of the worker's GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted
-    if unknown. From feature level 6.
+    if unknown.
     """
     network: NotRequired[NodeNetwork | None]
-    """The worker's support for private networks; omitted if it has none. From feature level 7."""
+    """The worker's support for private networks; omitted if it has none."""

@@ -24,10 +24,7 @@ class JobsQuery(TypedDict):
     env_prefix: NotRequired[str | None]
     """List the variables with this prefix in `declared`."""
     names: NotRequired[list[str]]
-    """
-    Only jobs with these names; empty for all. A leader before 0.4.0 refuses this field and
-    the following ones.
-    """
+    """Only jobs with these names; empty for all."""
     project: NotRequired[str | None]
     """Name of the project; none for `default`, `*` for all."""
     tasks: NotRequired[bool]
@@ -198,7 +195,7 @@ class RunSummary(TypedDict):
     message: str | None
     """What the run is waiting for, or why it ended early."""
     verdict: NotRequired[Verdict]
-    """Health of the run. Absent while the leader runs a release before 0.2.0."""
+    """Health of the run."""
     notes: NotRequired[list[str]]
     """How its tasks deviate from the declaration, such as a limit that is not enforced."""
     busy_ms: NotRequired[int]
@@ -214,11 +211,15 @@ class RunSummary(TypedDict):
     """
     checkpoints: NotRequired[int]
     """Number of tasks that have a stored checkpoint; absent if none has."""
+    earlier_ms: NotRequired[int]
+    """Milliseconds for which a retried run ran before its last retry."""
     expected_start_ms: NotRequired[int]
     """
     When its next task is expected to start, from the time limits of the running tasks. Absent
     unless capacity is reserved for it and those limits are known.
     """
+    first_created_ms: NotRequired[int]
+    """When a retried run was created; `created_ms` and `started_ms` are those of the retry."""
     kept_until_ms: NotRequired[int]
     """When an ended run of a temporary job is deleted, with its logs, outputs and files."""
     left: NotRequired[LeftView]
@@ -229,7 +230,7 @@ class RunSummary(TypedDict):
     note: NotRequired[VersionNote]
     """The note of that version."""
     restarted: NotRequired[int]
-    """How often tasks were interrupted or requeued; absent if never, and below feature level 7."""
+    """How often tasks were interrupted or requeued; absent if never."""
 
 
 class FailureView(TypedDict):
@@ -313,7 +314,7 @@ class JobDetails(TypedDict):
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
     verdict: NotRequired[Verdict]
-    """Health of the job. Absent while the leader runs a release before 0.2.0."""
+    """Health of the job."""
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]
@@ -338,6 +339,8 @@ class JobDetails(TypedDict):
     """The reason for each node; empty unless requested with `why`."""
     declared: NotRequired[DeclaredKeys]
     """Some keys of its declaration; only in a listing with `tasks`."""
+    reopened: NotRequired[int]
+    """Number of the failed and cancelled runs in `totals` that were retried; absent if none."""
     stored: NotRequired[dict[str, StoredOutput]]
     """The stored outputs of the run, by the index of their task; only if they were asked for."""
     stored_checkpoints: NotRequired[dict[str, StoredOutput]]
@@ -345,10 +348,7 @@ class JobDetails(TypedDict):
     tasks: NotRequired[list[TaskRow]]
     """All tasks of `run`, by index; only in a listing with `tasks`."""
     title: NotRequired[str]
-    """
-    The Slurm name of a batch script, or else the first 80 characters of the command. Absent
-    while the leader runs a release before 0.5.0.
-    """
+    """The Slurm name of a batch script, or else the first 80 characters of the command."""
 
 
 class JobView(TypedDict):
@@ -383,7 +383,7 @@ class JobView(TypedDict):
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
     verdict: NotRequired[Verdict]
-    """Health of the job. Absent while the leader runs a release before 0.2.0."""
+    """Health of the job."""
     runs: list[RunSummary]
     """The retained runs, newest first."""
     failures: list[FailureView]
@@ -409,6 +409,8 @@ class JobView(TypedDict):
     spec: Spec
     declared: NotRequired[DeclaredKeys]
     """Some keys of its declaration; only in a listing with `tasks`."""
+    reopened: NotRequired[int]
+    """Number of the failed and cancelled runs in `totals` that were retried; absent if none."""
     stored: NotRequired[dict[str, StoredOutput]]
     """The stored outputs of the run, by the index of their task; only if they were asked for."""
     stored_checkpoints: NotRequired[dict[str, StoredOutput]]
@@ -416,10 +418,7 @@ class JobView(TypedDict):
     tasks: NotRequired[list[TaskRow]]
     """All tasks of `run`, by index; only in a listing with `tasks`."""
     title: NotRequired[str]
-    """
-    The Slurm name of a batch script, or else the first 80 characters of the command. Absent
-    while the leader runs a release before 0.5.0.
-    """
+    """The Slurm name of a batch script, or else the first 80 characters of the command."""
 
 
 class JobSummary(TypedDict):
@@ -454,16 +453,15 @@ class JobSummary(TypedDict):
     run: RunSummary | None
     """The requested run, or else the newest; null before the first run."""
     verdict: NotRequired[Verdict]
-    """Health of the job. Absent while the leader runs a release before 0.2.0."""
+    """Health of the job."""
     declared: NotRequired[DeclaredKeys]
     """Some keys of its declaration; only in a listing with `tasks`."""
+    reopened: NotRequired[int]
+    """Number of the failed and cancelled runs in `totals` that were retried; absent if none."""
     tasks: NotRequired[list[TaskRow]]
     """All tasks of `run`, by index; only in a listing with `tasks`."""
     title: NotRequired[str]
-    """
-    The Slurm name of a batch script, or else the first 80 characters of the command. Absent
-    while the leader runs a release before 0.5.0.
-    """
+    """The Slurm name of a batch script, or else the first 80 characters of the command."""
 
 
 class JobsPage(TypedDict):

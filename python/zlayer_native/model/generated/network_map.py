@@ -98,7 +98,7 @@ class TunnelPeer(TypedDict):
     `Ready`.
     """
     id: NotRequired[int]
-    """The peer's node id. A server of 0.4.0 does not send it."""
+    """The peer's node id."""
 
 
 class NetworkMap(TypedDict):

@@ -5,7 +5,7 @@ Generated from the Rust types by `make bridge`; never edited.
 
 from typing import Protocol, overload
 
-from zlayer_native.model.generated import (
+lazy from zlayer_native.model.generated import (
     admin,
     applications,
     cluster_load,
@@ -52,6 +52,8 @@ class AdminOverloads(Protocol):
     async def admin_request(
         self, request: admin.AdminRequestPreviewDrain
     ) -> admin.DrainPreview: ...
+    @overload
+    async def admin_request(self, request: admin.AdminRequestCheckDrain) -> commands.Done: ...
     @overload
     async def admin_request(
         self, request: admin.AdminRequestNodeReplicas
@@ -104,10 +106,6 @@ class AdminOverloads(Protocol):
     ) -> services.ServicesPart | services.TablePosition | None: ...
     @overload
     async def admin_request(
-        self, request: admin.AdminRequestServiceNews
-    ) -> services.ServicesPart: ...
-    @overload
-    async def admin_request(
         self, request: admin.AdminRequestChangeApplication
     ) -> applications.ApplicationChanged: ...
     @overload
@@ -128,6 +126,10 @@ class AdminOverloads(Protocol):
     async def admin_request(self, request: admin.AdminRequestArtifacts) -> admin.ArtifactsInUse: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestRenewLocks) -> admin.LocksRenewed: ...
+    @overload
+    async def admin_request(
+        self, request: admin.AdminRequestLastRenewals
+    ) -> admin.LastRenewals | None: ...
     @overload
     async def admin_request(self, request: admin.AdminRequestKeepCode) -> commands.Done: ...
     @overload

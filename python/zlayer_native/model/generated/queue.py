@@ -62,10 +62,7 @@ class QueueEntry(TypedDict):
     reason: str | None
     """What it waits for."""
     command: NotRequired[str]
-    """
-    Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out,
-    and so does an attached service.
-    """
+    """Its program and arguments, cut after 200 characters; absent for an attached service."""
     expected_start_ms: NotRequired[int]
     """
     When its next task is expected to start, from the time limits of the running tasks. Absent
@@ -74,10 +71,7 @@ class QueueEntry(TypedDict):
     nodes: NotRequired[list[str]]
     """Names of the first 32 nodes that it runs on; absent if there are none."""
     title: NotRequired[str]
-    """
-    For a job, its Slurm name or the beginning of its command. Absent while the leader runs a
-    release before 0.5.0.
-    """
+    """For a job, its Slurm name or the beginning of its command."""
 
 
 class ProjectTotals(TypedDict):

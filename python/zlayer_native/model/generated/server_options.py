@@ -153,8 +153,7 @@ class RaftOptions(TypedDict):
     worker_fallback_addr: NotRequired[str]
     """
     Another address of the worker port, in the same form, which is announced too; may be
-    empty. Below feature level 9 the log holds one address, and then holds this one: it is the
-    address that earlier releases announced.
+    empty.
     """
     members: NotRequired[list[MemberOptions]]
     """

@@ -108,10 +108,7 @@ class VersionView(TypedDict):
     at_ms: int
     by: str
     proven: NotRequired[bool]
-    """
-    Whether it is known to have been rolled out in full, and has not been undone. Absent while
-    the leader runs a release before 0.3.0.
-    """
+    """Whether it is known to have been rolled out in full."""
     note: NotRequired[VersionNote]
 
 
@@ -152,6 +149,23 @@ class WaitingView(TypedDict):
     By name, the run of each needed job that has not succeeded, and the version of each needed
     service (0 for any).
     """
+
+
+class WrittenView(TypedDict):
+    """The files that a replica has created or changed in its own folder, which no volume has."""
+
+    slot: int
+    fence: int
+    node_id: int
+    node_name: str
+    files: int
+    """Number of files."""
+    names: list[str]
+    """Paths of the largest files."""
+    databases: list[str]
+    """Paths of the SQLite databases."""
+    folder: str
+    """The folder on the node in which the files are set aside; empty while the replica has them."""
 
 
 class Superseded(TypedDict):
@@ -226,6 +240,10 @@ ReplicaState: TypeAlias = Literal[
     "fetching", "installing", "starting", "healthy", "unhealthy", "failed", "stopping", "unknown"
 ]
 """The state of a replica; `unknown` on a node without a lease."""
+
+
+Trial: TypeAlias = Literal["pending", "passed", "failed"]
+"""Whether a replica has shown that it works on its node."""
 
 
 PlainJobVerb: TypeAlias = Literal["trigger", "remove"]
@@ -348,7 +366,7 @@ class ReplicaItem(TypedDict):
     is_endpoint: NotRequired[bool]
     """Whether requests may be sent to it."""
     stop_cause: NotRequired[StopCause]
-    """Why the cluster is stopping it; absent if it is not, and below feature level 7."""
+    """Why the cluster is stopping it; absent if it is not."""
 
 
 class ServiceChanged(TypedDict):
@@ -463,8 +481,10 @@ class ReplicaView(TypedDict):
     is_endpoint: NotRequired[bool]
     """Whether requests may be sent to it."""
     since_ms_ago: int | None
+    trial: NotRequired[Trial]
+    """Whether the replica has shown that it works on its node."""
     stop_cause: NotRequired[StopCause]
-    """Why the cluster is stopping it; absent if it is not, and below feature level 7."""
+    """Why the cluster is stopping it; absent if it is not."""
 
 
 class ReplicaOnNode(TypedDict):
@@ -626,7 +646,7 @@ class ServiceDetails(TypedDict):
     of a failed update.
     """
     verdict: NotRequired[Verdict]
-    """Health of the service. Absent while the leader runs a release before 0.2.0."""
+    """Health of the service."""
     abandoned_version: NotRequired[int | None]
     """Version that the last update was rolled back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
@@ -646,8 +666,19 @@ class ServiceDetails(TypedDict):
     reasons: list[ReasonCount]
     nodes: list[NodeReason]
     """The reason for each node; empty unless requested with `why`."""
+    rebalance_failure: NotRequired[str]
+    """The moves of a rebalance that have ended on their old nodes, until the next change."""
+    repair_failure: NotRequired[str]
+    """Why a replica does not start with a new address or secret. The cluster keeps trying."""
+    repairing: NotRequired[int]
+    """
+    Slots that have yet to be proven with a new address or secret. Absent below feature level
+    10, where those are rolled out as a version.
+    """
     waiting: NotRequired[WaitingView]
     """The version that waits for its needs, if one does."""
+    written: NotRequired[list[WrittenView]]
+    """The files that replicas have written outside volumes, for up to 100 replicas."""
 
 
 class ServiceView(TypedDict):
@@ -686,7 +717,7 @@ class ServiceView(TypedDict):
     of a failed update.
     """
     verdict: NotRequired[Verdict]
-    """Health of the service. Absent while the leader runs a release before 0.2.0."""
+    """Health of the service."""
     abandoned_version: NotRequired[int | None]
     """Version that the last update was rolled back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
@@ -712,8 +743,19 @@ class ServiceView(TypedDict):
     The declaration that lost a conflict after a network partition, until the service is
     changed again; otherwise null.
     """
+    rebalance_failure: NotRequired[str]
+    """The moves of a rebalance that have ended on their old nodes, until the next change."""
+    repair_failure: NotRequired[str]
+    """Why a replica does not start with a new address or secret. The cluster keeps trying."""
+    repairing: NotRequired[int]
+    """
+    Slots that have yet to be proven with a new address or secret. Absent below feature level
+    10, where those are rolled out as a version.
+    """
     waiting: NotRequired[WaitingView]
     """The version that waits for its needs, if one does."""
+    written: NotRequired[list[WrittenView]]
+    """The files that replicas have written outside volumes, for up to 100 replicas."""
 
 
 class VerbJob(TypedDict):
@@ -758,7 +800,7 @@ class ServiceSummary(TypedDict):
     of a failed update.
     """
     verdict: NotRequired[Verdict]
-    """Health of the service. Absent while the leader runs a release before 0.2.0."""
+    """Health of the service."""
     abandoned_version: NotRequired[int | None]
     """Version that the last update was rolled back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
@@ -766,6 +808,13 @@ class ServiceSummary(TypedDict):
     Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is
     done, and null if it waits for something other than a timer. A stopped service is done
     when no replica is left.
+    """
+    repair_failure: NotRequired[str]
+    """Why a replica does not start with a new address or secret. The cluster keeps trying."""
+    repairing: NotRequired[int]
+    """
+    Slots that have yet to be proven with a new address or secret. Absent below feature level
+    10, where those are rolled out as a version.
     """
     waiting: NotRequired[WaitingView]
     """The version that waits for its needs, if one does."""
@@ -811,7 +860,7 @@ class Change(TypedDict):
     token.
     """
     submission: NotRequired[Submission | None]
-    """The apply that the request belongs to. Requires feature level 8."""
+    """The apply that the request belongs to."""
     user: NotRequired[str | None]
     """The account of the actor's token, if it has one of its own."""
 

@@ -152,6 +152,28 @@ class DiskVolume(TypedDict):
     """
 
 
+class WrittenFiles(TypedDict):
+    """
+    The files that one replica of a service has created or changed in its copy of the
+    artifact.
+    """
+
+    service: str
+    """Qualified name of the service."""
+    slot: int
+    """Slot of the replica."""
+    fence: int
+    """Fence of the replica."""
+    files: int
+    """Number of files."""
+    names: list[str]
+    """Paths of the largest files."""
+    databases: list[str]
+    """Paths of the SQLite databases."""
+    folder: str
+    """The folder on the node in which the files are set aside; empty while the replica has them."""
+
+
 class Connected(TypedDict):
     """The session is open: the server answers."""
 
@@ -283,6 +305,15 @@ class DeviceGrant(TypedDict):
     """Thousandths of the device; 1,000 is the whole."""
 
 
+class ProjectAccount(TypedDict):
+    """The account that the cluster has assigned to a replica's project."""
+
+    uid: int
+    """The uid and gid of the replicas that have no `user`."""
+    trusted: bool
+    """Whether a worker that can't switch accounts may run the replica under its own."""
+
+
 class AssignedVolume(TypedDict):
     """The identity of the volume data that a replica may start on."""
 
@@ -389,10 +420,7 @@ class TaskRange(TypedDict):
     attempt: int
     """Number of the attempt, from 1."""
     restarts: NotRequired[int]
-    """
-    Number of times that each task was restarted without using a retry; absent if never.
-    Requires feature level 7.
-    """
+    """Number of times that each task was restarted without using a retry; absent if never."""
 
 
 class GangMember(TypedDict):
@@ -529,10 +557,7 @@ class Lane(TypedDict):
     gang: GangMember | None
     """The lane's position in its gang, if the job is a gang."""
     kill: NotRequired[bool]
-    """
-    Whether the lane's task is killed immediately, even if it is already stopping. Requires
-    feature level 7.
-    """
+    """Whether the lane's task is killed immediately, even if it is already stopping."""
 
 
 class ReplicaStatus(TypedDict):
@@ -607,6 +632,8 @@ class NewReplica(TypedDict):
     """
     lane: NotRequired[Lane]
     """Present if the replica belongs to a job."""
+    project_account: NotRequired[ProjectAccount]
+    """Absent below feature level 10."""
     volumes: NotRequired[dict[str, AssignedVolume]]
     """The identities of its named volumes, by name; absent while they have none."""
 
@@ -631,35 +658,28 @@ class NodeReport(TypedDict):
     draining: NotRequired[bool]
     """The worker wants to stop: what it runs is moved to others."""
     daemon_silent: NotRequired[bool]
-    """
-    Its daemon's event loop does not run, so the rest may be out of date. The session sets it.
-    Servers read it from feature level 8 on.
-    """
+    """Its daemon's event loop does not run, so the rest may be out of date. The session sets it."""
     deferred_deletions: NotRequired[list[DeferredDeletion]]
-    """
-    Folders that it keeps because they contain mounts, the oldest first. Servers read it from
-    feature level 8 on.
-    """
+    """Folders that it keeps because they contain mounts, the oldest first."""
     guard_death: NotRequired[GuardDeath | None]
-    """The latest death of its guard, if that is recent. Servers read it from feature level 7 on."""
+    """The latest death of its guard, if that is recent."""
     guard_silent: NotRequired[bool]
-    """
-    Its guard does not answer, so `replicas` may be out of date. Servers read it from feature
-    level 7 on.
-    """
+    """Its guard does not answer, so `replicas` may be out of date."""
     left: NotRequired[list[LeftFiles]]
     """The files that the tasks of lanes have left on the node."""
     network: NotRequired[NetworkReport | None]
-    """
-    The state of its private networks; absent while it follows no network map. Servers read it
-    from feature level 8 on.
-    """
+    """The state of its private networks; absent while it follows no network map."""
     outcomes: NotRequired[list[TaskOutcome]]
     """What became of tasks that are still assigned to its lanes."""
     restarting: NotRequired[bool]
     """The worker's process is about to restart, and leaves its replicas running."""
     volumes: NotRequired[list[DiskVolume]]
-    """The copies of named volumes on its disk. Servers read it from feature level 6 on."""
+    """The copies of named volumes on its disk."""
+    written: NotRequired[list[WrittenFiles]]
+    """
+    The files that replicas of services have written into their own folders, the most
+    important first. Servers read it from feature level 10 on.
+    """
 
 
 class Plan(TypedDict):

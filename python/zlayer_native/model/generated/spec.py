@@ -81,6 +81,20 @@ class Image(TypedDict):
     """
 
 
+class KeptPaths(TypedDict):
+    """Paths in a replica's folder that live in a volume."""
+
+    service: str
+    """
+    Name of the service that the files belong to, within the project. A migration names the
+    service that it migrates.
+    """
+    volume: str
+    """The entry of `volumes` that has the files."""
+    paths: list[str]
+    """Paths relative to the artifact. That of a folder ends with `/`."""
+
+
 class ArtifactMount(TypedDict):
     """A file or folder of the artifact that a container mounts."""
 
@@ -103,16 +117,15 @@ class VersionNote(TypedDict):
     The git commit of the service's file, with `-dirty` if there were uncommitted changes; may
     be empty.
     """
+    accept_volumes: NotRequired[list[str]]
+    """
+    Only in a request: the volumes that may start empty after a rename, or get the data of
+    another service. The leader removes this field before it writes the log.
+    """
     application: NotRequired[str]
-    """
-    Only in a request: the application for whose release the declaration is checked. Requires
-    feature level 6.
-    """
+    """Only in a request: the application for whose release the declaration is checked."""
     source: NotRequired[str]
-    """
-    Only in a request: `FOLDER/FILE`, which stands for the file that declares the service.
-    Requires feature level 6.
-    """
+    """Only in a request: `FOLDER/FILE`, which stands for the file that declares the service."""
 
 
 class Route(TypedDict):
@@ -148,7 +161,7 @@ class Volume(TypedDict):
     shared: NotRequired[bool]
     """
     Whether the volume is a single directory of the project, shared by all services and jobs
-    that name it. Requires feature level 6.
+    that name it.
     """
 
 
@@ -656,6 +669,11 @@ class Spec(TypedDict):
     The `files` that are certificates, each with the file of its private key. A worker checks
     that the two match.
     """
+    disposable: NotRequired[list[str]]
+    """
+    Paths whose data may be deleted with a replica: relative ones in its folder, and absolute
+    ones for an image's `VOLUME`.
+    """
     env_from_secret: NotRequired[dict[str, str]]
     """Variables whose values are secrets: the name of the secret for each."""
     exact_requirements: NotRequired[bool]
@@ -684,6 +702,8 @@ class Spec(TypedDict):
     Tasks, retries and schedule of a job. Setting this field implies `kind: job`, and `kind:
     job` without this field implies the default job settings.
     """
+    keep: NotRequired[KeptPaths | None]
+    """Paths in a replica's folder that live in one of `volumes`."""
     mounts: NotRequired[dict[str, ArtifactMount]]
     """The parts of the artifact that a container mounts, by their paths in the container."""
     needs: NotRequired[list[str]]
@@ -721,5 +741,12 @@ class Spec(TypedDict):
     """The requests that a proxy sends to the replicas."""
     sandbox: NotRequired[bool]
     """A replica sees only the host's system folders and its own."""
+    strict: NotRequired[bool]
+    """
+    Whether a worker refuses to start a replica if a `${NAME}` has no value, if it can't
+    enforce a limit, or if it can't follow the project's Python version, lock file or indexes.
+    It also enables `${NAME:-}`. The leader sets this field in new versions that have a
+    reference, a limit or packages, once all nodes are new enough.
+    """
     volumes: NotRequired[dict[str, Volume]]
     """Folders that outlive replicas, by name."""

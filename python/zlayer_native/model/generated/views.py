@@ -14,7 +14,7 @@ from zlayer_native.model.generated.commands import (
     Role,
     SealedSecret,
 )
-from zlayer_native.model.generated.coordination import Binding
+from zlayer_native.model.generated.coordination import LockMode, ValueDocument
 from zlayer_native.model.generated.inventory import Inventory
 from zlayer_native.model.generated.jobs import Amounts
 from zlayer_native.model.generated.services import Verdict
@@ -106,11 +106,6 @@ class Token(TypedDict):
     revoked: bool
     use_count: int
     """Number of keys enrolled with the token so far; `TokenNodesPage` lists their machines."""
-    uses: NotRequired[dict[str, int]]
-    """
-    Deprecated: use `use_count`, or list the token's nodes. Maps the key hash of each enrolled
-    machine to its id; omitted if a page would have more than 150,000 entries.
-    """
 
 
 class SecretHolder(TypedDict):
@@ -154,6 +149,10 @@ class ProjectView(TypedDict):
     """A project and what is in it."""
 
     settings: ProjectRecord
+    uid: int
+    """The uid that its programs run as, unless it has a `user`."""
+    is_uid_in_use: bool
+    """False below feature level 10, where `uid` is the one that the project will get."""
     revision: int
     """Changes whenever the settings change."""
     services: int
@@ -215,23 +214,6 @@ class RouteView(TypedDict):
     """The proxy's middlewares that its requests pass through."""
     versions: list[int]
     """The versions whose replicas serve it."""
-
-
-class Value(TypedDict):
-    """A key and its value."""
-
-    key: str
-    """Key: printable ASCII without spaces."""
-    value: str
-    """Value that was put last."""
-    revision: int
-    """Index of the log entry that put the value."""
-    created_revision: int
-    """Index of the log entry that created the key."""
-    changed_ms: int
-    """When the value was put."""
-    binding: NotRequired[Binding]
-    """The lease or lock whose end deletes the value."""
 
 
 ServerRole: TypeAlias = Literal["leader", "follower", "candidate", "learner", "stopped"]
@@ -388,6 +370,8 @@ class LockWaiter(TypedDict):
     ttl_ms: int
     fence: int
     """Fencing token with which the waiter will hold the lock."""
+    mode: NotRequired[LockMode]
+    """How the waiter will share the lock; omitted if it is exclusive."""
 
 
 class ServerClock(TypedDict):
@@ -498,7 +482,7 @@ class Observed(TypedDict):
     `Unreachable` or `Left`.
     """
     verdict: NotRequired[Verdict]
-    """The node's health. Absent in releases before 0.2.0."""
+    """The node's health."""
 
 
 class ClientsPage(TypedDict):
@@ -592,7 +576,7 @@ class ValuesPage(TypedDict):
     """Revision at which the page was read."""
     consistency: NotRequired[Stale]
     """Set by a server that is not the leader: the page may be stale."""
-    items: list[Value]
+    items: list[ValueDocument]
 
 
 class Node(TypedDict):
@@ -643,7 +627,7 @@ class Node(TypedDict):
     """A decimal string, because the value has 64 bits and many JSON parsers keep only 53."""
     certificate_not_after_ms: int | None
     verdict: NotRequired[Verdict]
-    """The node's health. Absent in releases before 0.2.0."""
+    """The node's health."""
     devices_in_use: NotRequired[list[DeviceUse]]
     """The devices that replicas hold, such as GPUs. Omitted if there are none."""
     pinned_services: NotRequired[list[str]]
@@ -719,6 +703,10 @@ class LockView(TypedDict):
     ttl_ms: int
     fence: int
     since_ms: int
+    holders: NotRequired[int]
+    """Number of holders, of which this record describes the earliest; omitted if it is 1."""
+    mode: NotRequired[LockMode]
+    """How the holder shares the lock; omitted if it is exclusive."""
     waiters: NotRequired[list[LockWaiter]]
     """The queue, next holder first; omitted if empty."""
 

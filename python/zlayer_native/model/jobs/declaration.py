@@ -1,7 +1,5 @@
 """A job as users declare it."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
@@ -19,9 +17,7 @@ from zlayer_native.model.workload.defaults import limits_of
 from zlayer_native.model.workload.fields import Duration, Line, PositiveDuration, Text, decimal
 from zlayer_native.model.workload.inputs import check_inputs
 from zlayer_native.model.workload.workload import Errors, Workload, as_list
-
-if TYPE_CHECKING:
-    from zlayer_native.model.workload.keywords import JobKeywords
+lazy from zlayer_native.model.workload.keywords import JobKeywords
 
 COUNT_MAX, _PARALLEL_MAX = limits_of("count")[1], limits_of("parallel")[1]
 
@@ -207,8 +203,7 @@ class Job(Workload):
     def _default_affinity(cls, place: Place) -> Place:
         if "affinity" in place.model_fields_set or place.over is not None:
             return place
-        # Do not mark `affinity` as set, so that it is not sent: a server of 0.2.0 does not know
-        # `auto`.
+        # Do not mark `affinity` as set: the declaration has not named it.
         return Place.model_construct({*place.model_fields_set}, **dict(place, affinity="auto"))
 
     @model_validator(mode="after")

@@ -1,13 +1,10 @@
 """Reads the queue, and converts its amounts to the units of a job file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.commands import Quota
-    from zlayer_native.model.generated.jobs import Amounts
+lazy from zlayer_native.model.generated.commands import Quota
+lazy from zlayer_native.model.generated.jobs import Amounts
 
 #: Maximum entries in one response, as in the core.
 PAGE_MAX = 1_000

@@ -1,7 +1,5 @@
 """Reading of job files."""
 
-from __future__ import annotations
-
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.services.reading import read_declared
 

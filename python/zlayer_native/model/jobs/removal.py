@@ -1,12 +1,8 @@
 """Which jobs `job rm --owner` and `--ended` remove."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.jobs import JobSummary
+lazy from zlayer_native.model.generated.jobs import JobSummary
 
 #: Refusal codes which mean that a job was removed or changed after it was selected.
 OVERTAKEN = ("job_not_found", "revision_mismatch")

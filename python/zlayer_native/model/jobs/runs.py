@@ -1,14 +1,10 @@
 """Describes the state of a run, as text and as an exit code."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.model.jobs import task_ranges
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.jobs import AvoidedNode, FailureView, RunSummary
+lazy from zlayer_native.model.generated.jobs import AvoidedNode, FailureView, RunSummary
 
 #: Maximum milliseconds that one request waits for a job to change, as in the core.
 WAIT_MS_MAX = 10_000

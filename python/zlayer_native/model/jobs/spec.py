@@ -2,10 +2,8 @@
 
 A key that `Job` adds to `Workload` is the field of the spec's `job` with the same name, or with
 `_ms` after it if it is a duration. The core leaves newer fields out while they have their default,
-so that an earlier release can read the rest; the file's form does the same.
+and the file's form does the same.
 """
-
-from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Sets of a run's tasks, as text such as `3,5-7` and as the core's ranges."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Converts `only`, which limits a run to some tasks, from the user's form to the core's."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any

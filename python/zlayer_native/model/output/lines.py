@@ -1,7 +1,5 @@
 """Assembles complete lines from the chunks in which replicas' output is read."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import NotRequired, TypedDict
@@ -13,12 +11,9 @@ MISSING = "missing"
 #: process. The rest of the line is JSON.
 ENDED = "ended: "
 
-#: Prefix of a 0.2.0 worker's line about files that a task left, and that the worker deletes.
-LEFT_FILES = "left files that are not kept: "
 
-#: Prefix of a worker's line about outputs that can't be stored yet, and its form in 0.2.0.
+#: Prefix of a worker's line about outputs that can't be stored yet.
 OUTPUTS_WAIT = "the outputs wait, and are not stored yet: "
-OUTPUTS_WAIT_BEFORE = "the outputs wait for room on the node's disk, and a cancel loses them: "
 
 #: Seconds after which a reader that follows a log shows a line that has no newline yet.
 WAIT_SECS = 1.0

@@ -1,9 +1,9 @@
 """Explains why a worker does not have a log."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
+
+lazy from zlayer_native.model.scalars.units import duration_text
 
 #: The default of `logs.keep_stopped`. For a job it means: as long as the run is listed.
 KEEP_DEFAULT_MS = 86_400_000
@@ -18,23 +18,13 @@ REPLICA_REASON = (
 
 def code_of(response: Mapping[str, Any]) -> str:
     """Return the kind of a worker's error: `unknown`, `deleted`, or "" for any other."""
-    return response.get("error_code") or _code_from_old_text(response["error"])
-
-
-def _code_from_old_text(error: str) -> str:
-    """Recognise the error of a worker of 0.2.0, or one that a server of 0.2.0 has passed on."""
-    if "no log of " in error:
-        return "unknown"
-    return "deleted" if error == "the log was deleted" else ""
+    return response.get("error_code") or ""
 
 
 def lane_reason(age_ms: float, keep_ms: int) -> str:
     """Explain why a job replica's log is gone, from the run's age and `logs.keep_stopped`."""
-    # Imported late: workers don't need it.
-    from zlayer_native.model.scalars.units import duration_text
-
     if age_ms < keep_ms:
         return "the node deleted its log to free space, or had no room to write it"
     if keep_ms == KEEP_DEFAULT_MS:
-        return "the node deleted its log to free space, or after a day if it ran before 0.2.0"
+        return "the node deleted its log to free space"
     return f"its log has expired: the job's logs.keep_stopped is {duration_text(keep_ms)}"

@@ -1,7 +1,5 @@
 """Finds the places in a run's output at which a task starts again."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 

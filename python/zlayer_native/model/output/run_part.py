@@ -1,7 +1,5 @@
 """A part of a run's output, and the request for it."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from zlayer_native.model.generated.jobs import RunSummary

@@ -1,17 +1,13 @@
 """Reads a run's output, part by part."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from zlayer_native.model.jobs.runs import WAIT_MS_MAX, has_ended
 from zlayer_native.model.output.lines import WAIT_SECS, Piece
 from zlayer_native.model.output.restarts import Restarts
 from zlayer_native.model.output.service_reader import OutputReader
-
-if TYPE_CHECKING:  # Importing it loads the core, which the command line does not need.
-    from zlayer_native.model.output.run_part import Position, RunOutput
+lazy from zlayer_native.model.output.run_part import Position, RunOutput
 
 
 class RunOutputReader:

@@ -1,7 +1,5 @@
 """Reads a service's output, part by part."""
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
@@ -80,11 +78,6 @@ class OutputReader:
     def _take(self, part: Output) -> Iterator[Piece]:
         self.cursors = part["cursors"]
         yield from self._lines.take_blocks(part["items"], part["errors"])
-        # A server of release 274068e does not send `replicas`.
-        if "replicas" not in part:
-            self.is_at_end = not part["items"]
-            self._has_failed = bool(part["errors"])
-            return
         replicas = self._replicas = part["replicas"]
         self._ends = {
             replica["fence"]: end

@@ -4,8 +4,6 @@ Windows has no executable bit, and git there writes links as plain files, and li
 git's index has the original modes and line ends. Paths here have `/` as their separator.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import subprocess
@@ -40,7 +38,7 @@ class Checkout:
         if os.path.lexists(f"{folder}/.git"):
             try:
                 return self._read_index(f"{folder}/")
-            except (OSError, subprocess.SubprocessError):
+            except OSError, subprocess.SubprocessError:
                 self._warn(
                     f"git did not list {folder}, so executable bits, links and line ends may"
                     " differ from those of a checkout on Linux"

@@ -4,9 +4,7 @@ Libraries for this differ from git, and take exponential time for some patterns,
 of git do. Here a wildcard is never tried again once the text after it has matched.
 """
 
-from __future__ import annotations
-
-import contextlib
+import codecs
 import functools
 import itertools
 import os
@@ -15,14 +13,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from zlayer_native.errors import ConfigError
+from zlayer_native.system.files.decoding import UndecodableText, decode_text, wide_encoding
 
 #: Maximum bytes of an ignore file (a hundred times a large one), and of a pattern (the longest
 #: path).
 _BYTES_MAX, _LINE_BYTES_MAX = 1 << 20, 4096
 #: In brackets: a class, or a character that may begin a range.
 _MEMBER = r"\[:([^\]]*):\]|(\\.|[^\\])(?:-(\\.|[^\]\\]))?"
-#: The lookahead must be inside the atomic group. Otherwise Python before 3.11.5 matches past the
-#: closing bracket.
 _TOKEN = re.compile(rf"\*+|\[[!^]?+(?>{_MEMBER})(?:(?>(?!\])(?:{_MEMBER})))*+\]|\\?.")
 _CLASSES = {
     **{"alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": r" \t", "cntrl": r"\0-\x1f\x7f"},
@@ -52,8 +49,13 @@ class Patterns:
 
     def verdict(self, path: str) -> bool | None:
         """Return whether the last line that matches leaves a path out; None if no line matches."""
+        line = self.deciding_line(path)
+        return None if line is None else line[0] != "!"
+
+    def deciding_line(self, path: str) -> str | None:
+        """Return the last line that matches a path."""
         match = self._combined_pattern.fullmatch(self._text_to_match(path))
-        return None if match is None else self._lines[(match.lastindex or 0) - 1][0] != "!"
+        return None if match is None else self._lines[(match.lastindex or 0) - 1]
 
     def has_line_against(self, path: str) -> bool:
         """Whether any line excludes a path, even if a later one includes it again."""
@@ -163,45 +165,38 @@ def read_ignore_file(file: Path, warn: Callable[[str], None]) -> tuple[bytes, bo
     """Return an ignore file's decoded content, and whether git reads the file in the same way.
 
     Raises:
-        ConfigError: the file is too long, or its encoding can't be detected.
+        ConfigError: the file is too long, or a pattern can't be decoded. Going on without that
+            pattern could upload what the user has excluded.
     """
     if not os.path.isfile(file):  # noqa: PTH113 - also False in a folder that can't be entered
         return b"", True
     if file.stat().st_size > _BYTES_MAX:
         raise ConfigError(f"{file}: too long (expected at most {_BYTES_MAX} bytes)")
-    written = file.read_bytes().removeprefix(b"\xef\xbb\xbf")
-    content = _from_utf16(file, written) if b"\0" in written else written
+    written = file.read_bytes().removeprefix(codecs.BOM_UTF8)
+    content = _as_utf8(file, written) if wide_encoding(written) else written
     if b"\n" not in content and b"\r" in content.rstrip(b"\r"):
         content = content.replace(b"\r", b"\n")
     if content != written and file.name != ".zlayerignore":
         warn(f"{file}:1: applied here, but git can't read it; save it as UTF-8 with LF line ends")
     if is_link := file.name == ".gitignore" and file.is_symlink():
         warn(f"{file}: applied here, but git does not follow a link; replace it with a copy")
-    lines = content.split(b"\n")
-    for number, line in enumerate(lines, 1):
-        if line.startswith(b"#"):
-            continue
-        if len(line) > _LINE_BYTES_MAX:
+    for number, line in enumerate(content.split(b"\n"), 1):
+        is_pattern = not line.startswith(b"#")  # A comment may be in any 8-bit encoding.
+        if is_pattern and len(line) > _LINE_BYTES_MAX:
             raise ConfigError(f"{file}:{number}: a pattern has at most {_LINE_BYTES_MAX} bytes")
-        if line.decode(errors="ignore").encode() != line:
-            guess = line.decode("cp1252", "replace")
-            warn(f"{file}:{number}: not UTF-8, and taken for {guess.strip()}; save it as UTF-8")
-            lines[number - 1] += b"\n" + guess.encode()
-    content = b"\n".join(lines)
+        if b"\0" in line or (is_pattern and line.decode(errors="ignore").encode() != line):
+            raise ConfigError(f"{file}:{number}: this line is not UTF-8: save the file as UTF-8")
     return content, content == written and not is_link
 
 
-def _from_utf16(file: Path, written: bytes) -> bytes:
-    """Convert the UTF-16 that Windows PowerShell writes to UTF-8.
-
-    After PowerShell's `>>`, one file may have lines in both encodings.
-    """
-    is_little = written.startswith(b"\xff\xfe") and not written.endswith(b"\n")
-    if is_little or written.startswith(b"\xfe\xff"):
-        with contextlib.suppress(UnicodeError):
-            return written.decode("utf-16").replace("\0", "").encode()
-    narrow = re.sub(rb"\0|\xff\xfe|\xfe\xff", b"", written)
-    if non_ascii := re.search(rb"(?m)^(?!#).*[^\t\n\r -~]", narrow):
-        number = narrow.count(b"\n", 0, non_ascii.start()) + 1
-        raise ConfigError(f"{file}:{number}: its encoding can't be told; save the file as UTF-8")
-    return narrow
+def _as_utf8(file: Path, written: bytes) -> bytes:
+    """Convert a file in UTF-16, as Windows PowerShell writes it, or in UTF-32."""
+    try:
+        text = decode_text(written)
+    except UndecodableText as error:
+        raise ConfigError(f"{file}:{error.line}: {error}") from None
+    # Lines that another shell has appended in UTF-8 decode as other characters, without an error.
+    for number, line in enumerate(text.split("\n"), 1):
+        if b"\n" in line.encode("utf-16"):
+            raise ConfigError(f"{file}:{number}: encodings seem mixed: save the file as UTF-8")
+    return text.encode()

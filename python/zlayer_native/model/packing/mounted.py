@@ -3,8 +3,6 @@
 The artifact is the part of the sources' common folder that the container can see.
 """
 
-from __future__ import annotations
-
 import os
 import tarfile
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping

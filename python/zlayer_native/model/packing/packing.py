@@ -5,8 +5,6 @@ between versions. Nothing is written to disk: the bytes are produced once to has
 if the cluster lacks them.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import functools
@@ -23,10 +21,10 @@ from typing import NamedTuple
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.packing.checkout import Checkout, with_line_feeds
-from zlayer_native.model.packing.credentials import looks_like_credential
+from zlayer_native.model.packing.credentials import is_credential_name, looks_like_credential
 from zlayer_native.model.packing.file_names import is_file_name
 from zlayer_native.model.packing.repository import to_git_path
-from zlayer_native.model.packing.selection import select
+from zlayer_native.model.packing.selection import including_line, select
 from zlayer_native.system.windows.attributes import linux_mode, linux_target
 
 #: Name of every packed folder, so that renaming the folder doesn't make a new version.
@@ -64,7 +62,7 @@ class Entry(NamedTuple):
 
 
 class _Suspects(NamedTuple):
-    """Names of files to warn the user about."""
+    """Names of files that are refused, or that the user is warned about."""
 
     credentials: list[str]
     scripts_with_crlf: list[str]
@@ -77,12 +75,6 @@ class _Suspects(NamedTuple):
             self.scripts_with_crlf.append(entry.name)
 
     def warnings(self) -> Iterator[str]:
-        if self.credentials:
-            yield (
-                f"the artifact has what looks like credentials: {_abbreviated(self.credentials)};"
-                " artifacts are stored unencrypted, so list these files in .zlayerignore and use"
-                " `zlayerd secret put NAME`"
-            )
         if self.scripts_with_crlf:
             yield (
                 "scripts with CRLF line ends fail on Linux:"
@@ -130,7 +122,7 @@ class Packed(Contents):
     name: str
     sha256: str
     chunks: Callable[[], Iterator[bytes]]
-    #: For the user: files that look like credentials, and surprises in the choice of files.
+    #: For the user: surprises in the choice of files, and scripts that will not run.
     warnings: Sequence[str]
 
 
@@ -145,7 +137,8 @@ def pack(
         without: real paths of files that are left out of a folder.
 
     Raises:
-        ConfigError: a file can't be read or packed, or changes meanwhile. `chunks` raises it, too.
+        ConfigError: a file looks like a credential, can't be read or packed, or changes meanwhile.
+            `chunks` raises it, too.
     """
     with translate_read_errors(source):
         if source.is_dir():
@@ -200,9 +193,31 @@ def _hashed(
     suspects = _Suspects([], [])
     for chunk in chunks(suspects):
         digest.update(chunk)
+    _refuse_credentials(contents.source, suspects.credentials)
     distinct = [*dict.fromkeys([*warnings, *suspects.warnings()])]
     source, entries, size = contents.source, contents.entries, contents.size
     return Packed(source, entries, size, name, digest.hexdigest(), chunks, distinct)
+
+
+def _refuse_credentials(source: Path, names: Sequence[str]) -> None:
+    """Raise `ConfigError` unless `.zlayerignore` asks for each of these files of an artifact."""
+    folder = (source if source.is_dir() else source.parent).resolve()
+    with translate_read_errors(folder):
+        refused = [name for name in names if not _is_requested(folder, name)]
+    if refused:
+        raise ConfigError(
+            "nothing was uploaded, because artifacts are stored unencrypted, and this looks like"
+            f" credentials: {_abbreviated(refused)}. Pass credentials with `zlayerd secret put`,"
+            f" and leave each file out with a line such as `/{refused[0]}` in"
+            f" {folder / '.zlayerignore'}; to upload it anyway, write `!/{refused[0]}` there"
+        )
+
+
+def _is_requested(folder: Path, name: str) -> bool:
+    """Whether a `!` line names a credential. `!*.pem` does, but `!src/**` and `!*.json` don't."""
+    line = including_line(folder, name)
+    written = line.removeprefix("!").rpartition("/")[2].rstrip()
+    return bool(line) and ("*" not in written or is_credential_name(written.rstrip("*")))
 
 
 def entries_of(root: Path, paths: Iterable[str], warn: Callable[[str], None]) -> dict[str, Entry]:

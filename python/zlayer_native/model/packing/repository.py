@@ -1,7 +1,5 @@
 """Lists a repository's files with git."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

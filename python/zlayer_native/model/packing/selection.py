@@ -3,8 +3,6 @@
 Paths here are absolute, and a folder's ends with a slash.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -115,6 +113,23 @@ def select(
                 waiting.append((path, rules.below(path, is_named=is_named)))
 
 
+def including_line(folder: Path, name: str) -> str:
+    """Return the `!` line of a `.zlayerignore` that includes a file below `folder`, or else ""."""
+    file = folder / name
+    top = [folder, *folder.parents][_depth_in_repository(folder)]
+    for parent in (parent for parent in file.parents if parent.is_relative_to(top)):
+        content, _ = read_ignore_file(parent / ".zlayerignore", lambda _: None)
+        if line := Patterns(_as_folder(parent), content).deciding_line(to_git_path(file)):
+            return line if line.startswith("!") else ""
+    return ""
+
+
+def _depth_in_repository(folder: Path) -> int:
+    """Return how far below the top of its repository a folder is; 0 outside a repository."""
+    ancestors = enumerate((folder, *folder.parents))
+    return next((depth for depth, ancestor in ancestors if os.path.lexists(ancestor / ".git")), 0)
+
+
 def _forbidden_kind(entry: os.DirEntry[str]) -> str | None:
     if entry.name in _METADATA:
         return "the metadata of version control"
@@ -127,9 +142,7 @@ def _forbidden_kind(entry: os.DirEntry[str]) -> str | None:
 def _inherited_rules(folder: Path, warn: Callable[[str], None]) -> _Rules:
     """Return the rules from the folders above, up to the top of the repository."""
     ancestors = [*map(_as_folder, (folder, *folder.parents))]
-    depth = next(
-        (depth for depth, ancestor in enumerate(ancestors) if os.path.lexists(f"{ancestor}.git")), 0
-    )
+    depth = _depth_in_repository(folder)
     rules = _Rules()
     is_excluded = False
     for level in range(depth, 0, -1):

@@ -1,7 +1,5 @@
 """Builds plain data from a reader's events, within limits; records origins and duplicate keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

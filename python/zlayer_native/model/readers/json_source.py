@@ -1,7 +1,5 @@
 """JSON reader that records lines and rejects duplicate keys, unlike the standard library's."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from json import JSONDecodeError

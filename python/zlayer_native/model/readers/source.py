@@ -1,7 +1,5 @@
 """Reading of a file in any of the formats, with limits on its kind, size and characters."""
 
-from __future__ import annotations
-
 import functools
 import os
 import pathlib
@@ -11,16 +9,20 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX, Builder
 from zlayer_native.model.reporting.origins import Layer, Origin
 from zlayer_native.model.reporting.problems import ConfigProblem, SyntaxProblem, is_null, shown
 from zlayer_native.model.reporting.redaction import shown_path
+from zlayer_native.system.files.decoding import UndecodableText, decode_text, wide_encoding
 from zlayer_native.system.files.open_flags import BINARY, CLOEXEC, NOCTTY, NONBLOCK
 from zlayer_native.system.readiness import is_readable
+lazy from zlayer_native.model.readers.json_source import read_json
+lazy from zlayer_native.model.readers.toml_source import read_toml
+lazy from zlayer_native.model.readers.yaml_source import read_yaml
 
-Format: TypeAlias = Literal["yaml", "toml", "json"]
+type Format = Literal["yaml", "toml", "json"]
 
 _EXTENSIONS: dict[str, Format] = {
     ".yaml": "yaml",
@@ -134,14 +136,12 @@ def _kind(descriptor: int, mode: int) -> str:
 
 
 def _text(content: bytes) -> str:
-    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
-        raise SyntaxProblem("UTF-16", line=1, expected="UTF-8")
+    if encoding := wide_encoding(content):
+        raise SyntaxProblem(encoding, line=1, expected="UTF-8")
     try:
-        text = content.decode()
-    except UnicodeDecodeError as error:
-        line = content.count(b"\n", 0, error.start) + 1
-        raise SyntaxProblem(f"byte {content[error.start]:#04x} is not UTF-8", line=line) from None
-    text = text.removeprefix("\ufeff")  # A byte order mark, which some editors write.
+        text = decode_text(content)
+    except UndecodableText as error:
+        raise SyntaxProblem(str(error), line=error.line) from None
     control = _CONTROL.search(text)
     if control:
         line = text.count("\n", 0, control.start()) + 1
@@ -163,13 +163,7 @@ def _format(path: str, text: str) -> Format:
 def _reader(format_: Format) -> Callable[[str, Builder], None]:
     # Imported on demand: importing YAML alone adds a third to the import time.
     if format_ == "json":
-        from zlayer_native.model.readers.json_source import read_json
-
         return read_json
     if format_ == "toml":
-        from zlayer_native.model.readers.toml_source import read_toml
-
         return read_toml
-    from zlayer_native.model.readers.yaml_source import read_yaml
-
     return read_yaml

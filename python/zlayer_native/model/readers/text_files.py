@@ -1,12 +1,12 @@
 """Reads text files with or without a byte order mark, and with any line ending."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import os
 from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
+
+from zlayer_native.system.files.decoding import codec_of
 
 _CHUNK_BYTES = 1 << 18
 
@@ -20,18 +20,17 @@ def read_text(path: Path, bytes_max: int) -> str:
     return "".join(_decoded(path, [*_contents(path, bytes_max)]))
 
 
-def read_pieces(path: Path, bytes_max: int) -> Generator[str, None, None]:
+def read_pieces(path: Path, bytes_max: int) -> Generator[str]:
     """Yield the same text in chunks, so that the caller can reject it early; raises likewise."""
     return _decoded(path, _contents(path, bytes_max))
 
 
-def _decoded(path: Path, contents: Iterable[bytes]) -> Generator[str, None, None]:
+def _decoded(path: Path, contents: Iterable[bytes]) -> Generator[str]:
     decoder = None
     line = 1
     for content in contents:
         if decoder is None:
-            is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-            byte_decoder = codecs.getincrementaldecoder("utf-16" if is_utf16 else "utf-8-sig")()
+            byte_decoder = codecs.getincrementaldecoder(codec_of(content))()
             decoder = io.IncrementalNewlineDecoder(byte_decoder, translate=True)
         try:
             text = decoder.decode(content, final=not content)

@@ -1,7 +1,5 @@
 """TOML reader. `tomllib` reports no lines and has no limits, so a separate scan adds both."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterator
@@ -19,8 +17,7 @@ from zlayer_native.model.reporting.redaction import HIDDEN, looks_secret
 #: Maximum parts of a dotted key. `tomllib` is quadratic in them, and our longest key has three.
 _PARTS_MAX = 4
 
-#: Possessive repeats (`++`) keep a megabyte of text from piling up backtracking positions. Before
-#: Python 3.11.5, such a repeat keeps what a failed lookahead has read, unless its body is atomic.
+#: Possessive repeats (`++`) keep a megabyte of text from piling up backtracking positions.
 _TOKEN = re.compile(
     r"""
     (?P<space>[ \t]+|\#[^\n]*)

@@ -4,8 +4,6 @@ PyYAML's parser gives events, and those are built into plain data here: its load
 aliases without a limit, keep the last of two duplicate keys, recurse, and read `no` as a boolean.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Translation of pydantic's errors into problems that a person can act on."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from typing import Any

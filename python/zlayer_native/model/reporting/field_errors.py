@@ -1,9 +1,7 @@
 """Errors that validators raise for fields, and how several of them travel through pydantic."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from pydantic import ValidationError
 from pydantic_core import InitErrorDetails, PydanticCustomError
@@ -16,8 +14,7 @@ ERROR_TYPE = "zlayer"
 _MESSAGE: Final = "{problem} (expected {expected})"
 
 #: An error, and its path below the field that is validated.
-FieldError: TypeAlias = tuple[Path, PydanticCustomError]
-_Value = TypeVar("_Value")
+type FieldError = tuple[Path, PydanticCustomError]
 
 
 def field_error(problem: str, expected: str, *, sibling: str = "") -> PydanticCustomError:
@@ -38,9 +35,9 @@ def field_errors(errors: Iterable[FieldError]) -> ValidationError:
     return ValidationError.from_exception_data("config", details)
 
 
-def validated(
-    handler: Callable[[object], _Value], value: object, more: Iterable[FieldError]
-) -> _Value:
+def validated[Value](
+    handler: Callable[[object], Value], value: object, more: Iterable[FieldError]
+) -> Value:
     """Validate a value in a wrapping validator, and report `more` together with its own errors.
 
     Raises:

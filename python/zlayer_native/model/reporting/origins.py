@@ -1,16 +1,14 @@
 """Origins of values: a layer is plain data with the origin of each of its paths."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from zlayer_native.model.reporting.redaction import looks_secret
 
 #: Keys and list positions from the document's top.
-Path: TypeAlias = tuple[str | int, ...]
+Path = tuple[str | int, ...]
 
 _BARE = re.compile(r"[A-Za-z0-9_-]+")
 _KEY_CHARACTERS_SHOWN = 64

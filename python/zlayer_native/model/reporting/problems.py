@@ -1,7 +1,5 @@
 """Problems of a configuration, collected into one report and sorted by origin."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,6 +15,8 @@ _WORD_CHARACTERS_MAX = 64  # Longer words get no suggestion, as comparing is qua
 _SHOWN_CHARACTERS_MAX = 40
 #: Non-breaking spaces, which come with text that is copied from a web page or a document.
 ODD_SPACE = re.compile(r"[\u00a0\u2007\u202f]")
+#: What begins and ends a block of code in Markdown.
+_FENCES = ("```", "~~~")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +62,10 @@ class SyntaxProblem(Exception):
         self.expected = expected
 
     def remedy(self, source: str) -> str:
-        """Return what was expected, or point out a non-breaking space, which is invisible."""
+        """Return what was expected, or point out what came along when the text was pasted."""
         above, current = ["", "", *source.split("\n", self.line)[: self.line]][-2:]
+        if current.lstrip().startswith(_FENCES) or above.startswith(_FENCES):
+            return "the file's content without the Markdown fence around it"
         if ODD_SPACE.search(current):
             return "a plain space instead of the non-breaking one"
         # In YAML, a key without a plain space after its colon is text that the next line continues.

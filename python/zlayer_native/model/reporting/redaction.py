@@ -3,8 +3,6 @@
 No key of the configuration holds a secret, so anything that looks like one is there by mistake.
 """
 
-from __future__ import annotations
-
 import re
 
 #: Starts of bootstrap tokens and API tokens, with enough characters to be one.

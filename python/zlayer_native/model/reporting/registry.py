@@ -4,11 +4,8 @@ The classes register themselves by decorator. So the parts that need to know all
 of a class by `mode`, suggestions for unknown keys) import none of them.
 """
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from pydantic import BaseModel
 
@@ -16,9 +13,8 @@ from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.origins import Path
 from zlayer_native.model.reporting.problems import is_null, nearest, shown
 
-_Model = TypeVar("_Model", bound=type[BaseModel])
 #: Mode and role; the role is "" where the mode has none.
-ModeKey: typing.TypeAlias = tuple[str, str]
+type ModeKey = tuple[str, str]
 
 DEFAULT_MODE = "single-node"
 _MODE_WITH_ROLES = "worker-tier"  # The one mode that has roles.
@@ -40,23 +36,23 @@ _unions: set[type[BaseModel]] = set()
 _blocks: dict[type[BaseModel], tuple[str, str]] = {}
 
 
-def mode(name: str, role: str = "") -> Callable[[_Model], _Model]:
+def mode[Model: type[BaseModel]](name: str, role: str = "") -> Callable[[Model], Model]:
     """Register the class that reads a `cluster` block of this mode and role."""
 
-    def register(cls: _Model) -> _Model:
+    def register(cls: Model) -> Model:
         _modes[name, role] = cls
         return cls
 
     return register
 
 
-def union(cls: _Model) -> _Model:
+def union[Model: type[BaseModel]](cls: Model) -> Model:
     """Register a base class of several modes, whose blocks are read by one of its subclasses."""
     _unions.add(cls)
     return cls
 
 
-def block(title: str, *, place: str = "") -> Callable[[_Model], _Model]:
+def block[Model: type[BaseModel]](title: str, *, place: str = "") -> Callable[[Model], Model]:
     """Register a block of keys.
 
     Args:
@@ -64,7 +60,7 @@ def block(title: str, *, place: str = "") -> Callable[[_Model], _Model]:
         place: where its keys belong, as messages say it; the title unless given.
     """
 
-    def register(cls: _Model) -> _Model:
+    def register(cls: Model) -> Model:
         _blocks[cls] = (title, place or title)
         return cls
 

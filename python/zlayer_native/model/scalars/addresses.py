@@ -1,9 +1,7 @@
 """Network addresses as `host:port` text in one normal form: equal addresses are equal text."""
 
-from __future__ import annotations
-
-import ipaddress
 import re
+lazy import ipaddress
 
 #: A DNS label; the underscore is there because container networks put it into service names.
 _LABEL = re.compile(r"[a-z0-9_](?:[-a-z0-9_]{0,61}[a-z0-9_])?")

@@ -1,7 +1,5 @@
 """Durations: whole seconds as an integer, or text such as `10s`, `1h30m`. Written as integers."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 

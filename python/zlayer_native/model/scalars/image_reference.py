@@ -1,7 +1,5 @@
 """References of container images, as Docker reads them."""
 
-from __future__ import annotations
-
 import re
 
 #: Timeout of a tag look-up, in seconds.

@@ -4,8 +4,6 @@ The core has the same rule (`zlayer-core/src/state/rules.rs`); `tests/contract/g
 keeps the two in agreement.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """Names of projects, and qualified names. Mirrors the core's `qualified_name.rs`."""
 
-from __future__ import annotations
-
 import re
 
 from zlayer_native.model.scalars.labels import is_name

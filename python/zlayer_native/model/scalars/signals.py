@@ -1,7 +1,5 @@
 """The signals of Linux, where replicas run. The caller's own system may have other numbers."""
 
-from __future__ import annotations
-
 import signal
 
 _IN_ORDER = (

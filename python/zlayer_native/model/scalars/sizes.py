@@ -1,10 +1,8 @@
 """Conversion of sizes between text and bytes."""
 
-from __future__ import annotations
-
 import math
 import re
-from fractions import Fraction
+lazy from fractions import Fraction
 
 _SIZE = re.compile(r"((?:0|[1-9][0-9]{0,17})(?:\.[0-9]{1,9})?) ?([A-Za-z]{0,3})")
 _BINARY = {"TiB": 1 << 40, "GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10, "B": 1}

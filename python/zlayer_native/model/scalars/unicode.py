@@ -1,7 +1,5 @@
 """Finds text that UTF-8 can't encode. It comes from escapes in JSON, and from undecodable bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 NOT_UNICODE = "expected valid Unicode, without unpaired surrogates or bytes that are not UTF-8"

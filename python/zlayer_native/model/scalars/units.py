@@ -1,9 +1,7 @@
 """Conversion of durations, sizes, shares, signals and modes between text and numbers."""
 
-from __future__ import annotations
-
 import re
-from fractions import Fraction
+lazy from fractions import Fraction
 
 from zlayer_native.model.scalars import signals
 from zlayer_native.model.scalars.durations import parse_duration

@@ -4,8 +4,6 @@ A volume is identified by its service, its slot (the replica's number) and its n
 belongs to no service, so it is recorded under a pseudo-service `_NAME`, with slot 0.
 """
 
-from __future__ import annotations
-
 from zlayer_native.model.scalars.projects import local_name, project_of, qualify
 
 

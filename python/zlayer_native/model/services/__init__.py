@@ -3,16 +3,8 @@
 Public names are imported on first use.
 """
 
-from typing import TYPE_CHECKING
+lazy from zlayer_native.model.services.declaration import Service
+lazy from zlayer_native.model.services.reading import parse_service, read_services
+lazy from zlayer_native.model.services.spec import declaration_of, normalized, to_spec
 
-from zlayer_native._lazy_exports import export_lazily
-
-if TYPE_CHECKING:  # After a change here, run `make exports`.
-    from zlayer_native.model.services.declaration import Service as Service
-    from zlayer_native.model.services.reading import parse_service as parse_service
-    from zlayer_native.model.services.reading import read_services as read_services
-    from zlayer_native.model.services.spec import declaration_of as declaration_of
-    from zlayer_native.model.services.spec import normalized as normalized
-    from zlayer_native.model.services.spec import to_spec as to_spec
-
-export_lazily(globals())
+__all__ = ["Service", "declaration_of", "normalized", "parse_service", "read_services", "to_spec"]

@@ -1,8 +1,5 @@
 """Warnings about a service or job that is valid but may not do what its author expects."""
 
-from __future__ import annotations
-
-import re
 from collections.abc import Iterator
 
 from zlayer_native.model.reporting.origins import Path, dotted
@@ -10,25 +7,11 @@ from zlayer_native.model.reporting.problems import ODD_SPACE
 from zlayer_native.model.scalars import units
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.workload import spellings
-from zlayer_native.model.workload.variables import (
-    port_variable,
-    referenced_variables,
-    variable_warnings,
-)
+from zlayer_native.model.workload.variables import referenced_variables
 from zlayer_native.model.workload.workload import Workload
 
 #: No program runs in less memory; a smaller number was probably meant as mebibytes.
 _MEMORY_BYTES_MIN = 1024 * 1024
-#: The end of a variable's name that suggests a secret. `TOKEN_TTL` and `PASSWORD_FILE` don't.
-_SECRET_NAME = re.compile(
-    r"(PASSW(OR)?D|PASSPHRASE|SECRET|TOKEN|CREDENTIALS|(API|ACCESS|PRIVATE|SECRET|SIGNING)_?KEY"
-    r"|_PASS|_PWD)$",
-    re.IGNORECASE,
-)
-#: A URL with a literal password.
-_SECRET_URL = re.compile(r"://[^/:@\s]*:(?!\$\{)[^/@\s]+@")
-#: Prefixes of variables that bundlers read only while they build.
-_BUNDLED = ("VITE_", "NEXT_PUBLIC_", "REACT_APP_", "VUE_APP_", "GATSBY_")
 
 
 def advise(service: Workload) -> list[str]:
@@ -39,30 +22,9 @@ def advise(service: Workload) -> list[str]:
         *_program_name_warnings(service),
         *_whitespace_warnings(service),
         *_hard_limit_warnings(service),
-        *_port_variable_warnings(service),
-        *_read_only_warnings(service),
         *_build_variable_warnings(service),
-        *_plaintext_secret_warnings(service),
         *_shared_gpu_warnings(service),
-        *variable_warnings(service),
     ]
-
-
-def _plaintext_secret_warnings(service: Workload) -> Iterator[str]:
-    for name, value in service.env.items():
-        is_literal = value and not value.startswith(("/", "${"))
-        if (is_literal and _SECRET_NAME.search(name)) or _SECRET_URL.search(value):
-            yield (
-                f"env.{name} looks like a secret, and anyone who may read the service can see it:"
-                " use `zlayerd secret put NAME` and env_from_secret"
-            )
-    for path, words in service._commands():
-        for name in service.env_from_secret:
-            if re.search(rf"(?<!\$)\$\{{{name}\}}", " ".join(words)):
-                yield (
-                    f"{dotted(path)} puts the secret ${{{name}}} on the command line, which every"
-                    f" user of the node can see; in a shell script, write ${name}"
-                )
 
 
 def _shared_gpu_warnings(service: Workload) -> Iterator[str]:
@@ -93,30 +55,10 @@ def _memory_warnings(service: Workload) -> Iterator[str]:
         )
 
 
-def _port_variable_warnings(service: Workload) -> Iterator[str]:
-    names: dict[str, str] = {}
-    for name in service.ports:
-        if (other := names.setdefault(variable := port_variable(name), name)) != name:
-            yield f"ports: {other} and {name} both set the variable {variable}: rename one"
-
-
 def _hard_limit_warnings(service: Workload) -> Iterator[str]:
     resources = service.resources
-    if resources.limit != "hard":
-        return
-    if not resources.cpu and not units.byte_count(resources.memory):
+    if resources.limit == "hard" and not (resources.cpu or units.byte_count(resources.memory)):
         yield "resources.limit: hard has no effect without resources.cpu or resources.memory"
-    else:
-        yield (
-            "resources.limit: hard needs cgroup v2 controllers on the node; --wait and `ps`"
-            " say where the limits are not enforced"
-        )
-
-
-def _read_only_warnings(service: Workload) -> Iterator[str]:
-    for name, volume in service.volumes.items():
-        if volume.read_only and not (service.image or service.sandbox):
-            yield f"volumes.{name}.read_only is not enforced without image or sandbox"
 
 
 def _build_variable_warnings(service: Workload) -> Iterator[str]:
@@ -124,9 +66,6 @@ def _build_variable_warnings(service: Workload) -> Iterator[str]:
         referenced_variables(service.build or ()),
         {*service.env, *service.env_from_secret},
     )
-    for name in sorted(declared - named):
-        if service.build and name.startswith(_BUNDLED):
-            yield f"build does not get {name} unless it is named: [sh, -c, '{name}=${name} …']"
     for name in sorted(named - declared):
         if name.startswith(("PORT_", "REPLICA_", "TASK_", "VOLUME_", "ZLAYER_")):
             yield f"build names {name}, which it does not get: its result is shared by all replicas"

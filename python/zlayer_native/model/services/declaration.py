@@ -1,12 +1,10 @@
 """A service as users declare it."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal, Self, Unpack
 
-from pydantic import Field, model_validator
+from pydantic import BeforeValidator, Field, model_validator
 
 from zlayer_native._public import public
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
@@ -17,6 +15,7 @@ from zlayer_native.model.validation.fields import Switch, choice
 from zlayer_native.model.workload.blocks import Health, Restart, Update
 from zlayer_native.model.workload.fields import Replicas
 from zlayer_native.model.workload.files import FileName
+from zlayer_native.model.workload.keep import DisposablePath
 from zlayer_native.model.workload.network_fields import (
     NETWORK_UNREADY_FIRST,
     Aliases,
@@ -24,10 +23,9 @@ from zlayer_native.model.workload.network_fields import (
     Published,
 )
 from zlayer_native.model.workload.spellings import means_job
-from zlayer_native.model.workload.workload import Errors, Workload
-
-if TYPE_CHECKING:
-    from zlayer_native.model.workload.keywords import ServiceKeywords
+from zlayer_native.model.workload.volumes import may_hold_data
+from zlayer_native.model.workload.workload import Errors, Workload, as_list
+lazy from zlayer_native.model.workload.keywords import ServiceKeywords
 
 #: Keys that only apply to replicas that a worker runs as processes.
 _PROCESS_KEYS = (
@@ -38,6 +36,8 @@ _PROCESS_KEYS = (
     ("env_from_secret",),
     ("files",),
     ("volumes",),
+    ("keep",),
+    ("disposable",),
     ("allow",),
     ("image",),
     ("sandbox",),
@@ -78,6 +78,9 @@ class Service(Workload):
         publish: with `network`, up to 64 ports that are open on the nodes that run the service, as
             `[[ADDRESS:]NODE_PORT:]PORT[/udp]`: `"8080:80"`, `"127.0.0.1:9000:9000"`, `"53/udp"`,
             `"7000-7009"`. A single number is both the node's port and the replica's.
+        disposable: paths whose data may be deleted with a replica, such as `[cache.db, tmp/]`; `.`
+            is the whole artifact. An absolute path is a `VOLUME` of the image, which then gets no
+            volume.
         health: the health probe, one of `http`, `https`, `tcp` and `exec`; without a probe, a
             replica is healthy as long as it runs.
         route: the hosts and the path for which the ingress sends requests to this service. With a
@@ -97,6 +100,7 @@ class Service(Workload):
     aliases: Aliases = ()
     hostname: Hostname | None = None
     publish: Published = ()
+    disposable: Annotated[tuple[DisposablePath, ...], BeforeValidator(as_list)] = ()
     health: Health | None = None
     route: Route | None = None
     certificates: dict[FileName, FileName] = Field(default_factory=dict)
@@ -148,9 +152,12 @@ class Service(Workload):
         if errors:
             raise field_errors(errors)
         if self.route is not None:
-            self._default_stop("unready_first", UNREADY_FIRST)
+            self._set_default("stop", "unready_first", UNREADY_FIRST)
         elif self.network:
-            self._default_stop("unready_first", NETWORK_UNREADY_FIRST)
+            self._set_default("stop", "unready_first", NETWORK_UNREADY_FIRST)
+        writable = (volume.host for volume in self.volumes.values() if not volume.read_only)
+        if any(host and may_hold_data(host) for host in writable):
+            self._set_default("update", "order", "stop_first")
         return self
 
     def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:

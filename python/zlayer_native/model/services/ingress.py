@@ -5,11 +5,11 @@ Traefik's own loopback ports, which balances over the APIs of all servers. The s
 initial balancer; the servers respond with one that has their current addresses and CAs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
+
+lazy import yaml
 
 from zlayer_native.model.services.ingress_trial import TRIAL, TRIAL_FILE, trial_router
 from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADER
@@ -44,12 +44,9 @@ class Ingress:
         ca_pem: their CAs; empty for those of the system.
         certificates: pairs of secrets, with a certificate and its key.
         acme: e-mail address of the ACME account.
-        checks_certificates: whether the cluster supports the key `certificates`.
         trusted: networks of the load balancers in front of the ingress.
         read_secs: time for a client to send a request with its body; 0 for no limit.
         middlewares: Traefik's definitions by name; `{secret: NAME}` stands for a secret's file.
-        tries_middlewares: whether the nodes can run a `build` without an artifact, to test the
-            middlewares.
         follows_servers: whether the ingress also polls servers that join later.
     """
 
@@ -64,11 +61,9 @@ class Ingress:
     certificates: Sequence[tuple[str, str]]
     acme: str | None
     acme_server: str | None
-    checks_certificates: bool = True
     trusted: Sequence[str] = ()
     read_secs: int = 3600
     middlewares: Mapping[str, Any] = field(default_factory=dict)
-    tries_middlewares: bool = False
     follows_servers: bool = True
 
     @property
@@ -86,12 +81,12 @@ class Ingress:
         # Configure Traefik with environment variables only. It ignores them if it has arguments,
         # and a token in an argument would be visible to every user.
         env = {f"TRAEFIK_{key.upper().replace('.', '_')}": value for key, value in settings}
-        numbers = range(1, len(self.certificates) + 1) if self.checks_certificates else ()
+        numbers = range(1, len(self.certificates) + 1)
         declared: dict[str, Any] = {
             "name": self.name,
             "kind": "per_node",
             "select": self.select,
-            "build": ["sh", "-c", TRIAL, self.program] if self.tries_middlewares else None,
+            "build": ["sh", "-c", TRIAL, self.program] if self.middlewares else None,
             "exec": ["sh", "-c", _START, self.program],
             "ports": {"http": self.http_port, **https, "internal": "auto"},
             "health": {"http": "/ping", "port": "internal", "every": "1s", "failures": 10},
@@ -157,7 +152,7 @@ class Ingress:
         }
         if self.ca_pem:
             files[_CA_FILE] = {"text": self.ca_pem}
-        if self.tries_middlewares:
+        if self.middlewares:
             files[TRIAL_FILE] = {"text": _yaml(trial_router(self.middlewares))}
         for number, (cert, key) in enumerate(self.certificates, 1):
             files |= {f"{number}.crt": {"secret": cert}, f"{number}.key": {"secret": key}}
@@ -203,7 +198,6 @@ def _with_paths(value: Any, files: dict[str, Any]) -> Any:
 
 def _yaml(document: dict[str, Any]) -> str:
     """Dump YAML in which multi-line strings stay readable."""
-    import yaml
 
     class Dumper(yaml.SafeDumper):
         def represent_scalar(self, tag: str, value: str, style: Any = None) -> yaml.ScalarNode:

@@ -1,10 +1,10 @@
 """The file in which an operator defines middlewares for the ingress."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any
+
+lazy import yaml
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.readers.text_files import read_text
@@ -23,8 +23,6 @@ def read_middlewares(path: Path) -> dict[str, Any]:
     Raises:
         ConfigError: the file can't be read, or has another form.
     """
-    import yaml
-
     try:
         text = read_text(path, _BYTES_MAX)
         if any(isinstance(token, yaml.AliasToken) for token in yaml.scan(text)):

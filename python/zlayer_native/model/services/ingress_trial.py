@@ -6,8 +6,6 @@ first and reports the first error, so the file is valid if that error is about t
 middleware.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,18 +1,16 @@
 """Reading of service files and job files: YAML with any number of them, or JSON with one."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.documents import Document, files_of, is_special, name_of, read
-from zlayer_native.model.documents.env_differences import env_warnings
+from zlayer_native.model.documents.env_differences import env_warnings, unbraced_references
 from zlayer_native.model.documents.file_vars import FileVars
 from zlayer_native.model.documents.local_files import resolve_local_paths
 from zlayer_native.model.reporting.origins import Layer, Origin
@@ -26,10 +24,10 @@ from zlayer_native.model.reporting.problems import (
 from zlayer_native.model.services.declaration import Service
 from zlayer_native.model.workload.messages import problems_of
 from zlayer_native.model.workload.variables import given_variables
-from zlayer_native.model.workload.workload import W
+from zlayer_native.model.workload.workload import Workload
 
 
-class Declared(NamedTuple, Generic[W]):
+class Declared[W: Workload](NamedTuple):
     """A service or job, with the origin of each key, and the files that it was read from."""
 
     service: W
@@ -65,7 +63,7 @@ def read_services(path: str) -> list[Service]:
     return [declared.service for declared in read_declared([path], Service)]
 
 
-def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
+def read_declared[W: Workload](paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
     """Read the services, or the jobs, of several files or folders; see `read_services`.
 
     Raises:
@@ -93,7 +91,7 @@ def read_declared(paths: Sequence[str], model: type[W]) -> list[Declared[W]]:
     return list(by_name.values())
 
 
-def declared_twice(duplicate: Declared[W], first: Origin) -> ConfigProblem:
+def declared_twice[W: Workload](duplicate: Declared[W], first: Origin) -> ConfigProblem:
     """Return the problem for a name that an earlier document already declared."""
     is_above = first.name == duplicate.origin.name and first.line < duplicate.origin.line
     message = f"{duplicate.service.name} is in {f'line {first.line}' if is_above else first}, too"
@@ -102,21 +100,20 @@ def declared_twice(duplicate: Declared[W], first: Origin) -> ConfigProblem:
     )
 
 
-def _read(path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
+def _read[W: Workload](path: str, model: type[W]) -> Iterator[Declared[W] | ConfigProblem]:
     """Yield the services of one file, and its problems."""
     variables = FileVars()
     for item in read(path):
         if isinstance(item, ConfigProblem):
             yield item
         else:
-            warnings = [f"warning: {warning}" for warning in item.vars_warnings()]
-            yield from item.expand(variables) or checked(item, model, warnings)
+            yield from item.expand(variables) or checked(item, model)
 
 
-def checked(
-    document: Document, model: type[W], warnings: Sequence[str] = ()
+def checked[W: Workload](
+    document: Document, model: type[W]
 ) -> Iterator[Declared[W] | ConfigProblem]:
-    """Validate an expanded document; yield its service with `warnings`, or its problems."""
+    """Validate an expanded document; yield its service, or its problems."""
     data, places, path, unread, env_files, env_lines = document
     if model.noun == "job" and is_null(data.get("kind")):
         expected = "kind: job; use `zlayerd service apply` for a service"
@@ -133,8 +130,9 @@ def checked(
         files = (path, *map(str, env_files))
         if isinstance(resolved, ConfigProblem):
             yield resolved
+        elif errors := [*unbraced_references(env_lines)]:
+            origin = places.get(("env_file",), places[()])
+            yield from (ConfigProblem(("env_file",), error, origin=origin) for error in errors)
         else:
-            env_file_warnings = (
-                env_warnings(env_lines, given_variables(resolved)) if env_lines else ()
-            )
-            yield Declared(resolved, places, files, [*warnings, *env_file_warnings])
+            warnings = env_warnings(env_lines, given_variables(resolved)) if env_lines else []
+            yield Declared(resolved, places, files, warnings)

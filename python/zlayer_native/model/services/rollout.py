@@ -2,29 +2,23 @@
 
 `version` is the version that the caller's change produced, if known. A service that rolled back to
 that version did what was requested; one that rolled back to another version has failed.
+`verb` is the change. After `put`, only the restarts for the new secret count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first, reasons_in
 from zlayer_native.model.text.steps import step_text
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.services import (
-        FormerReplica,
-        ReasonCount,
-        ReplicaView,
-        WaitingView,
-    )
-    from zlayer_native.model.services.rollout_state import RolloutState
+lazy from zlayer_native.model.generated.services import (
+    FormerReplica,
+    ReasonCount,
+    ReplicaView,
+    WaitingView,
+)
+lazy from zlayer_native.model.services.rollout_state import RolloutState
 
 #: States of a replica before its start.
 PREPARING = ("fetching", "installing")
-#: Phases in which a rollout has stopped without reaching its version.
-_FAILED = ("rolled_back", "held")
 #: Seconds between reads of a service that keeps changing, and between retries while no server
 #: responds.
 _GAP_SECS, _RETRY_SECS = 0.05, 0.25
@@ -34,9 +28,13 @@ _GAP_SECS, _RETRY_SECS = 0.05, 0.25
 QUIET_SECS = 2.0
 
 
-def is_done(service: RolloutState, version: int | None = None) -> bool:
+def is_done(service: RolloutState, version: int | None = None, verb: str = "") -> bool:
     """Whether the core reports the rollout as done, and it did not end in another version."""
-    return _done_in_ms(service) == 0 and not (
+    if verb == "put" and "repairing" in service:
+        # A replica that is stopping may still use the old value, which the caller may revoke next.
+        is_stopping = any(replica["state"] == "stopping" for replica in service["replicas"])
+        return not (service["repairing"] or is_stopping)
+    return service["done_in_ms"] == 0 and not (
         failure(service, version) or waiting(service, version)
     )
 
@@ -50,14 +48,6 @@ def waiting(service: RolloutState, version: int | None = None) -> WaitingView | 
     return record if record and version in (None, record["version"]) else None
 
 
-def _done_in_ms(service: RolloutState) -> int | None:
-    if "done_in_ms" in service:
-        return service["done_in_ms"]
-    from zlayer_native.model.services import compat  # Only for a leader of an earlier release.
-
-    return compat.done_in_ms(service)
-
-
 def pause(service: RolloutState | None) -> tuple[float, float]:
     """Return the minimum and maximum seconds until a wait reads the service again.
 
@@ -68,21 +58,23 @@ def pause(service: RolloutState | None) -> tuple[float, float]:
     """
     if service is None:
         return _RETRY_SECS, _RETRY_SECS
-    left = (_done_in_ms(service) or 0) / 1000
+    left = (service["done_in_ms"] or 0) / 1000
     return _GAP_SECS, max(min(left or QUIET_SECS, QUIET_SECS), _GAP_SECS)
 
 
-def failure(service: RolloutState, version: int | None = None) -> str | None:
+def failure(service: RolloutState, version: int | None = None, verb: str = "") -> str | None:
     """Describe how a rollout failed, with the cause and each further reason on a line; or None."""
+    if verb == "put" and "repairing" in service:
+        return _repair_failure(service)
     if record := waiting(service, version):
         return f"{service['name']}: {record['text']}" if record["failed"] else None
     if version is not None and service["version"] < version and service["phase"] == "done":
         return f"{service['name']} was changed meanwhile: it stays at version {service['version']}"
     phase = service["phase"]
-    if service["intent"] != "run" or phase not in _FAILED:
+    if service["intent"] != "run" or phase in ("rolling", "rolling_back"):
         return None
-    if phase == "rolled_back" and service["version"] == version:
-        return None
+    if phase == "done" or (phase == "rolled_back" and service["version"] == version):
+        return _repair_failure(service)
     name, earlier = service["name"], service["rollback_to"]
     if phase == "rolled_back":
         outcome = f"{name} was rolled back to the previous version"
@@ -93,6 +85,21 @@ def failure(service: RolloutState, version: int | None = None) -> str | None:
     if not (reasons := cause_first(service["message"])):
         return outcome
     return "\n".join([f"{name} failed: {reasons[0]}", outcome, *_further_reasons(service, reasons)])
+
+
+def _repair_failure(service: RolloutState) -> str | None:
+    if not (reasons := cause_first(service.get("repair_failure"))):
+        return None
+    cause, *others = reasons
+    outcome = "the cluster keeps trying"
+    failed = f"{service['name']} does not start with a new address or secret: {cause}"
+    return "\n".join([failed, *others, outcome])
+
+
+def rebalance_failure(service: RolloutState) -> str | None:
+    """Describe the moves of a finished rebalance that ended on their old nodes; or None."""
+    returned = service.get("rebalance_failure")
+    return returned and f"{service['name']}: {returned}"
 
 
 def overruled(service: RolloutState, version: int, verb: str) -> str | None:
@@ -110,31 +117,11 @@ def overruled(service: RolloutState, version: int, verb: str) -> str | None:
     return None
 
 
-def failed_moves(before: RolloutState, after: RolloutState, planned: int) -> str | None:
-    """Describe the moves of a finished rebalance that ended on their old nodes; None if none did.
-
-    Args:
-        before: the service before the rebalance.
-        after: the service once the rebalance has ended.
-        planned: number of replicas that were to move.
-    """
-    old = {replica["slot"]: replica for replica in before["replicas"]}
-    kept_fences = {replica["fence"] for replica in before["replicas"]}
-    replaced = [r for r in after["replicas"] if r["slot"] in old and r["fence"] not in kept_fences]
-    stayed = [r["name"] for r in replaced if r["node_id"] == old[r["slot"]]["node_id"]]
-    moved = len(replaced) - len(stayed)
-    if not stayed or moved >= planned:
-        return None
-    return (
-        f"{after['name']}: {moved} of {planned} replicas moved; back on the old node:"
-        f" {', '.join(stayed)}. The new node had no room, or the replica failed there"
-    )
-
-
 def _has_only_address_restarts(service: RolloutState, version: int) -> bool:
     """Whether newer versions exist, and all of them are only restarts of `version`.
 
-    The cluster creates such a version when the address of a needed service changes.
+    Below feature level 10, the cluster creates such a version when the address of a needed service
+    changes.
     """
     later = [record for record in service.get("versions", ()) if record["version"] > version]
     messages = [record.get("note", {}).get("message", "") for record in later]
@@ -145,7 +132,7 @@ def awaited(service: RolloutState) -> str:
     """Describe what a rollout is waiting for, with the cause and each further reason on a line."""
     if service["intent"] != "run":
         return f"{service['running']} replicas still run"
-    if service["paused"]:
+    if service["paused"] and not service.get("repairing"):
         return "its update is paused"
     reasons = cause_first(service["message"])
     if not reasons:
@@ -158,9 +145,6 @@ def awaited(service: RolloutState) -> str:
     replica_states += preparations(service)
     if replica_states:
         reasons = [*reasons_in(replica_states[0]), *reasons]
-    # The message of an older server lacks the reason.
-    if service["reasons"] and "node_name" not in service["reasons"][0]:
-        reasons.append(reason_text(service["reasons"][0]))
     return "\n".join([reasons[0], *_further_reasons(service, reasons)])
 
 

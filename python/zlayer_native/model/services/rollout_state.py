@@ -1,6 +1,6 @@
 """The fields of a service that describe its rollout. Import this module only for type checking."""
 
-from __future__ import annotations
+from typing import NotRequired
 
 from zlayer_native.model.generated.services import (
     ReasonCount,
@@ -17,3 +17,4 @@ class RolloutState(ServiceSummary):
     replicas: list[ReplicaView]
     waits: list[str]
     reasons: list[ReasonCount]
+    rebalance_failure: NotRequired[str]

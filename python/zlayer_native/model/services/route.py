@@ -1,7 +1,5 @@
 """`route` of the service file: the requests that a proxy sends to a service."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

@@ -4,10 +4,8 @@ One table drives both directions: each row has a key of the service file, the fi
 how the value is converted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TypeAlias, cast
+from typing import Any, NamedTuple, cast
 
 from zlayer_native.model.generated.spec import Spec
 from zlayer_native.model.reporting.origins import look_up
@@ -17,6 +15,7 @@ from zlayer_native.model.workload.artifact import artifact_from_spec, artifact_t
 from zlayer_native.model.workload.fields import NEVER
 from zlayer_native.model.workload.files import files_from_spec, files_to_spec
 from zlayer_native.model.workload.image import image_to_spec, run_from_spec
+from zlayer_native.model.workload.keep import add_keep, volumes_from_spec
 from zlayer_native.model.workload.mounts import mounts_from_spec, mounts_to_spec
 from zlayer_native.model.workload.network import (
     declared_ports,
@@ -24,9 +23,14 @@ from zlayer_native.model.workload.network import (
     published_to_spec,
 )
 from zlayer_native.model.workload.requirements import requirements_from_spec, requirements_to_spec
+from zlayer_native.model.workload.variables import needs_strict_worker
 from zlayer_native.model.workload.workload import Workload
 
-_Convert: TypeAlias = Callable[[Any], Any]
+_Convert = Callable[[Any], Any]
+
+#: The variable that stores `allow_plaintext`. A field of the spec would need a feature level, and
+#: the refusals that the key lifts apply at every level.
+_ALLOW_PLAINTEXT = "REPLICA_ALLOW_PLAINTEXT"
 
 
 class _Codec(NamedTuple):
@@ -151,6 +155,8 @@ def to_spec(service: Service) -> Spec:
             spec["route"]["middlewares"] = list(route.middlewares)
     if service.certificates:
         spec["certificates"] = dict(service.certificates)
+    if service.disposable:
+        spec["disposable"] = sorted(set(service.disposable))
     if service.aliases:
         spec["network"]["aliases"] = list(service.aliases)
     if service.hostname:
@@ -178,8 +184,11 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
         spec["build"] = list(workload.build)
     for name, volume in sorted(workload.volumes.items()):
         spec.setdefault("volumes", {})[name] = volume.model_dump(exclude_defaults=True)
+    add_keep(spec, vars(workload))
     if workload.needs:
         spec["needs"] = sorted(set(workload.needs))
+    if needs_strict_worker(workload):
+        spec["strict"] = True
     if workload.allow:
         spec["allow"] = list(workload.allow)
     if workload.files:
@@ -189,6 +198,8 @@ def shared_spec(workload: Workload, declared: Mapping[str, Any]) -> dict[str, An
     for key, field, codec in _FIELDS:
         if _has(declared, key):
             _put(spec, field, codec.to_spec(look_up(declared, _path(key))))
+    if workload.allow_plaintext:
+        spec["env"][_ALLOW_PLAINTEXT] = "\n".join(sorted(set(workload.allow_plaintext)))
     if workload.network:
         spec["network"] = {"names": list(workload.network)}
         if workload.ports:
@@ -252,7 +263,7 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
     health = spec.get("health")
     for key, field, codec in _FIELDS:
         if key == "select":
-            declared |= _private_material(spec)
+            declared |= _private_material(name, spec)
         if key == "health.every":
             declared |= _network_keys(spec)
             declared["health"] = None if health is None else _probe_from_spec(health["probe"])
@@ -267,6 +278,8 @@ def declaration_of(name: str, replicas: int | None, spec: Spec) -> dict[str, Any
                     declared["route"]["middlewares"] = list(middlewares)
         if _has(spec, field):
             _put(declared, key, codec.from_spec(look_up(spec, _path(field))))
+    if allowed := declared.get("env", {}).pop(_ALLOW_PLAINTEXT, ""):
+        declared["allow_plaintext"] = allowed.split("\n")
     if "route" in declared or ("network" in declared and kind != "job"):
         # Write the zero explicitly: with a route or a network, an omitted `unready_first` would get
         # a nonzero default.
@@ -289,14 +302,14 @@ def _network_keys(spec: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in keys.items() if value}
 
 
-def _private_material(spec: Spec) -> dict[str, Any]:
-    """Return only the keys that are set, since an earlier release can't read them."""
+def _private_material(name: str, spec: Spec) -> dict[str, Any]:
+    """Return only the keys that are set."""
     keys = {
         "env_from_secret": dict(sorted(spec.get("env_from_secret", {}).items())),
         "files": files_from_spec(spec),
         "mounts": mounts_from_spec(spec),
         "certificates": dict(sorted(spec.get("certificates", {}).items())),
-        "volumes": dict(sorted(spec.get("volumes", {}).items())),
+        **volumes_from_spec(name, spec),
         "needs": list(spec.get("needs", ())),
         "allow": list(spec.get("allow", ())),
     }

@@ -1,7 +1,5 @@
 """Waiting for a file descriptor."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

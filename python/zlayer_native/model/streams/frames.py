@@ -3,12 +3,10 @@
 A frame is its length, the length of its head, the head in JSON, and then any bytes.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from zlayer_native.errors import ZLayerError
 
@@ -18,7 +16,7 @@ FRAME_BYTES_MAX = 1 << 20
 CHUNK_BYTES = 512 << 10
 _LENGTHS = struct.Struct(">II")
 
-Head: TypeAlias = dict[str, Any]
+type Head = dict[str, Any]
 
 
 def pack(head: Mapping[str, Any], data: bytes = b"") -> bytes:
@@ -47,6 +45,6 @@ def unpack(frame: bytes) -> tuple[Head, bytes]:
         head = json.loads(frame[8 : 8 + length])
         if frame_length == len(frame) - 4 >= length + 4 and isinstance(head, dict):
             return head, frame[8 + length :]
-    except (struct.error, ValueError, RecursionError):
+    except struct.error, ValueError, RecursionError:
         pass
     raise ZLayerError(f"a frame of {len(frame)} bytes is malformed")

@@ -1,17 +1,15 @@
 """Prefetches a log for a reader that is behind, so that all hops work concurrently."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeAlias
+from typing import Any
 
 from zlayer_native.model.streams.frames import CHUNK_BYTES, Head
 from zlayer_native.system.supervision import start
 
 #: A head with the cursor `next`, and data; None if there is no response.
-_Response: TypeAlias = tuple[Any, bytes] | None
+type _Response = tuple[Any, bytes] | None
 
 
 class ReadAhead:

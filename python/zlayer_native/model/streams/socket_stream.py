@@ -2,8 +2,6 @@
 
 # ruff: noqa: D102 - see Stream and asyncio.Protocol
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

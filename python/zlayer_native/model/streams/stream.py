@@ -1,7 +1,5 @@
 """One end of a stream. docs/protocol.md has the frames of each kind."""
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Mapping

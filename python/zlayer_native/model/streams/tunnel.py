@@ -1,7 +1,5 @@
 """Carries a TCP connection over a stream; both ends use the same code."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -4,8 +4,6 @@ Ages and `--since` are computed with it. Each response of a server bounds this m
 offset, which is the same for every cluster.
 """
 
-from __future__ import annotations
-
 import time
 
 #: The response header with the cluster's time, in Unix milliseconds.

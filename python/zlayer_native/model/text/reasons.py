@@ -1,7 +1,5 @@
 """Splits a server's explanation into its reasons, so that each can have a line of its own."""
 
-from __future__ import annotations
-
 import re
 
 #: Matches the semicolons with which the core joins reasons. It skips semicolons inside a suggested

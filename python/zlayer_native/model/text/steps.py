@@ -1,7 +1,5 @@
 """Describes a step of a replica's preparation."""
 
-from __future__ import annotations
-
 
 def step_text(state: str, detail: str) -> str:
     """Join a state and its detail, as in `fetching: 3 of 9 MiB`.

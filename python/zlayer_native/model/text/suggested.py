@@ -5,10 +5,10 @@ needs the options that were typed with the current command, and must not default
 project.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+
+lazy from zlayer_native.model.text import suggestion
 
 
 @dataclass
@@ -41,8 +41,6 @@ def completed(message: str) -> str:
     """Return a message whose suggested commands work as printed."""
     if "`zlayerd " not in message:
         return message
-    from zlayer_native.model.text import suggestion
-
     if _caller.project:
         message = suggestion.with_project(message, _caller.project)
     if " --project default" in message and _caller.is_default_implied():

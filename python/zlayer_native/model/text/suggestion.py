@@ -1,7 +1,5 @@
 """Adds options to the commands in a message, so that they reach the right cluster and project."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Formats values for display, escaping control characters in a server's response."""
 
-from __future__ import annotations
-
 import re
 import sys
 import time
@@ -98,7 +96,7 @@ def local_time(unix_ms: float | None) -> str:
         return _NONE
     try:
         return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(unix_ms / 1000))
-    except (ValueError, OverflowError, OSError):  # Out of the calendar's range.
+    except ValueError, OverflowError, OSError:  # Out of the calendar's range.
         return f"{unix_ms}ms"
 
 

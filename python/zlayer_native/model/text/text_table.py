@@ -1,7 +1,5 @@
 """Aligned columns of plain text, the package's only table layout."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """YAML for people to read, in which accents and other scripts appear as they were typed."""
 
-from __future__ import annotations
-
 import codecs
 from typing import Any, TextIO
 

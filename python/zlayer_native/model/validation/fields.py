@@ -1,7 +1,5 @@
 """Field types. Each accepts values from files, variables and Python, or says what it expected."""
 
-from __future__ import annotations
-
 import pathlib
 import re
 import shlex
@@ -15,9 +13,10 @@ from pydantic_core import PydanticCustomError
 from zlayer_native.model.reporting.field_errors import field_error, field_errors
 from zlayer_native.model.reporting.origins import Path, UntypedText
 from zlayer_native.model.reporting.problems import is_null, nearest, shown
-from zlayer_native.model.reporting.redaction import holds_secret, looks_secret
+from zlayer_native.model.reporting.redaction import looks_secret
 from zlayer_native.model.scalars import addresses, durations, labels, sizes
 from zlayer_native.model.scalars.labels import LABELS_MAX, RESERVED_PREFIX, Labels
+from zlayer_native.model.validation.paths import parse_path
 from zlayer_native.system import log_level
 
 #: Largest id of a server, and of a node of mode `static`: workers' ids begin above it. The core has
@@ -25,7 +24,6 @@ from zlayer_native.system import log_level
 SERVER_ID_MAX = 999
 #: Longest duration in seconds. No fleet waits longer than a month for a heartbeat.
 _DURATION_MAX = 30 * 86_400
-_PATH_BYTES_MAX = 4096  # PATH_MAX on Linux.
 
 _PORTS = re.compile(r"([0-9]{1,5})-([0-9]{1,5})")
 _PORTS_EXPECTED = "first and last port within 1024..65535, such as 20000-29999"
@@ -128,22 +126,7 @@ def _address(parser: Callable[[str], str], expected: str) -> Takes:
 
 
 def _path(value: object) -> pathlib.Path:
-    text = str(value) if isinstance(value, pathlib.Path) else _text(value, "a path")
-    if holds_secret(text):
-        # Never quoted: the text is the secret itself.
-        raise field_error(
-            "this looks like a token or a key, not a path", "the path of a file or folder"
-        )
-    if not text.isprintable():
-        raise field_error(
-            f"{shown(text)} contains characters that are not allowed in a path", "a printable path"
-        )
-    if not text or len(text.encode()) > _PATH_BYTES_MAX:
-        raise field_error("the path is empty or too long", f"1..{_PATH_BYTES_MAX} bytes")
-    try:
-        return pathlib.Path(text).expanduser()
-    except RuntimeError:
-        raise field_error(f"{shown(text)}: there is no such home directory", "a path") from None
+    return parse_path(str(value) if isinstance(value, pathlib.Path) else _text(value, "a path"))
 
 
 def _command(value: object) -> str:

@@ -1,7 +1,5 @@
 """Base of every model: frozen, strict about keys, and failing with `ConfigError`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from pydantic import BaseModel, ConfigDict, ValidationError, model_validator

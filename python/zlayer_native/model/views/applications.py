@@ -1,7 +1,5 @@
 """Applications and their releases as a cluster returns them: plain and frozen."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

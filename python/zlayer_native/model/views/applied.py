@@ -1,7 +1,5 @@
 """The result of `apply` for one service or job."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

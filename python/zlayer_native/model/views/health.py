@@ -1,18 +1,13 @@
 """Verdicts as a cluster returns them: plain and frozen."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from zlayer_native._public import public
 from zlayer_native.advice import Advice, advice_of
-from zlayer_native.model.views.verdicts import verdict_of, verdict_text
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated import services
-    from zlayer_native.model.views.verdicts import Assessed
+from zlayer_native.model.views.verdicts import Assessed, verdict_of, verdict_text
+lazy from zlayer_native.model.generated import services
 
 
 @public

@@ -1,7 +1,5 @@
 """Jobs and their runs as a cluster returns them: plain and frozen."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -67,7 +65,7 @@ class JobRun:
         state: `queued`, `running`, `cancelling`, `succeeded`, `failed` or `cancelled`.
         by: who started it.
         scheduled_ms: the time that it was scheduled for; None if it was started manually.
-        created_ms: when it was created.
+        created_ms: when it was created, or last retried.
         started_ms: when its first task was handed out.
         ended_ms: when it ended; None until then.
         count: number of its tasks: the sum of the next four.

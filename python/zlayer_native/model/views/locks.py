@@ -1,7 +1,5 @@
 """The holder of a lock, as a cluster reports it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from zlayer_native._public import public
@@ -17,9 +15,11 @@ class LockHolder:
         fence: its fencing token, which increases with each new holder.
         since_ms: when it acquired the lock, in Unix milliseconds.
         waiters: number of processes in the queue.
+        holders: number of holders of a semaphore or shared lock, of which this is the earliest.
     """
 
     owner: str
     fence: int
     since_ms: int
     waiters: int
+    holders: int = 1

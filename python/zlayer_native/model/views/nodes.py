@@ -1,11 +1,9 @@
 """Immutable views of a cluster's nodes and its leader."""
 
-from __future__ import annotations
-
-from collections.abc import Generator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
-from typing import Any, Self
+from typing import Any
 
 from zlayer_native._public import public
 from zlayer_native.model.views.health import NOT_JUDGED, Verdict
@@ -26,11 +24,6 @@ class LeaderInfo:
     api_addr: str
     term: int
 
-    def __await__(self) -> Generator[None, None, Self]:
-        """Return this object, so that `await cluster.leader()` also works."""
-        yield from ()
-        return self
-
 
 @public
 @dataclass(frozen=True)
@@ -42,8 +35,8 @@ class Node:
         name: display name of the node.
         state: `Ready`, `Suspect`, `Unreachable`, `Draining` or `Left`.
         reason: why the node is in that state.
-        since_ms: when it entered that state, in Unix milliseconds of the leader's clock. Starting
-            or ending a drain does not change it.
+        since_ms: when it entered that state, in Unix milliseconds of the leader's clock. For a
+            `Ready` node, a cordon and its end count as changes. The start of a drain does not.
         labels: node labels (key to value), used to place replicas.
         incarnation: random number that identifies the node's latest process; 0 before the first.
         cordoned: whether it is closed to new replicas.

@@ -1,7 +1,5 @@
 """The queue and past usage as a cluster returns them: plain and frozen."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Replicas as a cluster returns them, in a module that imports little else."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from types import MappingProxyType
@@ -27,10 +25,10 @@ class Replica:
         restarts: number of restarts on its node.
         detail: human-readable status from its node.
         ports: number of each port, by name.
-        address: IP address of its node, or its private one; empty below feature level 4.
+        address: IP address of its node, or its private one.
         is_endpoint: whether requests may be sent to it.
-        stop_cause: why the cluster is stopping it, such as `drain`; None if it is not, below
-            feature level 7, and on workers and clients.
+        stop_cause: why the cluster is stopping it, such as `drain`; None if it is not, and on
+            workers and clients.
     """
 
     name: str

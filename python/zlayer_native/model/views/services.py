@@ -1,7 +1,5 @@
 """Services and their replicas as a cluster returns them: plain and frozen."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -127,10 +125,12 @@ class ServiceSummary:
         serving: replicas that the verdict counts as ready: unlike `ready`, none that keeps
             restarting or whose worker is out of contact.
         moving: replicas that a rebalance has yet to replace.
+        repairing: slots that have yet to be proven with a new address or secret.
+        repair_failure: why a replica does not start with a new address or secret; or None.
         verdict: its health.
         abandoned_version: version that the last update rolled back from; None if there is none.
         done_in_ms: 0 once the rollout is done, or the time until then if it waits only for time;
-            otherwise None, as under a leader of a release before 0.2.0.
+            otherwise None.
         waiting: a version that waits for its needs, as `version`, `failed`, `text` and perhaps
             `awaited`; or None.
     """
@@ -150,6 +150,8 @@ class ServiceSummary:
     message: str | None
     serving: int = field(default=0, compare=False, kw_only=True)
     moving: int = field(default=0, kw_only=True)
+    repairing: int = field(default=0, kw_only=True)
+    repair_failure: str | None = field(default=None, kw_only=True)
     verdict: Verdict = field(default=NOT_JUDGED, compare=False, kw_only=True)
     abandoned_version: int | None = field(default=None, kw_only=True)
     done_in_ms: int | None = field(default=None, compare=False, kw_only=True)
@@ -210,12 +212,12 @@ def _version_from_view(view: Mapping[str, Any]) -> ServiceVersion:
 
 
 def _summary_fields(view: Mapping[str, Any]) -> dict[str, Any]:
-    defaults = {"moving": 0, "abandoned_version": None, "done_in_ms": None}  # Not in all releases.
-    defaults |= {"serving": view["ready"], "waiting": None}
+    # The core leaves these out where they do not apply.
+    defaults = {"moving": 0, "abandoned_version": None, "done_in_ms": None}
+    defaults |= {"serving": view["ready"], "waiting": None, "repairing": 0, "repair_failure": None}
     return known_fields(ServiceSummary, {**defaults, **view, "verdict": Verdict.of(view)})
 
 
 def reasons_of(counts: list[Any]) -> tuple[PlacementReason, ...]:
     """Convert the core's counts of placement reasons."""
-    named = ({"node_name": "", **count} for count in counts)  # An older leader gives no name.
-    return tuple(PlacementReason(**known_fields(PlacementReason, reason)) for reason in named)
+    return tuple(PlacementReason(**known_fields(PlacementReason, reason)) for reason in counts)

@@ -1,20 +1,14 @@
 """Reads the verdict in a response. Only the core decides verdicts; see docs/reference/health.md."""
 
-from __future__ import annotations
+from typing import NotRequired, ReadOnly, TypedDict
 
-from typing import TYPE_CHECKING
+lazy from zlayer_native.model.generated.services import ServiceSummary, Verdict
 
-if TYPE_CHECKING:
-    from typing import NotRequired, TypedDict
 
-    from typing_extensions import ReadOnly
+class Assessed(TypedDict):
+    """A service, job, run, node or server in a response."""
 
-    from zlayer_native.model.generated.services import ServiceSummary, Verdict
-
-    class Assessed(TypedDict):
-        """A service, job, run, node or server in a response."""
-
-        verdict: ReadOnly[NotRequired[Verdict]]
+    verdict: ReadOnly[NotRequired["Verdict"]]
 
 
 def unknown(reason: str) -> Verdict:
@@ -24,7 +18,7 @@ def unknown(reason: str) -> Verdict:
 
 def verdict_of(document: Assessed) -> Verdict:
     """Return the verdict on a service, job, run, node or server."""
-    return document.get("verdict") or unknown("no verdict from a release before 0.2.0")
+    return document.get("verdict") or unknown("no verdict")
 
 
 def verdict_text(verdict: Verdict) -> str:
@@ -34,5 +28,4 @@ def verdict_text(verdict: Verdict) -> str:
 
 def ready_of(service: ServiceSummary) -> int:
     """Return the number of a service's replicas that serve, as its verdict counts them."""
-    # Releases before 0.3.0 send only `ready`.
     return service.get("serving", service["ready"])

@@ -1,7 +1,5 @@
 """The key `allow`: the grants of each replica's own identity."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import BeforeValidator

@@ -1,7 +1,5 @@
 """The key `artifact`: a local path, a URL, or a file that the servers already store."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Annotated, Any, Self

@@ -1,7 +1,5 @@
 """Blocks of the service file. Their defaults are the core's."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 
 from pydantic import BaseModel, Field, ValidationError, model_validator
@@ -115,10 +113,9 @@ class Resources(Block):
         devices: devices to reserve for each replica, by kind: a whole number as in `{gpu: 2}`, or a
             share of one device as in `{gpu: 0.25}`.
         limit: with `hard`, the kernel limits a replica to its `cpu` and `memory`, without swap.
-            This needs cgroup v2 controllers; `apply --wait` and `ps` report replicas and runs whose
-            limits are not enforced.
+            A node without the cgroup v2 controllers for that refuses to start the replica.
         pids: maximum number of processes and threads of a replica; further ones fail to start. It
-            works without `limit: hard`, but is enforced only on nodes that can enforce hard limits.
+            works without `limit: hard`, and needs the same support from the node.
         exclusive: a task shares its node with no other task, and gets all cores and GPUs that
             services have not reserved. `cpu` and `devices` are then minimums. Only for jobs.
         all_memory: a task gets all of its node's memory that services have not reserved. `memory`
@@ -217,9 +214,9 @@ class Update(Block):
 
     Attributes:
         parallel: number of replicas to update at a time.
-        order: `start_first` or `stop_first`. If the old and the new replica can't run at the same
-            time, or there is no room for both, the old one stops first regardless, and `apply`
-            reports this.
+        order: `start_first` or `stop_first`. With a writable `host` volume, the default is
+            `stop_first`. If the old and the new replica can't run at the same time, or there is no
+            room for both, the old one stops first regardless, and `apply` reports this.
         healthy_for: how long a new replica must stay healthy.
         healthy_within: deadline for a new replica to become healthy; a replica that keeps exiting
             fails sooner.

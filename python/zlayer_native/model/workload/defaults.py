@@ -1,7 +1,5 @@
 """The core's defaults and limits of a spec's fields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from zlayer_native.model.generated.constants import SPEC_DEFAULTS, SPEC_LIMITS

@@ -3,13 +3,11 @@
 Durations (`1m30s`) and sizes (`512MiB`) stay text, so that displayed values can be declared again.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re
 from collections.abc import Callable
-from typing import Annotated, Literal, TypeVar
+from typing import Annotated, Literal
 
 from pydantic import BeforeValidator
 
@@ -23,8 +21,6 @@ from zlayer_native.model.scalars import labels, units
 from zlayer_native.model.scalars.durations import EXPECTED as DURATION_EXPECTED
 from zlayer_native.model.validation.fields import whole
 from zlayer_native.model.workload import spellings
-
-T = TypeVar("T")
 
 #: Longest duration. A replica's log may be kept for a year.
 _DURATION_MAX_MS = 365 * 86_400_000
@@ -42,7 +38,7 @@ _PROBE_EVERY_MIN_MS = 10
 NEVER: Literal["never"] = "never"
 
 
-def _quantity_parser(
+def _quantity_parser[T](
     read: Callable[[object], int],
     write: Callable[[int], T],
     expected: str,
@@ -76,7 +72,7 @@ def _duration(low_ms: int) -> Callable[[object], str]:
     )
 
 
-def _allow_never(parse: Callable[[object], T]) -> Callable[[object], T | str]:
+def _allow_never[T](parse: Callable[[object], T]) -> Callable[[object], T | str]:
     return lambda value: NEVER if value == NEVER else parse(value)
 
 

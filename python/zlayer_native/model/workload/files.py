@@ -1,12 +1,10 @@
 """The keys `files` and `env_from_secret`. The core has the same limits."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from pydantic import BeforeValidator
 from pydantic_core import PydanticCustomError
@@ -25,7 +23,7 @@ _FILE_NAME = re.compile(r"(?!\.\.?$)[A-Za-z0-9_.-]{1,128}")
 _VARIABLE = re.compile(r"[A-Za-z0-9_]{1,128}")
 _FORMS = "one of {from: PATH}, {secret: NAME}, {text: …} and {base64: …}"
 
-Files: TypeAlias = Mapping[str, Mapping[str, str]]
+type Files = Mapping[str, Mapping[str, str]]
 
 
 def _file_name(value: object) -> str:
@@ -85,7 +83,7 @@ def _source(value: object) -> dict[str, str]:
         raise field_error(f"{form} is not {'a path' if form == 'from' else 'text'}", _FORMS)
     source = {str(form): str(text)}
     try:
-        _content(source)
+        inline_content(source)
     except ValueError:
         raise field_error(f"this is not valid {form}", _FORMS) from None
     return source
@@ -97,7 +95,7 @@ SecretName = Annotated[str, BeforeValidator(_secret_name)]
 SecretVariable = Annotated[str, BeforeValidator(_variable)]
 
 
-def _content(source: Mapping[str, str]) -> bytes:
+def inline_content(source: Mapping[str, str]) -> bytes:
     """Return a source's inline content."""
     if "base64" in source:
         return base64.b64decode(source["base64"], validate=True)
@@ -106,7 +104,7 @@ def _content(source: Mapping[str, str]) -> bytes:
 
 def content_bytes(files: Files) -> int:
     """Return the total size of the inline contents."""
-    return sum(len(_content(source)) for source in files.values())
+    return sum(len(inline_content(source)) for source in files.values())
 
 
 def source_of(content: bytes) -> dict[str, str]:
@@ -153,7 +151,7 @@ def files_to_spec(files: Files) -> dict[str, Any]:
     sources = {
         name: {"secret": source["secret"]}
         if "secret" in source
-        else {"content": base64.b64encode(_content(source)).decode()}
+        else {"content": base64.b64encode(inline_content(source)).decode()}
         for name, source in sorted(files.items())
     }
     places = {name: source["at"] for name, source in sorted(files.items()) if "at" in source}

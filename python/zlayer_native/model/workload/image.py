@@ -1,7 +1,5 @@
 """The keys of an image in a service or job file, and their form in the core's spec."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any
 

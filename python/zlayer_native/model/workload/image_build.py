@@ -1,7 +1,5 @@
 """The key `image_build`: how `apply --build` makes the image. Servers never get this key."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Annotated

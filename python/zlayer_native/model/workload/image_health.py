@@ -1,7 +1,5 @@
 """The warning that an image's `HEALTHCHECK` is not run. Workers write it; `apply` repeats it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,18 +1,14 @@
 """The inputs of a job with `each`. The servers store them as a file with one line for each task."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import itertools
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.model.readers.text_files import read_pieces
-
-if TYPE_CHECKING:
-    from zlayer_native.model.packing.packing import Packed
+lazy from zlayer_native.model.packing.packing import Packed
 
 #: Enough for a million paths. A line has to fit into a variable, and into a command.
 INPUTS_MAX, BYTES_MAX, LINE_BYTES_MAX = 1_000_000, 64 << 20, 32 << 10
@@ -63,8 +59,6 @@ def _check_totals(inputs: Sequence[str], name: str) -> None:
 
 def pack_inputs(lines: Sequence[str]) -> tuple[dict[str, Any], Packed]:
     """Return the keys of a job with these inputs, and the file that the servers need for it."""
-    from zlayer_native.model.packing.packing import Packed
-
     content = "\n".join(lines).encode()
     sha256, size = hashlib.sha256(content).hexdigest(), len(content)
     packed = Packed(Path("the inputs"), (), size, "inputs", sha256, lambda: iter([content]), ())

@@ -1,7 +1,5 @@
 """Written by tools/gen_keys.py from the models. Do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from os import PathLike
 from typing import Any, Literal, Required, TypedDict
@@ -36,8 +34,11 @@ class ServiceKeywords(TypedDict, total=False):
     env: Mapping[str, Any] | None
     env_from_secret: Mapping[str, Any] | None
     files: Mapping[str, Any] | None
+    allow_plaintext: Sequence[str] | None
     mounts: Mapping[str, Any] | None
     volumes: Mapping[str, Any] | None
+    keep: Sequence[str] | None
+    keep_with: str | None
     allow: Sequence[str] | None
     select: str | None
     os: str | None
@@ -55,6 +56,7 @@ class ServiceKeywords(TypedDict, total=False):
     aliases: Sequence[str] | None
     hostname: str | None
     publish: Sequence[str] | Sequence[str | int] | None
+    disposable: Sequence[str] | None
     health: Mapping[str, Any] | BaseModel | None
     route: Mapping[str, Any] | BaseModel | None
     certificates: Mapping[str, Any] | None
@@ -89,8 +91,11 @@ class JobKeywords(TypedDict, total=False):
     env: Mapping[str, Any] | None
     env_from_secret: Mapping[str, Any] | None
     files: Mapping[str, Any] | None
+    allow_plaintext: Sequence[str] | None
     mounts: Mapping[str, Any] | None
     volumes: Mapping[str, Any] | None
+    keep: Sequence[str] | None
+    keep_with: str | None
     allow: Sequence[str] | None
     select: str | None
     os: str | None

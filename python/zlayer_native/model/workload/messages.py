@@ -1,7 +1,5 @@
 """Translates pydantic's errors in a service or job file into actionable problems."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from dataclasses import replace
@@ -31,7 +29,7 @@ OWN_KEYS = {
     ),
     "service": (
         "replicas", "singleton", "attached", "aliases", "hostname", "publish", "health", "route",
-        "certificates", "restart", "update",
+        "certificates", "restart", "update", "disposable",
     ),
 }  # fmt: skip
 #: For a key of jobs, the key that services use instead, and vice versa.

@@ -1,7 +1,5 @@
 """The key `mounts`: local files and folders that a container gets at paths of its own choice."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """A spec's private network, and published ports as text. It imports no pydantic."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Types of the keys `network`, `aliases`, `hostname` and `publish`. Lists get a fixed order."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import AfterValidator, BeforeValidator

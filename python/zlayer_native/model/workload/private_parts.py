@@ -1,15 +1,23 @@
 """The parts of a service's declaration that may hold secrets: variables, files, arguments, URLs."""
 
-from __future__ import annotations
-
+import functools
 import re
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterator, Mapping
+from copy import deepcopy
+from typing import Any, cast
 
-HIDDEN = "(left out)"
+from zlayer_native.model.workload.variables import SBATCH_FACTS_PREFIX
+lazy from zlayer_native.model.reporting.origins import dotted, leaves
+lazy from zlayer_native.model.scalars.passwords import SEPARATOR, merge_spans, password_spans
+
+#: The placeholders for a whole value, and for a password within a text, which may be a URL.
+HIDDEN, _HIDDEN_PASSWORD = "(left out)", "(password-left-out)"
 
 #: The user, the password and the query of a URL.
 _CREDENTIALS = re.compile(r"(?<=://)[^/\s]*@|\?\S+")
+_QUERY = re.compile(r"(?<=\?)\S+")
+#: The keys of a list's rows that have the start of a command, and where the core cuts each.
+_COMMAND_LENGTHS = {"title": 80, "command": 200}
 
 
 def without_private_parts(document: Any) -> Any:
@@ -39,6 +47,75 @@ def without_private_parts(document: Any) -> Any:
         if isinstance(lines := copy.get(key), list):
             copy[key] = [_CREDENTIALS.sub("", line) for line in lines]
     return copy
+
+
+def masked(declaration: Mapping[str, Any]) -> dict[str, Any]:
+    """Copy a declaration without the values of `env` and headers, and without other passwords."""
+    copy = deepcopy(dict(declaration))
+    if env := copy.get("env"):
+        copy["env"] = masked_env(env)
+    health = copy.get("health") or {}
+    if headers := health.get("headers"):
+        health["headers"] = dict.fromkeys(headers, HIDDEN)
+    for block, key in ((copy, "exec"), (copy, "args"), (copy, "build"), (health, "exec")):
+        if words := block.get(key):
+            text = "".join(SEPARATOR + word for word in words)
+            block[key] = _without_passwords(text).split(SEPARATOR)[1:]
+    for key in ("requirements", "extra_requirements"):
+        if isinstance(lines := copy.get(key), list):
+            copy[key] = [*map(_without_passwords, lines)]
+    for file in copy.get("files", {}).values():
+        if "text" in file:
+            file["text"] = _without_passwords(file["text"])
+    if url := (copy.get("artifact") or {}).get("url"):
+        copy["artifact"]["url"] = _QUERY.sub(_HIDDEN_PASSWORD, _without_passwords(url))
+    return copy
+
+
+def masked_env(env: Mapping[str, str]) -> dict[str, str]:
+    """Hide the values of variables, except what `squeue` shows of a batch script."""
+    return {
+        name: value if name.startswith(SBATCH_FACTS_PREFIX) else HIDDEN
+        for name, value in env.items()
+    }
+
+
+def masked_row[Row: Mapping[str, object]](row: Row) -> Row:
+    """Copy a row of a list without the passwords in the start of its command."""
+    lines = {
+        key: _masked_line(line, len(line) >= length)
+        for key, length in _COMMAND_LENGTHS.items()
+        if isinstance(line := row.get(key), str)
+    }
+    return cast("Row", {**row, **lines})
+
+
+@functools.lru_cache(maxsize=1 << 14)
+def _masked_line(line: str, is_cut: bool) -> str:
+    """End a command on one line at its first password, which may itself contain spaces."""
+    if is_cut and " " in line:  # A part of a URL or of a token would not be recognised.
+        line = line.rpartition(" ")[0]
+    closed = f"{line}'\"" if is_cut else line  # The cut may be within quotes.
+    starts = [start for start, _ in password_spans(closed)]
+    return line[: min(starts)] + _HIDDEN_PASSWORD if starts else line
+
+
+def masked_keys(declaration: Mapping[str, Any]) -> list[str]:
+    """Return the keys of a declaration that have a placeholder instead of their value."""
+    return [
+        dotted(path)
+        for path, value in leaves(declaration)
+        if isinstance(value, str) and (value == HIDDEN or _HIDDEN_PASSWORD in value)
+    ]
+
+
+def _without_passwords(text: str) -> str:
+    """Replace the passwords that are recognised in a text with a placeholder."""
+    for start, end in reversed(merge_spans([*password_spans(text)])):
+        # Keep the separators of a command's words.
+        separators = SEPARATOR * text.count(SEPARATOR, start, end)
+        text = text[:start] + _HIDDEN_PASSWORD + separators + text[end:]
+    return text
 
 
 def env_values(document: Any) -> Iterator[str]:

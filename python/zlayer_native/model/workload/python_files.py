@@ -1,7 +1,5 @@
 """The files in which a project asks for a Python version. `zlayerd new` and workers share this."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import tomllib

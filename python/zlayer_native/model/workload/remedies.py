@@ -3,11 +3,11 @@
 This reads messages that are written for people, so it only gives advice and decides nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
+
+from zlayer_native.model.workload.python_symptoms import import_symptom, installation_symptom
 
 #: The options of `zlayerd run` that are not named after their key.
 _OPTIONS = {
@@ -58,6 +58,11 @@ _NOT_INSTALLED = "{0} is not installed on the node: check its name, or add its p
 _PORT_TAKEN = "stop the other process, or let the cluster choose a free port with `auto` in {key}"
 _NO_MODULE = r"(?:No module named|Could not import module) ['\"]?(\w+)"
 _NOT_LISTENING = r"waiting for the program to listen on \S+:([0-9]+)"
+#: A line in which a server names its port, such as `Listening at: http://127.0.0.1:8080`.
+_ANNOUNCED_PORT = (
+    r"(?i)\b(?:listening|running|serving|server|started)(?: \w+)? (?:at|on)\b.*?"
+    r"(?:\bport:? |(?:[a-z*\] ]|\.[0-9]+):)([0-9]{2,5})\b"
+)
 _SERVER_ERROR = r"(?:check got|answered) .HTTP/1\.[01] (5[0-9][0-9])"
 _TRACEBACK_LINE = r'(?m)^Traceback \(most recent call last\):|^ +File ".+", line [0-9]+'
 
@@ -110,11 +115,9 @@ _OF_CAUSE = (
         "{key} is a path in the artifact: put {0} there, and check that it is not ignored",
     ),
     _Rule(
-        r"Python version \([^)]*\) does not satisfy|no wheels with a matching Python"
-        r"|uv: Failed to (?:download and )?build `[\w.-]+==|; this node uses [0-9.]+\. uv: ",
+        r"`python_version` asks for Python",
         "python_version",
-        "a package may not support this node's Python: choose another one with {key}, or change"
-        " the package's version",
+        "install that version on the workers, as with `uv python install`, or change {key}",
     ),
     _Rule(
         r"the build exited with code",
@@ -127,12 +130,6 @@ _OF_CAUSE = (
         r"No solution found|No matching distribution",
         "requirements",
         "correct the names and versions in {key}",
-    ),
-    _Rule(
-        _NOT_LISTENING,
-        "ports",
-        "unless the program is slow to start, it listens on another port than {0}: pass it"
-        " ${{PORT_<NAME>}}, or give its fixed port in {key}",
     ),
     _Rule(
         r"(?:check got|answered) .HTTP/1\.[01] 400",
@@ -171,6 +168,12 @@ _OF_OUTPUT = (
         r"No module named 'pkg_resources'",
         "extra_requirements",
         'a package needs an older setuptools: add "setuptools<81" to {key}',
+    ),
+    _Rule(
+        r"No module named '((\w+)\.[\w.]+)'",
+        "requirements",
+        "{1} is there, but has no module {0}: check that name, and the packages and versions in"
+        " {key}",
     ),
     _Rule(
         _NO_MODULE,
@@ -213,6 +216,7 @@ def remedy_for(
     *,
     as_options: bool = False,
     has_exited: bool = False,
+    is_final: bool = False,
 ) -> Remedy | None:
     """Return the likely fix for a failure; None if it is not a known one.
 
@@ -222,23 +226,28 @@ def remedy_for(
         declared: the service or job.
         as_options: name the options of `zlayerd run` instead of the keys of a file.
         has_exited: the program is known to have exited, even if `cause` does not say so.
+        is_final: the wait is over, so the program has had its time to start.
     """
     written = "\n".join(output)
     has_crashed = has_exited or "exit code" in cause or re.search(_TRACEBACK_LINE, written)
+    waiting = re.search(_NOT_LISTENING, cause)
     # A program that has crashed listens on no port at all, and its output has the reason.
-    # One that is told its port is just slow to start.
-    has_right_port = has_crashed or any(
-        "${PORT_" in str(declared.get(key)) for key in ("exec", "args", "env")
-    )
-    searches = [
-        (rule, cause)
-        for rule in _OF_CAUSE
-        if not (has_right_port and rule.pattern == _NOT_LISTENING)
-    ]
-    if re.search(r"exit code [1-9]", cause) or (has_crashed and re.search(_NOT_LISTENING, cause)):
-        searches += [(rule, written) for rule in _OF_OUTPUT]
+    if waiting and not has_crashed:
+        return _port_remedy(waiting[1], written, declared, is_final=is_final)
+    searches = [(rule, cause) for rule in _OF_CAUSE]
+    of_output = [(rule, written) for rule in _OF_OUTPUT]
+    if waiting or re.search(r"exit code [1-9]", cause):
+        symptom = import_symptom(written)
+        searches += of_output
     elif re.search(_SERVER_ERROR, cause):  # The output says more than the status.
-        searches[:0] = [(rule, written) for rule in _OF_OUTPUT]
+        symptom = import_symptom(written)
+        searches[:0] = of_output
+    elif "the build exited" in cause:
+        symptom = import_symptom(written)
+    else:
+        symptom = installation_symptom(cause, written)
+    if symptom:
+        return _python_remedy(symptom, declared, as_options=as_options)
     for rule, text in searches:
         if (match := re.search(rule.pattern, text)) and rule.applies_to(declared):
             if as_options and rule.key in _WITHOUT_OPTION:
@@ -248,3 +257,31 @@ def remedy_for(
             advice = rule.advice.format(*match.groups(), key=f"`{key}`", artifact=artifact)
             return Remedy(advice, rule.key)
     return None
+
+
+def _python_remedy(symptom: str, declared: Mapping[str, Any], *, as_options: bool) -> Remedy:
+    alternative = "or update the package or code that fails"
+    if declared.get("image"):
+        return Remedy(f"{symptom}: use an image with another Python, {alternative}", "image")
+    key = "`python_version`" + " in a job file" * as_options
+    return Remedy(f"{symptom}: choose another Python with {key}, {alternative}", "python_version")
+
+
+def _port_remedy(
+    port: str, output: str, declared: Mapping[str, Any], *, is_final: bool
+) -> Remedy | None:
+    """Return the fix for a running program that does not listen on `port`."""
+    announced = re.findall(_ANNOUNCED_PORT, output)
+    is_given = any("${PORT_" in str(declared.get(key)) for key in ("exec", "args", "env"))
+    edit = (
+        "remove the address from its own settings, such as gunicorn's `bind`"
+        if is_given
+        else "pass it ${PORT_<NAME>}"
+    )
+    if announced and port not in announced:
+        problem = f"the program says that it listens on port {announced[-1]}, not {port}"
+    elif is_given and not is_final:  # It is probably still starting.
+        return None
+    else:
+        problem = f"unless the program is slow to start, it listens on another port than {port}"
+    return Remedy(f"{problem}: {edit}, or give its fixed port in `ports`", "ports")

@@ -1,7 +1,5 @@
 """The keys of a Python environment: `requirements`, `extra_requirements` and `python_version`."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping

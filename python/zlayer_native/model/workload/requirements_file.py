@@ -1,21 +1,14 @@
 """The text of a requirements file, read as pip reads it. `zlayerd run` and workers share this."""
 
-from __future__ import annotations
-
-import codecs
 import re
+
+from zlayer_native.system.files.decoding import codec_of
 
 #: Maximum bytes of a file. A large one with hashes has a tenth of that.
 FILE_BYTES_MAX = 16 << 20
 #: Limits of `requirements` as a list, the same as in the core.
 ENTRIES_MAX, ENTRY_BYTES_MAX = 100, 300
 
-_MARKS = {
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
 _CODING = re.compile(rb"(?:.*\n)?#.*?coding[:=]\s*([-\w.]+)")
 _COMMENT = re.compile(r"(^|\s)#.*")
 
@@ -26,12 +19,11 @@ def text_of(data: bytes, name: str) -> str:
     Raises:
         ValueError: the file can't be decoded; the message has its name and the line.
     """
-    encoding = next((name for mark, name in _MARKS.items() if data.startswith(mark)), "utf-8-sig")
-    if declared := _CODING.match(data[:512]):
-        encoding = declared[1].decode()
+    declared = _CODING.match(data[:512])
+    encoding = declared[1].decode() if declared else codec_of(data)
     try:
         text = data.decode(encoding, errors="replace")
-    except (LookupError, UnicodeError):
+    except LookupError, UnicodeError:
         text = data.decode("utf-8-sig", errors="replace")
     # Concatenated files have a byte order mark in the middle, and DOS ends a file with Ctrl-Z.
     lines = [line.lstrip("\ufeff") for line in text.removesuffix("\x1a").splitlines()]

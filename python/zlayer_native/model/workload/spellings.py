@@ -1,7 +1,5 @@
 """Maps the keys and values of Compose, Kubernetes, Nomad, systemd and supervisord to ours."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

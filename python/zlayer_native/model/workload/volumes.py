@@ -1,7 +1,6 @@
 """`volumes` of the service and job files: folders that outlive replicas."""
 
-from __future__ import annotations
-
+import re
 from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator
@@ -11,6 +10,14 @@ from zlayer_native.model.reporting.problems import is_null, shown
 from zlayer_native.model.validation.fields import Name, Switch
 from zlayer_native.model.workload.blocks import Block
 from zlayer_native.model.workload.fields import AbsolutePath
+
+#: Paths of the host that hold no service's data, and are often mounted without `read_only`.
+_WITHOUT_DATA = re.compile(r"/etc/(localtime|timezone)|/(proc|sys)(/.*)?|.*\.sock")
+
+
+def may_hold_data(host: str) -> bool:
+    """Whether a service that can write to this path of the host may keep its data there."""
+    return not _WITHOUT_DATA.fullmatch(host)
 
 
 def normalized_path(path: str) -> str:
@@ -50,7 +57,7 @@ class Volume(Block):
             its own, and stays on that folder's node.
         shared: all services and jobs of the project that name this volume use the same folder. They
             all run on the node that has the folder.
-        read_only: the replica can't write to the volume; enforced only with `image` or `sandbox`.
+        read_only: the replica can't write to the volume; only with `image` or `sandbox`.
         at: the path at which the replica sees the volume; only with `image` or `sandbox`.
         seed: a new named volume starts with a copy of the image's files at the path `at`, as in
             Docker. Device files and setuid bits are not copied. With `false`, the volume starts

@@ -1,9 +1,7 @@
 """The keys that services and jobs share: what to run, with which resources, and where."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import Annotated, ClassVar, Literal, Self, TypeAlias, TypeVar
+from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
@@ -37,13 +35,14 @@ from zlayer_native.model.workload.files import (
 )
 from zlayer_native.model.workload.image import PROCESS_1_STOP_TIMEOUT, Reference, image_errors
 from zlayer_native.model.workload.image_build import ImageBuild, from_context
+from zlayer_native.model.workload.keep import KeptPath, keep_errors
 from zlayer_native.model.workload.mounts import Mounts, mount_errors
 from zlayer_native.model.workload.network_fields import Networks
 from zlayer_native.model.workload.requirements import PackageList, PythonVersion, Requirements
 from zlayer_native.model.workload.volumes import Volumes
 
 #: Errors, each with the key that it is reported at.
-Errors: TypeAlias = Iterator[tuple[Path, PydanticCustomError]]
+type Errors = Iterator[tuple[Path, PydanticCustomError]]
 
 
 def as_list(value: object) -> object:
@@ -92,7 +91,7 @@ class Workload(Block):
             folders such as `/usr` and `/etc` read-only, and can write to its own folder, artifact,
             volumes and `/tmp`.
         user: the account that replicas run as, with its groups and home folder; by default the
-            worker's account. With `image`, you can also write `USER:GROUP`.
+            project's account. With `image`, you can also write `USER:GROUP`.
         workdir: working directory, as an absolute path; by default a folder for each slot.
         umask: the replicas' umask, in octal digits such as `027`.
         needs: services that must be healthy, and jobs that must have succeeded, before this service
@@ -105,12 +104,19 @@ class Workload(Block):
             `image` or `sandbox`, add `at` to also mount the file read-only at that path:
             `{app.conf: {from: app.conf, at: /etc/app.conf}}`. Add `mode` for other permissions than
             read-only, such as `mode: "555"` for a script.
+        allow_plaintext: names of variables, `files` and commands (such as `exec`) that may have a
+            password in them, and of variables with secrets that may appear on a command line.
         mounts: local files and folders that each `apply` ships, by their paths in the container:
             `{/entrypoint.sh: ./entrypoint.sh, /etc/app: ./conf}`; only with `image` or `sandbox`.
             Executable files stay executable.
         volumes: folders that outlive replicas, by name: `{data: {}, models: {host: /data/models}}`.
             A replica finds each folder's path in `$VOLUME_<NAME>`. A job's volumes must set
             `shared` or `host`.
+        keep: files and folders in the artifact that the program writes, and that outlive replicas:
+            `[db.sqlite3, media/]`. End a folder with `/`. They live in the volume `NAME-kept`,
+            which all replicas share, and so the replicas run on one node.
+        keep_with: the service whose volume has the paths of `keep`, as for its migration; by
+            default this one. `settings_from` sets it.
         allow: what each replica may do in the cluster with its own identity, as a list of grants:
             `[services:read, "kv:rw:api/"]`.
         select: run only on nodes whose labels match this selector, written as for `zlayerd node ls
@@ -158,8 +164,11 @@ class Workload(Block):
     env: dict[Variable, Text] = Field(default_factory=dict)
     env_from_secret: dict[SecretVariable, SecretName] = Field(default_factory=dict)
     files: dict[FileName, FileSource] = Field(default_factory=dict)
+    allow_plaintext: Annotated[tuple[Variable, ...], BeforeValidator(as_list)] = ()
     mounts: Mounts = Field(default_factory=dict)
     volumes: Volumes = Field(default_factory=dict)
+    keep: Annotated[tuple[KeptPath, ...], BeforeValidator(as_list)] = ()
+    keep_with: Name | None = None
     allow: Grants = ()
     select: SelectorText | None = None
     os: Os | None = None
@@ -175,14 +184,14 @@ class Workload(Block):
     @model_validator(mode="after")
     def _default_stop_timeout(self) -> Self:
         if not self.init:
-            self._default_stop("timeout", PROCESS_1_STOP_TIMEOUT)
+            self._set_default("stop", "timeout", PROCESS_1_STOP_TIMEOUT)
         return self
 
-    def _default_stop(self, key: str, value: str) -> None:
-        """Set a key of `stop` whose default depends on other keys, unless it is declared."""
-        if key not in self.stop.model_fields_set:
-            object.__setattr__(self, "stop", self.stop.model_copy(update={key: value}))
-            self.model_fields_set.add("stop")
+    def _set_default(self, block: str, key: str, value: str) -> None:
+        """Set a key of a block whose default depends on other keys, unless it is declared."""
+        if key not in (declared := getattr(self, block)).model_fields_set:
+            object.__setattr__(self, block, declared.model_copy(update={key: value}))
+            self.model_fields_set.add(block)
 
     def _commands(self) -> Iterator[tuple[Path, tuple[str, ...]]]:
         """Yield each command line, with its key."""
@@ -241,6 +250,7 @@ class Workload(Block):
                 yield ("volumes", name, "at"), field_error(message, "image or sandbox with it")
         yield from image_errors(vars(self))
         yield from mount_errors(vars(self))
+        yield from keep_errors(vars(self))
         if self.network and not (self.image or self.sandbox):
             reason = "only a container can be in a private network"
             yield ("network",), field_error(reason, "image or sandbox: true with it")
@@ -260,6 +270,3 @@ class Workload(Block):
                 field_error(message, "over beside it, such as over: zone"),
             )
         yield from file_errors(self.env, self.env_from_secret, self.files)
-
-
-W = TypeVar("W", bound=Workload)

@@ -1,7 +1,5 @@
 """Read positions in the output of a service's replicas, and their text format."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

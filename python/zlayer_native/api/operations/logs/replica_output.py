@@ -1,26 +1,22 @@
 """Reads one replica's log for a response, and tracks its cursor and any gaps."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 import re
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from zlayer_native.api.operations.logs import response_splitting
 from zlayer_native.api.operations.logs.cursors import Cursor, DeliveredPrefix
 from zlayer_native.model.output import missing_logs
 from zlayer_native.model.output.lines import MISSING, Piece, Progress, RawPiece
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.calls import Administers
-    from zlayer_native.model.generated.services import (
-        FormerReplica,
-        LogLine,
-        LogsPart,
-        LogsQuery,
-        ReplicaView,
-    )
+lazy from zlayer_native._bridge.calls import Administers
+lazy from zlayer_native.model.generated.services import (
+    FormerReplica,
+    LogLine,
+    LogsPart,
+    LogsQuery,
+    ReplicaView,
+)
 
 #: A position beyond the end of every log. Reading there returns the position of the log's end.
 END_OF_LOG = (1 << 63) - 1

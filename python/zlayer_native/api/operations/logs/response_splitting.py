@@ -1,7 +1,5 @@
 """Splits the text of one log read across responses that have a size limit."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Sequence
 

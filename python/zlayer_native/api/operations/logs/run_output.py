@@ -1,10 +1,8 @@
 """Reads the output of a run's tasks from all of its lanes (replicas), merged by time."""
 
-from __future__ import annotations
-
 import functools
 import time
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from zlayer_native.api.operations.logs.cursors import Cursor, Cursors
 from zlayer_native.api.operations.logs.replica_output import ReplicaOutput
@@ -14,11 +12,10 @@ from zlayer_native.model.jobs.runs import LANES_MAX, has_ended
 from zlayer_native.model.output import missing_logs
 from zlayer_native.model.output.lines import Output
 from zlayer_native.model.output.run_part import Position, RunOutput
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.calls import Administers
-    from zlayer_native.model.generated.jobs import JobView, LaneView
-    from zlayer_native.model.generated.services import FormerReplica
+from zlayer_native.system.backoff import backoff
+lazy from zlayer_native._bridge.calls import Administers
+lazy from zlayer_native.model.generated.jobs import JobView, LaneView
+lazy from zlayer_native.model.generated.services import FormerReplica
 
 #: Initial and maximum milliseconds between two reads of idle logs. The end of a task is noticed
 #: sooner, because it changes the job.
@@ -40,6 +37,7 @@ async def read_run_output(core: Administers, name: str, position: Position) -> R
     deadline = time.monotonic() + position.get("wait_ms", 0) / 1000
     seen_revision, wait_ms = position.get("after_revision", 0), 0
     cursors = position.get("cursors", "")
+    periods_ms = backoff(_PERIOD_MS_MIN, _PERIOD_MS_MAX)
     while True:
         job = await core.admin_request(
             {
@@ -59,7 +57,7 @@ async def read_run_output(core: Administers, name: str, position: Position) -> R
         if is_news or left_ms <= 0:
             return part
         cursors = part["cursors"]
-        wait_ms = min(max(wait_ms * 2, _PERIOD_MS_MIN), _PERIOD_MS_MAX, left_ms)
+        wait_ms = min(next(periods_ms), left_ms)
 
 
 async def read_lanes(
@@ -85,8 +83,7 @@ async def read_lanes(
         ReplicaOutput,
         since_ms=since_ms,
         task=task,
-        # A lane that could not start has no log. An older worker reports a deleted log the same
-        # way.
+        # A lane that could not start has no log.
         may_lack_log=age_ms < keep_ms and not has_run,
         why_gone=missing_logs.lane_reason(age_ms, keep_ms),
         is_over=has_ended(run),

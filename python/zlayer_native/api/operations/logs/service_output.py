@@ -1,24 +1,19 @@
 """Reads the output of all replicas of a service, merged by time."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import random
 from collections import defaultdict
 from collections.abc import Sequence
 from operator import itemgetter
-from typing import TYPE_CHECKING
 
 from zlayer_native.api.operations.logs.cursors import Cursor, Cursors
 from zlayer_native.api.operations.logs.replica_output import ReplicaOutput, raw_bytes_of
 from zlayer_native.api.operations.logs.response_splitting import json_bytes
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.output.lines import MISSING, Output
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.calls import Administers
-    from zlayer_native.model.generated.services import FormerReplica, ReplicaView, ServiceView
+lazy from zlayer_native._bridge.calls import Administers
+lazy from zlayer_native.model.generated.services import FormerReplica, ReplicaView, ServiceView
 
 #: Maximum number of replicas whose output is read together: somewhat more than a person can follow.
 _REPLICAS_MAX = 100

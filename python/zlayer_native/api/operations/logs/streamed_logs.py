@@ -1,13 +1,11 @@
 """Reads logs for one client, over a dedicated stream to each worker."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math
 import time
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.api.operations.logs.replica_output import END_OF_LOG
 from zlayer_native.api.operations.opening import open_stream
@@ -18,11 +16,8 @@ from zlayer_native.model.streams.frames import Head
 from zlayer_native.model.streams.read_ahead import ReadAhead
 from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import spawn, start
-from zlayer_native.system.time_limits import time_limit
-
-if TYPE_CHECKING:
-    from zlayer_native._bridge.server import Server
-    from zlayer_native.model.generated.services import LogsQuery
+lazy from zlayer_native._bridge.server import Server
+lazy from zlayer_native.model.generated.services import LogsQuery
 
 #: Time limit for a worker's read, and for its long poll, in seconds.
 _RESPONSE_SECS, _WAIT_SECS = 10.0, 10.0
@@ -49,10 +44,10 @@ class _WorkerStream:
             return None
         self._responses[number := next(self._ids)] = self._stream.get_loop().create_future()
         try:
-            async with time_limit(secs):
+            async with asyncio.timeout(secs):
                 await stream.send({**request, "id": number})
                 return await self._responses[number]
-        except (ZLayerError, TimeoutError):
+        except ZLayerError, TimeoutError:
             self.task.cancel()
             return None
         finally:
@@ -66,7 +61,7 @@ class _WorkerStream:
                     head, data = await stream.receive()
                     if (response := self._responses.get(head.get("id", 0))) and not response.done():
                         response.set_result((head, data))
-        except (ZLayerError, OSError):
+        except ZLayerError, OSError:
             pass  # The readers fall back to polling.
         finally:
             self.ended_at = time.monotonic()

@@ -1,10 +1,11 @@
 // Starts the dashboard: signs in, follows the cluster, and shows the page that the URL names.
 
-import { secret, signIn } from "./lib/api.js";
+import { secret, signIn, signInProblem } from "./lib/api.js";
 import { capital, sum } from "./lib/format.js";
-import { fleet, isPaused, lost, startLive, summary } from "./lib/live.js";
+import { keepFocus } from "./lib/keys.js";
+import { fleet, isPaused, lost, refusal, startLive, summary } from "./lib/live.js";
 import { useResource } from "./lib/resource.js";
-import { elsewhere, hasProjects, link, replace, route } from "./lib/route.js";
+import { elsewhere, hasProjects, link, project, replace, route } from "./lib/route.js";
 import { usesUtc } from "./lib/settings.js";
 import { useStore } from "./lib/store.js";
 import { html, render, useEffect, useErrorBoundary, useLayoutEffect, useRef } from "./lib/view.js";
@@ -20,11 +21,10 @@ import { RoutesPage } from "./pages/routes.js";
 import { ServersPage } from "./pages/servers.js";
 import { ServicePage } from "./pages/service.js";
 import { ServicesPage } from "./pages/services.js";
-import { SignInPage } from "./pages/sign_in.js";
 import { VolumesPage } from "./pages/volumes.js";
 import { Actions, caller } from "./parts/action.js";
-import { Heading, Notice } from "./parts/basics.js";
-import { Banners, Footer, TopBar } from "./parts/frame.js";
+import { Heading, Notice, ProblemNotice } from "./parts/basics.js";
+import { Banners, Footer, SignInPage, TopBar } from "./parts/frame.js";
 
 /** The list and the page of one item, by the path's first part. */
 const PAGES = new Map([
@@ -41,6 +41,10 @@ const PAGES = new Map([
 ]);
 
 const NoSuchPage = () => html`<${Heading} title="No such page" /><p>Go to the <a href=${link([])}>overview</a>.</p>`;
+
+const Refused = () => html`<${Heading} title=${project ? `Can't show the project ${project}` : "Can't show the cluster"} />
+  <${ProblemNotice} problem=${refusal.value} />
+  ${project && html`<p><a href="./">Go to ${caller.value?.project ? `your project, ${caller.value.project}` : "all projects"}</a></p>`}`;
 
 function Page({ path, query }) {
   const [error, retry] = useErrorBoundary(console.error);
@@ -63,7 +67,7 @@ function title(path) {
 
 function Dashboard() {
   const { path, query } = useStore(route);
-  for (const store of [summary, fleet, lost, isPaused, usesUtc, caller, hasProjects]) useStore(store);
+  for (const store of [summary, fleet, lost, refusal, signInProblem, isPaused, usesUtc, caller, hasProjects]) useStore(store);
   const { data: who = null } = useResource("whoami", { isFixed: true });
   useLayoutEffect(() => caller.set(who), [who]);
   useEffect(() => void (document.title = title(path)));
@@ -79,7 +83,7 @@ function Dashboard() {
 
   return html`<${TopBar} /><${Banners} />
     <main class="stack">
-      ${summary.value
+      ${refusal.value ? html`<${Refused} />` : summary.value
         ? html`<${Page} key=${key} path=${path} query=${query} /><${Footer} />`
         : html`<${Heading} title="Connecting…" />`}
     </main>
@@ -103,4 +107,6 @@ addEventListener("hashchange", redeemLink);
 document.addEventListener("visibilitychange", () => secret.value && (document.title = title(route.value.path)));
 await redeemLink();
 startLive();
-render(html`<${App} />`, document.getElementById("app"));
+const root = document.getElementById("app");
+keepFocus(root);
+render(html`<${App} />`, root);

@@ -1,13 +1,11 @@
 """`zlayerd api-token`: manages the tokens of the HTTP API, which all servers accept."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
 
@@ -20,16 +18,14 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.scalars.grants import GRANT_FORMS
 from zlayer_native.model.scalars.projects import DEFAULT, shown
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        ApiTokenMade,
-        NewApiToken,
-        OwnedItem,
-        RemoteAccess,
-        Rotation,
-        SecretHolder,
-    )
+lazy from zlayer_native.client.generated.documents import (
+    ApiTokenMade,
+    NewApiToken,
+    OwnedItem,
+    RemoteAccess,
+    Rotation,
+    SecretHolder,
+)
 
 app = options.new_app("Create, list, rotate and revoke tokens for the HTTP API.", group=True)
 

@@ -1,25 +1,21 @@
 """`zlayerd ca`: the CA that signs the certificates of servers, workers and clients."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.confirm import check_can_ask, confirm
-from zlayer_native.client.following.backend import TransientErrors
+from zlayer_native.client.following.read_backend import TransientErrors
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import CaAnswer, RotationMissing, Spread
+lazy from zlayer_native.client.generated.documents import CaAnswer, RotationMissing, Spread
 
 app = options.new_app("Show and replace the CA. Nodes do not have to enrol again.", group=True)
 

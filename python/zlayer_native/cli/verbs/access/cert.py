@@ -1,18 +1,14 @@
 """`zlayerd cert`: which certificates end when, and who renews them."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import cluster_clock, text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import CertificatesAnswer, CertificateView
+lazy from zlayer_native.client.generated.documents import CertificatesAnswer, CertificateView
 
 app = options.new_app("List the certificates of the cluster.", group=True)
 

@@ -1,7 +1,5 @@
 """`zlayerd context`: clusters by name, so that no command needs addresses and secrets."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import re
@@ -18,6 +16,9 @@ from zlayer_native.client.http import context_file
 from zlayer_native.client.http.connection import CONTEXT_VARIABLE, Remote, checked_project
 from zlayer_native.client.http.context_file import LOCAL, Context, Contexts
 from zlayer_native.errors import ConfigError
+lazy from zlayer_native.client.http.ca_data import decode
+lazy from zlayer_native.client.http.client import tls_context
+lazy from zlayer_native.client.http.target import checked_secret, parse_addresses, read_secret
 
 app = options.new_app("Save connection settings for clusters, and switch between them.", group=True)
 
@@ -68,10 +69,6 @@ def add(
         zlayerd context add prod 10.0.0.1 10.0.0.2 --token-file prod.token --ca prod-ca.pem
         zlayerd context add test https://test.example.org --token-file -
     """
-    from zlayer_native.client.http.ca_data import decode
-    from zlayer_native.client.http.client import tls_context
-    from zlayer_native.client.http.target import checked_secret, parse_addresses, read_secret
-
     if ca is not None and ca_data is not None:
         raise typer.BadParameter("expected --ca or --ca-data, but not both")
     if not _NAME.fullmatch(name) or name == LOCAL:

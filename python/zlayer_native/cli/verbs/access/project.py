@@ -1,10 +1,8 @@
 """`zlayerd project`: manages the projects that share a cluster."""
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import Annotated, Any, cast
 
 import typer
 
@@ -14,9 +12,7 @@ from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.scalars.sizes import size_text
 from zlayer_native.model.scalars.units import duration_text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import NewProject, ProjectSettings, ProjectShown
+lazy from zlayer_native.client.generated.documents import NewProject, ProjectSettings, ProjectShown
 
 app = options.new_app("Create and manage the projects that share a cluster.", group=True)
 
@@ -33,7 +29,7 @@ _User = Annotated[
     str | None,
     typer.Option(
         metavar="ACCOUNT",
-        help="Account that its programs run as. It must exist on the workers, which run as root.",
+        help="Run its programs as this existing account, instead of under the project's own uid.",
     ),
 ]
 _Quota = Annotated[
@@ -108,6 +104,13 @@ _Preemptible = Annotated[
         help="Make new jobs and batch scripts preemptible, unless they are interactive.",
     ),
 ]
+_Trusted = Annotated[
+    bool | None,
+    typer.Option(
+        "--trusted/--no-trusted",
+        help="Also run it on workers that can't switch accounts, where it can read their keys.",
+    ),
+]
 
 _CREATE = """Create a project: its own services, jobs and secrets, with limits on what they may do.
 
@@ -115,7 +118,7 @@ Give people access with `zlayerd api-token create NAME --scope operate --project
 
 Examples:
     zlayerd project create staging
-    zlayerd project create vision --user vision --quota gpu=4,cpu=64 --weight 2
+    zlayerd project create vision --quota gpu=4,cpu=64 --weight 2
     zlayerd project create lab --max-time 2d --default cpu=1,memory=2GiB --owner-quota gpu=2
 """
 _UPDATE = """Change settings of a project; the others stay as they are.
@@ -149,6 +152,7 @@ def put(
     services: _Services = None,
     hard_limits: _HardLimits = None,
     preemptible: _Preemptible = None,
+    trusted: _Trusted = None,
     output_format: options.Output = Format.TABLE,
 ) -> None:
     """Create or update a project: both verbs take the same options."""
@@ -166,6 +170,7 @@ def put(
         ("no_services", services, not services),
         ("hard_limits", hard_limits, hard_limits),
         ("preemptible", preemptible, preemptible),
+        ("trusted", trusted, trusted),
     )
     body = {key: value for key, given, value in settings if given is not None}
     is_new = context.command.name == "create"
@@ -256,10 +261,12 @@ def _amounts(amounts: dict[str, Any]) -> Cell:
 
 
 def _cells(item: ProjectShown) -> dict[str, Cell]:
-    max_time = item.get("max_time_ms")  # A server before 0.3.0 has no policy.
+    max_time = item.get("max_time_ms")
     return {
         "name": Cell(item["name"]),
         "user": Cell(item["user"]),
+        "uid": Cell(None if item["user"] else item.get("uid")),
+        "trusted": Cell("yes" if item.get("trusted") else "no"),
         "quota": _amounts(item["quota"]),
         "owner quota": _amounts(item.get("owner_quota", {})),
         "defaults": _amounts(item.get("defaults", {})),

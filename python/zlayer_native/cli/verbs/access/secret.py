@@ -1,14 +1,12 @@
 """`zlayerd secret`: the secrets that the cluster keeps for services."""
 
-from __future__ import annotations
-
 import base64
 import getpass
 import sys
 from collections.abc import Collection, Sequence
 from errno import ENOENT
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -24,14 +22,14 @@ from zlayer_native.model.scalars.projects import local_name, shown
 from zlayer_native.model.text import text
 from zlayer_native.system.files.limited_input import read_limited
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        SecretsStored,
-        SecretStored,
-        SecretSummary,
-        SecretVersion,
-    )
+lazy from zlayer_native.cli.verbs.access import secret_folder
+lazy from zlayer_native.client.generated.documents import (
+    SecretsStored,
+    SecretStored,
+    SecretSummary,
+    SecretVersion,
+)
+lazy from zlayer_native.model.limits import SECRET_BYTES_MAX
 
 app = options.new_app("Store, list and remove the secrets of services.", group=True)
 
@@ -87,10 +85,10 @@ def put(
 ) -> None:
     """Create or change a secret. On a terminal, it prompts for the value without echoing it.
 
-    If the value changes, each service that uses the secret gets a new version, and replaces its
-    replicas as in an update. A job gets the value in its next run. A value can't be read back.
+    If the value changes, each service that uses the secret replaces its replicas as in an update,
+    each in its own version. A job gets the value in its next run. A value can't be read back.
     --wait waits up to five minutes for each service, or for --timeout. Its exit code is 3 if a
-    service stays on the old value.
+    replica does not start with the value.
 
     Examples:
         zlayerd secret put db
@@ -98,8 +96,6 @@ def put(
         zlayerd secret put --from-folder renewed --wait
         zlayerd secret put --from-env .env --prefix shop
     """
-    from zlayer_native.cli.verbs.access import secret_folder
-
     if sum(source is not None for source in (name, folder, env_file)) != 1:
         raise typer.BadParameter(
             "expected either the name of a secret, or --from-folder, or --from-env"
@@ -192,7 +188,7 @@ def _wait(api: Api, services: list[str], restarted: list[str], timeout: float) -
                     "put",
                 )
         except typer.Exit:
-            output.note(f"{name} has not taken the new value; putting it again tries once more")
+            output.note(f"{name} has not taken the new value")
             has_failed = True
         except ApiError as error:
             if error.code != "service_not_found":
@@ -206,12 +202,10 @@ def _is_terminal() -> bool:
 
 
 def _read_value(name: str, file: str) -> bytes:
-    from zlayer_native.model.limits import VALUE_BYTES_MAX
-
     try:
         if file == "-" and _is_terminal():
             return getpass.getpass(f"Value of {name}: ").encode(errors="surrogateescape")
-        return read_limited(Path(file), VALUE_BYTES_MAX)
+        return read_limited(Path(file), SECRET_BYTES_MAX)
     except EOFError:
         return b""
     except OSError as error:

@@ -1,14 +1,13 @@
 """Reads the secrets of `zlayerd secret put --from-folder` and `--from-env`."""
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 
 from zlayer_native.client.admin.secrets import AT_ONCE_MAX
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.documents.env_differences import EnvLine, env_warnings
 from zlayer_native.model.documents.env_files import read_env_file, secret_name
-from zlayer_native.model.limits import VALUE_BYTES_MAX
+from zlayer_native.model.limits import SECRET_BYTES_MAX
 from zlayer_native.model.scalars import labels
 from zlayer_native.system.files.limited_input import read_limited
 
@@ -55,10 +54,18 @@ def read_variables(file: Path, prefix: str) -> tuple[dict[str, bytes], list[str]
     Raises:
         ConfigError: a line can't be a secret, or there are none. No message shows a value.
     """
+    lines: dict[str, EnvLine] = {}
     try:
-        variables = read_env_file(file)
+        variables = read_env_file(file, lines)
     except ValueError as error:
         raise ConfigError(str(error)) from None
+    for variable, line in lines.items():
+        if line.has_unresolved:
+            raise ConfigError(
+                f"{line.place}: {variable} has a reference that would be stored as written, since"
+                " only ${NAME} of an earlier line is replaced: write the value out, or put it in"
+                " single quotes to keep the $"
+            )
     values = dict[str, bytes]()
     for variable in filter(variables.get, variables):
         name = secret_name(prefix, variable)
@@ -71,7 +78,8 @@ def read_variables(file: Path, prefix: str) -> tuple[dict[str, bytes], list[str]
     if not values:
         raise ConfigError(f"{file} has no secrets: expected lines such as NAME=VALUE")
     empty = [variable for variable, value in variables.items() if not value]
-    return values, [f"left out, since a secret can't be empty: {', '.join(empty)}"] if empty else []
+    notes = [f"left out, since a secret can't be empty: {', '.join(empty)}"] if empty else []
+    return values, notes + [note.removeprefix("env_file: ") for note in env_warnings(lines, ())]
 
 
 def warnings(name: str, value: bytes) -> list[str]:
@@ -90,6 +98,6 @@ def _read(path: Path) -> bytes:
     path.stat()  # A link may lead nowhere.
     if not path.is_file():
         raise ConfigError(f"{path} is not a regular file: move it out of the folder")
-    if not (value := read_limited(path.absolute(), VALUE_BYTES_MAX)):
+    if not (value := read_limited(path.absolute(), SECRET_BYTES_MAX)):
         raise ConfigError(f"{path} is empty, which a secret can't be: fill or remove it")
     return value

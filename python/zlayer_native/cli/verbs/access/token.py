@@ -1,11 +1,9 @@
 """`zlayerd token`: bootstrap tokens of workers and servers."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
 
@@ -20,15 +18,12 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import TokenInvalid
 from zlayer_native.model.scalars.grants import GRANT_FORMS
 from zlayer_native.model.text import cluster_clock, text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import NewToken, Token, TokenMade
+lazy from zlayer_native.client.generated.documents import NewToken, Token, TokenMade
 
 app = options.new_app("Create, list, inspect and revoke join tokens.", group=True)
 
 #: Nodes of a token that a table names.
 _NODES_SHOWN = 20
-_FIRST_FORMAT = "of release 2d6d296: it also ends when a rotation of the CA begins"
 
 _Jti = Annotated[
     str,
@@ -349,7 +344,6 @@ def _print_offline(read: TokenClaims) -> None:
             ("uses", Cell(f"at most {read['uses_max']}")),
             ("labels", Cell(text.labels(read["labels"]))),
             ("workers may set", Cell(",".join(read["labels_allowed"]))),
-            *([("format", Cell(_FIRST_FORMAT, "yellow"))] if read["format"] == 1 else []),
             ("signature", Cell("not checked: only the cluster's servers can", "yellow")),
         ]
     )

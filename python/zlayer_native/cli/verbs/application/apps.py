@@ -1,8 +1,6 @@
 """`zlayerd app`: applications, and their releases."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -17,14 +15,14 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.applications.remarks import remarks
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        ApplicationMember,
-        ApplicationSummary,
-        EarlierRelease,
-        ReleaseView,
-    )
+lazy from zlayer_native.cli.verbs.application.logs import print_logs
+lazy from zlayer_native.cli.verbs.application.waiting import wait_for_release, wait_for_removal
+lazy from zlayer_native.client.generated.documents import (
+    ApplicationMember,
+    ApplicationSummary,
+    EarlierRelease,
+    ReleaseView,
+)
 
 app = options.new_app("List, inspect, roll back and remove applications.", group=True)
 
@@ -164,8 +162,6 @@ def logs(
         zlayerd app logs shop --since 10m
         zlayerd app logs shop --follow --tail 20
     """
-    from zlayer_native.cli.verbs.application.logs import print_logs
-
     with remote.connect() as api:
         start_ms = 0 if since is None else since_ms(api, since)
         if not print_logs(api, name, output_format, follow=do_follow, since_ms=start_ms, tail=tail):
@@ -217,8 +213,6 @@ def rollback(
 
         output.show(output_format, done, [name], draw)
         if wait:
-            from zlayer_native.cli.verbs.application.waiting import wait_for_release
-
             wait_for_release(api, done, limit)
 
 
@@ -258,6 +252,4 @@ def remove(
         for remark in () if output.is_document(output_format) else remarks(done):
             output.note(remark)
         if wait:
-            from zlayer_native.cli.verbs.application.waiting import wait_for_removal
-
             wait_for_removal(api, done, limit)

@@ -1,9 +1,7 @@
 """`zlayerd apply`: the services and jobs of an application, together."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -11,10 +9,16 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format
 from zlayer_native.model.applications.remarks import remarks
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ApplicationChanged
-    from zlayer_native.model.views.applied import Applied
+lazy from zlayer_native.cli.following import backend_of, complete
+lazy from zlayer_native.cli.verbs.application.waiting import wait_for_each, wait_for_release
+lazy from zlayer_native.cli.verbs.service.applying import apply_as_release, outcomes
+lazy from zlayer_native.client.apply.building import build_images, note_unbuilt
+lazy from zlayer_native.client.apply.left_over import left_over
+lazy from zlayer_native.client.apply.parts import ApplyOptions, read_application_parts
+lazy from zlayer_native.client.apply.pulling import pull_again
+lazy from zlayer_native.client.generated.documents import ApplicationChanged
+lazy from zlayer_native.model.applications.sources import Sources
+lazy from zlayer_native.model.views.applied import Applied
 
 app = options.new_app()
 
@@ -77,6 +81,7 @@ def command(
     force: Annotated[
         bool, typer.Option("--force", help="Let a changed job cancel queued runs of other owners.")
     ] = False,
+    accept_volume: options.AcceptVolume = None,
     pull: options.Pull = False,
     build: Annotated[
         bool,
@@ -104,15 +109,6 @@ def command(
         zlayerd apply -f shop/ --app shop --prune --wait
         zlayerd apply -f shop/ --var-file staging.yaml --dry-run
     """
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.cli.verbs.application.waiting import wait_for_each, wait_for_release
-    from zlayer_native.cli.verbs.service.applying import apply_as_release, outcomes
-    from zlayer_native.client.apply.building import build_images, note_unbuilt
-    from zlayer_native.client.apply.left_over import left_over
-    from zlayer_native.client.apply.parts import ApplyOptions, read_application_parts
-    from zlayer_native.client.apply.pulling import pull_again
-    from zlayer_native.model.applications.sources import Sources
-
     file = options.files(paths, file)
     limit = None if timeout is None else options.seconds(timeout, "--timeout")
     if dry_run and wait:
@@ -120,8 +116,6 @@ def command(
     if prune and application is None:
         raise typer.BadParameter("--prune needs --app, which says what belongs together")
     sources = Sources(file, options.labels(var, "--var"), var_file or [])
-    for warning in sources.warnings:
-        output.note(f"warning: {warning}")
     if sources.skipped:
         output.note(f"skipped, with no service or job: {', '.join(sources.skipped)}")
     parts = read_application_parts(sources, message)
@@ -132,7 +126,9 @@ def command(
         build_images(parts, output.note, dry_run=dry_run)
     else:
         note_unbuilt(parts, output.note)
-    apply_options = ApplyOptions(dry_run=dry_run, force=force, converges=True)
+    apply_options = ApplyOptions(
+        dry_run=dry_run, force=force, accept_volumes=accept_volume or (), converges=True
+    )
     began = time.monotonic()
     with remote.connect() as api:
         if application is not None:
@@ -141,7 +137,7 @@ def command(
             if wait:
                 wait_for_release(api, begun, limit)
         else:
-            for warning in complete(left_over(backend_of(api), file, parts)):
+            for warning in complete(left_over(backend_of(api), file, parts, accept_volume or ())):
                 output.note(f"warning: {warning}")
             try:
                 for outcome in outcomes(api, parts, apply_options):

@@ -1,7 +1,5 @@
 """`zlayerd app logs`: what the services and jobs of an application write, in one stream."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from zlayer_native.cli.following import backend_of, each

@@ -1,13 +1,11 @@
 """`--wait` of `zlayerd apply` and `zlayerd app`: for services, runs, releases and removals."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import math
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import typer
 
@@ -22,22 +20,23 @@ from zlayer_native.client.following.applications import (
     failure_of,
     remaining_parts,
 )
-from zlayer_native.client.following.backend import run_of
+from zlayer_native.client.following.read_backend import run_of
 from zlayer_native.client.following.waits import Late, first
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        ApplicationChanged,
-        ApplicationView,
-        JobShown,
-        PartChanged,
-        ServiceShown,
-    )
-    from zlayer_native.model.views.applied import Applied
+lazy from zlayer_native.cli.verbs.job import outcome
+lazy from zlayer_native.cli.verbs.job.waiting import wait_for_success
+lazy from zlayer_native.cli.verbs.service.lookup import wait_until_done
+lazy from zlayer_native.client.generated.documents import (
+    ApplicationChanged,
+    ApplicationView,
+    JobShown,
+    PartChanged,
+    ServiceShown,
+)
+lazy from zlayer_native.model.views.applied import Applied
 
 #: Seconds that `--wait` gives a service by default, as `zlayerd service apply` does.
 _SERVICE_SECS = 300
@@ -47,32 +46,29 @@ _PROGRESS_SECS = 5
 
 def wait_for_each(api: Api, done: Sequence[Applied], limit: float | None, began: float) -> None:
     """Wait for each service and run in turn, until one fails. The apply began at `began`."""
-    from zlayer_native.cli.verbs.job.waiting import wait_for_success
-    from zlayer_native.cli.verbs.service.lookup import wait_until_done
-
     services = []
-    for position, outcome in enumerate(done, 1):
+    for position, applied in enumerate(done, 1):
         try:
-            if outcome.kind == "service":
+            if applied.kind == "service":
                 service = wait_until_done(
                     api,
                     {
-                        "name": outcome.name,
-                        "version": outcome.version,
-                        "revision": outcome.revision,
+                        "name": applied.name,
+                        "version": applied.version,
+                        "revision": applied.revision,
                     },
                     _SERVICE_SECS if limit is None else limit,
                     "apply",
                     began,
                 )
                 services.append(service)
-            elif outcome.run is not None:
+            elif applied.run is not None:
                 seconds = math.inf if limit is None else limit
-                wait_for_success(api, outcome.name, outcome.run, seconds, outcome.notes)
+                wait_for_success(api, applied.name, applied.run, seconds, applied.notes)
         except typer.Exit:
             if remaining := ", ".join(other.name for other in done[position:]):
                 output.note(f"not waited for: {remaining}")
-                output.note(f"nothing new starts that needs {outcome.name}")
+                output.note(f"nothing new starts that needs {applied.name}")
             raise
     for service in services:
         show_address(api, service)
@@ -140,8 +136,6 @@ def _report_release(
     failed: str,
 ) -> None:
     """Report a failed release, leading with the run or the replica that caused it."""
-    from zlayer_native.cli.verbs.job import outcome
-
     lines = failure.split("\n")
     report = FailureReport(lines[0], reasons=lines[1:])
     if not REPLICA_FAILURE.search(lines[0]) and (job := _failed_job(api, changed)):

@@ -1,9 +1,7 @@
 """`zlayerd config`: validate a configuration, show where its values come from, list its keys."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
 
@@ -12,9 +10,14 @@ from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.cli.verbs.daemons.server import resolve_as_server
 from zlayer_native.errors import ConfigError
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config.display.reference import Key
+lazy from zlayer_native.model.reporting.origins import dotted, leaves
+lazy from zlayer_native.model.reporting.redaction import shown_path
+lazy from zlayer_native.model.reporting.registry import mode_title
+lazy from zlayer_native.node.config import render, show_resolved
+lazy from zlayer_native.node.config.display.plain import to_data
+lazy from zlayer_native.node.config.display.reference import Key
+lazy from zlayer_native.node.config.display.reference import reference as all_keys
+lazy from zlayer_native.node.daemon.start_checks import check_start
 
 app = options.new_app(
     "Validate a configuration, show the source of each value, or list all keys.", group=True
@@ -50,14 +53,9 @@ def validate(
     Example:
         zlayerd config validate /etc/zlayer/server.yaml
     """
-    from zlayer_native.model.reporting.redaction import shown_path
-    from zlayer_native.model.reporting.registry import mode_title
-
     try:
         resolved = resolve_as_server(file)
         if files:
-            from zlayer_native.node.daemon.start_checks import check_start
-
             check_start(resolved)
     except ConfigError as error:
         typer.echo(f"error: {error}", err=True)
@@ -102,10 +100,6 @@ def show(
     Example:
         zlayerd config show --resolved -c /etc/zlayer/server.yaml
     """
-    from zlayer_native.model.reporting.origins import dotted, leaves
-    from zlayer_native.node.config import render, show_resolved
-    from zlayer_native.node.config.display.plain import to_data
-
     settings = resolve_as_server(config)
     if output_format == "name":
         output.names(dotted(path) for path, _ in leaves(to_data(settings.config)))
@@ -135,8 +129,6 @@ def reference(
         zlayerd config reference cluster.worker_limits
         zlayerd config reference -o json
     """
-    from zlayer_native.node.config.display.reference import reference as all_keys
-
     wanted = [item for item in all_keys() if item.key == key or _is_below(item.key, key)]
     if not wanted:
         raise ConfigError(

@@ -1,7 +1,5 @@
 """`zlayerd dev`: a cluster on this machine, with a live table."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os
@@ -11,24 +9,23 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import Annotated, NamedTuple
 
 import typer
+lazy from rich.live import Live
+lazy from rich.table import Table
 
 from zlayer_native.cli import options, output
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http import dev_clusters
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import TIMEOUT_SECS, Remote
 from zlayer_native.client.http.target import parse_address, read_secret
 from zlayer_native.errors import ApiError, ConfigError, CoreError
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
-    from zlayer_native.client.generated.documents import Node, ReplicaView, Service, Status
-    from zlayer_native.node.temporary.local_cluster import LocalCluster
-    from zlayer_native.node.temporary.local_daemons import LocalWorker
+lazy from zlayer_native.client.generated.documents import Node, ReplicaView, Service, Status
+lazy from zlayer_native.node.temporary.local_cluster import LocalCluster
+lazy from zlayer_native.node.temporary.local_daemons import LocalWorker
+lazy from zlayer_native.system.files.mount_points import mounts_within
 
 app = options.new_app()
 
@@ -65,9 +62,6 @@ def dev(
         zlayerd dev --workers 5
         zlayerd dev --data-dir ~/dev-cluster
     """
-    from zlayer_native.node.temporary.local_cluster import LocalCluster
-    from zlayer_native.system.files.mount_points import mounts_within
-
     # SIGTERM and SIGHUP end the command as Ctrl-C does, so that the block below stops the processes
     # that it has started.
     for number in (signal.SIGTERM, signal.SIGHUP):
@@ -128,7 +122,7 @@ def _is_default(cluster: LocalCluster) -> bool:
         return False
     try:
         return Remote().dev_cluster() == _record_of(cluster)
-    except (ConfigError, RuntimeError):  # The file of contexts can't be read.
+    except ConfigError, RuntimeError:  # The file of contexts can't be read.
         return False
 
 
@@ -158,9 +152,9 @@ def _print_intro(cluster: LocalCluster, api: Api) -> None:
 class _View(NamedTuple):
     """The nodes, the demo's replicas and the server's status at one time."""
 
-    nodes: list[Node]
-    replicas: list[ReplicaView]
-    status: Status
+    nodes: "list[Node]"
+    replicas: "list[ReplicaView]"
+    status: "Status"
 
 
 def _views(cluster: LocalCluster, api: Api, seconds: float | None) -> Iterator[_View]:
@@ -279,8 +273,6 @@ def _watch_plain(views: Iterator[_View]) -> None:
 
 
 def _watch_live(cluster: LocalCluster, views: Iterator[_View]) -> None:
-    from rich.live import Live
-
     with Live(auto_refresh=False) as live:
         for view in views:
             live.update(_table(cluster, view), refresh=True)
@@ -290,8 +282,6 @@ _COLORS = {"Ready": "green", "Suspect": "yellow", "Unreachable": "red", "Drainin
 
 
 def _table(cluster: LocalCluster, view: _View) -> Table:
-    from rich.table import Table
-
     table = Table(caption=_summary(view.status), caption_justify="left")
     for column in ("worker", "pid", "id", "state", "TTL", "next beat in", "lease ends in", "runs"):
         is_text = column in ("worker", "state", "runs")

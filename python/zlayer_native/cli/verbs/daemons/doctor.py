@@ -1,7 +1,5 @@
 """`zlayerd doctor`: checks what this machine can run, and suggests fixes."""
 
-from __future__ import annotations
-
 from itertools import chain
 from pathlib import Path
 from typing import Annotated
@@ -12,6 +10,7 @@ from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Format
 from zlayer_native.cli.output.checks import print_checks
 from zlayer_native.system.processes import exits
+lazy from zlayer_native.node.doctor.examination import examine
 
 app = options.new_app()
 
@@ -34,8 +33,6 @@ def doctor(
         zlayerd doctor
         zlayerd doctor -o json
     """
-    from zlayer_native.node.doctor.examination import examine
-
     findings = examine(config)
     checks = [{"daemon": role, **check} for role, results in findings.items() for check in results]
     failures = [check["name"] for check in chain(*findings.values()) if check["status"] == "failed"]

@@ -1,7 +1,5 @@
 """`zlayerd init`: a cluster's keys and certificates, without starting a server."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Annotated, TypedDict
@@ -11,6 +9,20 @@ from zlayer_native.cli.output import Format
 from zlayer_native.errors import ConfigError, IdentityError
 from zlayer_native.system.files.limited_input import read_limited
 from zlayer_native.system.files.new_file import NewFile
+lazy from zlayer_native.client.http.target import ADMIN_FILE
+lazy from zlayer_native.identity.authority import Authority
+lazy from zlayer_native.identity.authority_files import has_authority
+lazy from zlayer_native.identity.key_file import (
+    KEY_FILE_BYTES_MAX,
+    export_key_file,
+    install_key_file,
+)
+lazy from zlayer_native.identity.passphrase import read_passphrase
+lazy from zlayer_native.identity.server_certificates import ServerCertificates
+lazy from zlayer_native.node.daemon.server_process import require_server_config
+lazy from zlayer_native.node.daemon.settings import resolve_config, single_server_defaults
+lazy from zlayer_native.node.serving.admin_token import api_tokens
+lazy from zlayer_native.system.files import private_files as files
 
 app = options.new_app()
 
@@ -49,17 +61,6 @@ def init(
         zlayerd init -c node.yaml --save-keys cluster.keys
         zlayerd init -c node.yaml --keys cluster.keys
     """
-    from zlayer_native.client.http.target import ADMIN_FILE
-    from zlayer_native.node.daemon.server_process import require_server_config
-    from zlayer_native.node.daemon.settings import resolve_config, single_server_defaults
-    from zlayer_native.node.identity.authority import Authority
-    from zlayer_native.node.identity.authority_files import has_authority
-    from zlayer_native.node.identity.key_file import export_key_file, install_key_file
-    from zlayer_native.node.identity.passphrase import read_passphrase
-    from zlayer_native.node.identity.server_certificates import ServerCertificates
-    from zlayer_native.node.serving.admin_token import api_tokens
-    from zlayer_native.system.files import private_files as files
-
     if keys is not None and cluster_id is not None:
         raise ConfigError(
             "--cluster-id is for a new cluster; the --keys file already has a cluster ID"
@@ -106,8 +107,6 @@ def init(
 
 
 def _read_keys(file: Path) -> bytes:
-    from zlayer_native.node.identity.key_file import KEY_FILE_BYTES_MAX
-
     try:
         return read_limited(file, KEY_FILE_BYTES_MAX)
     except OSError as error:

@@ -1,31 +1,33 @@
 """`zlayerd server`: the daemon of a server."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from zlayer_native.cli import options
 from zlayer_native.errors import ConfigError, NotSupported
-from zlayer_native.node.daemon.settings import single_server_defaults
+from zlayer_native.node.daemon.settings import is_chosen, resolve_config, single_server_defaults
 from zlayer_native.system.processes import collector
-
-if TYPE_CHECKING:
-    from zlayer_native.node.config import Config
-    from zlayer_native.node.config.load import Resolved
-    from zlayer_native.node.daemon.live_config import LiveConfig
+lazy from zlayer_native.model.scalars.addresses import parse_bind
+lazy from zlayer_native.node.cluster.known_cluster import check_known_cluster
+lazy from zlayer_native.node.config import Config, WorkerTierServer, resolve
+lazy from zlayer_native.node.config.display.plain import to_values
+lazy from zlayer_native.node.config.load import Resolved
+lazy from zlayer_native.node.daemon import join_cluster, logs, loop, notify
+lazy from zlayer_native.node.daemon.late_addresses import wait_for_addresses
+lazy from zlayer_native.node.daemon.live_config import LiveConfig
+lazy from zlayer_native.node.daemon.log_queue import queued_stderr
+lazy from zlayer_native.node.daemon.server_process import ServerProcess, require_server_config
+lazy from zlayer_native.system.processes import own_package
 
 app = options.new_app()
 
 
 def resolve_as_server(path: Path | None) -> Resolved:
     """Load a configuration with the defaults of `zlayerd server` where it names no mode."""
-    from zlayer_native.node.config import resolve
-
     return resolve(path, implied=single_server_defaults())
 
 
@@ -88,13 +90,6 @@ def server(
         zlayerd server --data-dir /var/lib/zlayerd
         zlayerd server --join servers.token --server 10.0.0.1:3670 --raft 10.0.0.2:3671
     """
-    from zlayer_native.node.cluster.known_cluster import check_known_cluster
-    from zlayer_native.node.config import WorkerTierServer
-    from zlayer_native.node.config.display.plain import to_values
-    from zlayer_native.node.daemon.live_config import LiveConfig
-    from zlayer_native.node.daemon.server_process import require_server_config
-    from zlayer_native.node.daemon.settings import is_chosen, resolve_config
-
     flags: dict[str, Any] = {
         "name": name,
         "data_dir": None if data_dir is None else str(data_dir),
@@ -115,8 +110,6 @@ def server(
     cluster = require_server_config(loaded.config)
     check_known_cluster(loaded.config)
     if isinstance(cluster, WorkerTierServer):
-        from zlayer_native.node.daemon import join_cluster
-
         if join is not None:
             join_cluster.join(loaded, cluster, token_file=join, servers=servers or ())
         joined = join_cluster.config_after_join(loaded, cluster, raft=raft)
@@ -148,8 +141,6 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
         raft: value of `--raft`, if it was given.
         knows_id: whether `cluster.node_id` is final; a server that has joined may have another.
     """
-    from zlayer_native.model.scalars.addresses import parse_bind
-
     if raft is None:
         return
     try:
@@ -178,18 +169,11 @@ def check_raft(config: Config, raft: str | None, *, knows_id: bool) -> None:
 
 
 def _run(config: Config, live: LiveConfig[Config]) -> None:
-    from zlayer_native.node.daemon.log_queue import queued_stderr
-
     with queued_stderr():
         _serve(config, live)
 
 
 def _serve(config: Config, live: LiveConfig[Config]) -> None:
-    from zlayer_native.node.daemon import logs, loop, notify
-    from zlayer_native.node.daemon.late_addresses import wait_for_addresses
-    from zlayer_native.node.daemon.server_process import ServerProcess
-    from zlayer_native.system.processes import own_package
-
     logs.configure(config.log.level, config.log.format)
     own_package.keep(config.data_dir / "server-package")
 

@@ -1,12 +1,10 @@
 """`zlayerd setup`: makes this machine a server or a worker under systemd."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -15,12 +13,13 @@ from zlayer_native.cli.output.checks import print_checks
 from zlayer_native.cli.output.confirm import confirm
 from zlayer_native.errors import ApiError, ConfigError, ZLayerError
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.node.setup.request import Request
-    from zlayer_native.node.setup.steps import Step
-    from zlayer_native.node.setup.target import Target
-    from zlayer_native.replicas.checks.subject import Check
+lazy from zlayer_native.node.doctor.examination import examine_unit, obstacles
+lazy from zlayer_native.node.setup import invitation, preflight, readiness, steps
+lazy from zlayer_native.node.setup.rejoin_decision import choose_rejoin_mode
+lazy from zlayer_native.node.setup.request import Request
+lazy from zlayer_native.node.setup.steps import Step
+lazy from zlayer_native.node.setup.target import Target, decide
+lazy from zlayer_native.replicas.checks.subject import Check
 
 app = options.new_app("Set this machine up as a server or a worker, under systemd.", group=True)
 
@@ -115,8 +114,6 @@ def server(
         zlayerd setup server --advertise 10.0.0.2 --server 10.0.0.1:3670 --token-file server.token
         zlayerd setup server --single-node
     """
-    from zlayer_native.node.setup.request import Request
-
     values = {"name": name, "cluster.mode": "single-node" if single_node else None}
     request = Request(
         role="server",
@@ -185,8 +182,6 @@ def worker(
         zlayerd setup worker --set services.cache_size=20GiB --dry-run
         zlayerd setup worker --remove
     """
-    from zlayer_native.node.setup.request import Request
-
     values = {
         "name": name,
         "advertise": advertise,
@@ -221,10 +216,6 @@ def set_up_machine(
     request: Request, wait_secs: int, *, dry_run: bool, remove: bool, yes: bool
 ) -> None:
     """Carry out `zlayerd setup` with these options."""
-    from zlayer_native.node.setup import preflight, steps
-    from zlayer_native.node.setup.rejoin_decision import choose_rejoin_mode
-    from zlayer_native.node.setup.request import Request
-    from zlayer_native.node.setup.target import decide
 
     def set_up(target: Target) -> None:
         plan = steps.plan_setup(request, target)
@@ -264,8 +255,6 @@ def set_up_machine(
 
 def _carry_out(plan: Sequence[Step], *, dry_run: bool, yes: bool) -> bool:
     """Confirm and run the steps, or with `dry_run` only show them. Return whether they ran."""
-    from zlayer_native.node.setup import steps
-
     if dry_run:
         _show(plan)
         return False
@@ -305,8 +294,6 @@ def _ask(plan: Sequence[Step]) -> None:
 
 def _defects(role: str) -> list[Check]:
     """Return the checks that do not pass, once the servers' view of each other is current."""
-    from zlayer_native.node.doctor.examination import examine_unit, obstacles
-
     deadline = time.monotonic() + _SETTLE_SECS
     while True:
         defects = [check for check in examine_unit(role) if check["status"] != "ok"]
@@ -318,9 +305,6 @@ def _defects(role: str) -> list[Check]:
 
 def _finish(target: Target, wait_secs: int, *, is_changed: bool) -> None:
     """Wait until the daemon has joined; print what it lacks, and how other machines join."""
-    from zlayer_native.node.doctor.examination import obstacles
-    from zlayer_native.node.setup import invitation, readiness, steps
-
     config, role = target.config, target.daemon.role
     joined = readiness.wait_until_joined(target.daemon.unit, config, wait_secs, output.note)
     if obstacles(defects := _defects(role)):

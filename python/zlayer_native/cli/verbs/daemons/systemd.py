@@ -1,7 +1,5 @@
 """`zlayerd systemd print`: units for the daemons of this installation."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -10,6 +8,17 @@ from typing import Annotated, Any
 import typer
 
 from zlayer_native.cli import options
+lazy from zlayer_native.cli.verbs.daemons.server import check_join, check_raft
+lazy from zlayer_native.node.daemon.server_process import require_server_config
+lazy from zlayer_native.node.daemon.settings import (
+    is_chosen,
+    resolve_config,
+    single_server_defaults,
+)
+lazy from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS, settings_of
+lazy from zlayer_native.node.setup import units
+lazy from zlayer_native.node.setup.units import program
+lazy from zlayer_native.system.machine.systemd_version import credentials_warning
 
 app = options.new_app("Print unit files for systemd.", group=True)
 _print = options.new_app("Print a hardened unit for a server or a worker.", group=True)
@@ -81,10 +90,6 @@ def server(
     Example:
         zlayerd systemd print server -c /etc/zlayer/server.yaml
     """
-    from zlayer_native.cli.verbs.daemons.server import check_join, check_raft
-    from zlayer_native.node.daemon.server_process import require_server_config
-    from zlayer_native.node.daemon.settings import single_server_defaults
-
     check_join(servers, is_joining=join is not None)
     daemon = _Daemon("server", config, data_dir, settings, {}, single_server_defaults(raft))
     check_raft(daemon.config, raft, knows_id=daemon.knows_id)
@@ -116,8 +121,6 @@ def worker(
     Example:
         zlayerd systemd print worker -c /etc/zlayer/worker.yaml --guard
     """
-    from zlayer_native.node.daemon.worker_config import WORKER_DEFAULTS, settings_of
-
     flags = {"cluster.servers": servers or None}
     daemon = _Daemon("worker", config, data_dir, settings, flags, WORKER_DEFAULTS)
     daemon.name_servers(servers)
@@ -137,9 +140,6 @@ class _Daemon:
         flags: Mapping[str, Any],
         implied: Mapping[str, Any],
     ) -> None:
-        from zlayer_native.node.daemon.settings import is_chosen, resolve_config
-        from zlayer_native.node.setup.units import program
-
         self.role = role
         self.command = [*program(), role]
         if config is not None:
@@ -174,9 +174,6 @@ class _Daemon:
             token: the daemon's option for a file with a token, and the file, if any.
             guard: whether it is the unit of the replicas' guard, not the daemon's.
         """
-        from zlayer_native.node.setup import units
-        from zlayer_native.system.machine.systemd_version import credentials_warning
-
         option, file = token
         replica_user = self.config.services.user if units.runs_replicas(self.config) else None
         if user is None:

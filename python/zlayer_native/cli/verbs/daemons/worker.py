@@ -3,8 +3,6 @@
 The command itself runs without typer.
 """
 
-from __future__ import annotations
-
 from inspect import Parameter, Signature
 from typing import Annotated, Any
 

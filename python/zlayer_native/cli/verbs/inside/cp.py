@@ -1,7 +1,5 @@
 """`zlayerd cp`."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 
@@ -13,6 +11,8 @@ from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import Refused
 from zlayer_native.system.processes import exits
+lazy from zlayer_native.cli.following import backend_of, complete
+lazy from zlayer_native.client.inside.copying import INCOMPLETE, copy
 
 app = options.new_app()
 
@@ -59,9 +59,6 @@ def command(
         zlayerd cp fixtures web:data/
         zlayerd cp train.0:. results --exclude .venv --exclude '*.tmp'
     """
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.client.inside.copying import INCOMPLETE, copy
-
     signals = Signals()
     try:
         with remote.connect() as api, transfer_bar() as show, signals.handled():

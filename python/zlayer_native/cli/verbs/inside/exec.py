@@ -1,7 +1,5 @@
 """`zlayerd exec`."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated
 
@@ -13,6 +11,7 @@ from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import suggested
+lazy from zlayer_native.cli.verbs.inside.terminal import converse
 
 app = options.new_app()
 
@@ -54,8 +53,6 @@ def command(
         zlayerd exec -it sweep.7 -- bash
         zlayerd exec -i --user postgres db -- psql < dump.sql
     """
-    from zlayer_native.cli.verbs.inside.terminal import converse
-
     if sys.argv[-len(words) :] != words:  # The parser consumed some, such as the -i of `sed -i`.
         reason = f"put -- before the command: `zlayerd exec {target} -- {words[0]} …`"
         raise typer.BadParameter(suggested.completed(reason))

@@ -1,7 +1,5 @@
 """What the verbs that reach into replicas share."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Annotated

@@ -1,16 +1,17 @@
 """`zlayerd port-forward`."""
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import Annotated
+lazy import asyncio
 
 import typer
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.verbs.inside.options import Target
 from zlayer_native.client.http.connection import Remote
+lazy from zlayer_native.cli.following import backend_of, complete
+lazy from zlayer_native.client.inside.ports import forward
 
 app = options.new_app()
 
@@ -38,11 +39,6 @@ def command(
     Example:
         zlayerd port-forward notebook 8888:http
     """
-    import asyncio
-
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.client.inside.ports import forward
-
     wanted = [*map(_parse_ports, ports)]
 
     async def serve() -> None:

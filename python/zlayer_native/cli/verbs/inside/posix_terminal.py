@@ -1,7 +1,5 @@
 """This process's terminal and standard streams on Linux and macOS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Restores the terminal modes that an interrupted remote program has left changed."""
 
-from __future__ import annotations
-
 import re
 
 _SWITCH = re.compile(rb"\x1b\[\?([0-9;]{1,40})([hl])")

@@ -1,7 +1,5 @@
 """Signals that ask a verb to end, as exceptions."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

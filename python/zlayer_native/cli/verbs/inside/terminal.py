@@ -1,7 +1,5 @@
 """Gives a command in a replica this process's input and output, and maybe its terminal."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

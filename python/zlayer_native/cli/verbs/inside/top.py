@@ -1,9 +1,7 @@
 """`zlayerd top`."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +10,7 @@ from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.listing import Listing
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ReplicaUsage
+lazy from zlayer_native.client.generated.documents import ReplicaUsage
 
 app = options.new_app()
 

@@ -1,11 +1,14 @@
 """Notices input that was meant for the command of `run` or `exec`, without reading any of it."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys
 from pathlib import Path
+lazy import fcntl
+lazy import termios
+
+lazy from zlayer_native.system.machine.process_stat import parent_pid
+lazy from zlayer_native.system.windows.console import waiting_input
 
 _SHELLS = frozenset({"sh", "ash", "bash", "dash", "ksh", "zsh"})
 
@@ -31,12 +34,7 @@ def has_unused_input() -> bool:
 
 def _waiting_bytes() -> int:
     if sys.platform == "win32":
-        from zlayer_native.system.windows.console import waiting_input
-
         return waiting_input()
-    import fcntl
-    import termios
-
     return int.from_bytes(fcntl.ioctl(0, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 
@@ -46,10 +44,10 @@ def _is_script(input_status: os.stat_result) -> bool:
     try:
         while os.path.samestat(input_status, Path(f"/proc/{pid}/fd/0").stat()):
             words = _words(pid)
-            if _reads_commands(words) and words != _words(_parent(pid)):  # Not a subshell.
+            if _reads_commands(words) and words != _words(parent_pid(pid)):  # Not a subshell.
                 return True
-            pid = _parent(pid)
-    except (OSError, ValueError, IndexError):
+            pid = parent_pid(pid)
+    except OSError, ValueError, IndexError:
         pass
     return False
 
@@ -62,7 +60,3 @@ def _reads_commands(words: list[str]) -> bool:
 
 def _words(pid: int) -> list[str]:
     return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
-
-
-def _parent(pid: int) -> int:
-    return int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1])

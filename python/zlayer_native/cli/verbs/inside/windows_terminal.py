@@ -1,7 +1,5 @@
 """This process's console and standard streams on Windows; the twin of `posix_terminal`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """What `salloc` and `srun` outside a job share: a job that ends with the command that made it."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys
@@ -11,10 +9,10 @@ from zlayer_native.cli import output
 from zlayer_native.cli.verbs.job.submitting import Submitted
 from zlayer_native.cli.verbs.service.display import draw_notes
 from zlayer_native.client.http.client import Api
-from zlayer_native.client.slurm import arguments
-from zlayer_native.client.slurm.request import Caller, Request
-from zlayer_native.client.slurm.script import wrapped
-from zlayer_native.client.slurm.submission import Submission
+from zlayer_native.slurm import arguments
+from zlayer_native.slurm.request import Caller, Request
+from zlayer_native.slurm.script import wrapped
+from zlayer_native.slurm.submission import Submission
 
 
 def allocation_request(name: str, *sources: Iterable[arguments.Given]) -> Request:

@@ -1,14 +1,12 @@
 """Following a run as if it were a local command: its output, its exit code, and Ctrl-C."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import math
 import sys
 import time
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, TextIO, cast
+from typing import Any, TextIO, cast
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output.failures import note_reasons
@@ -18,15 +16,13 @@ from zlayer_native.cli.verbs.job import outcome, waiting
 from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.submitting import Submitted
 from zlayer_native.cli.verbs.service.logs import writer_of
-from zlayer_native.client.following.backend import RETRY_SECS, run_of
+from zlayer_native.client.following.read_backend import RETRY_SECS, run_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.output.lines import (
-    LEFT_FILES,
     MISSING,
     OUTPUTS_WAIT,
-    OUTPUTS_WAIT_BEFORE,
     Piece,
     RawPiece,
     is_progress_bar,
@@ -37,10 +33,15 @@ from zlayer_native.model.text.reasons import reasons_in
 from zlayer_native.model.views.verdicts import verdict_of
 from zlayer_native.model.workload.remedies import remedy_for
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import FailureView, JobShown, LaneView, RunSummary
-    from zlayer_native.model.output.run_part import RunOutput
+lazy from zlayer_native.cli.verbs.inside.terminal import converse
+lazy from zlayer_native.client.generated.documents import (
+    FailureView,
+    JobShown,
+    LaneView,
+    RunSummary,
+)
+lazy from zlayer_native.client.inside.targets import Target
+lazy from zlayer_native.model.output.run_part import RunOutput
 
 #: Seconds before the reason for waiting is shown, so that a normal start prints nothing.
 _QUIET_SECS = 1.0
@@ -53,7 +54,6 @@ _NO_INPUT = (b"BdbQuit\n", b"EOFError: EOF when reading a line\n")
 #: Bytes at the end of standard error that are searched for a known mistake.
 _LAST_BYTES = 4096
 _FIRST = Submitted(1, "")
-_WAITS = (OUTPUTS_WAIT, OUTPUTS_WAIT_BEFORE)
 
 
 class AttachedRun:
@@ -97,7 +97,7 @@ class AttachedRun:
         self._printer = LinePrinter(is_raw=True)
         #: When to stop waiting for output that can't be read.
         self._deadline: float | None = None
-        self._is_altered = self._do_outputs_wait = False
+        self._do_outputs_wait = False
         self._last_errors = b""
 
     def follow(self, signals: Signals, on_start: Callable[[], None] | None = None) -> int:
@@ -208,10 +208,6 @@ class AttachedRun:
             stream.flush()
             if stream is sys.stderr:
                 self._last_errors = (self._last_errors + raw[-_LAST_BYTES:])[-_LAST_BYTES:]
-            if not data and "\ufffd" in piece["text"] and not self._is_altered:
-                self._is_altered = self._reader.has_gap = True
-                reason = "bytes that are not UTF-8 were replaced: upgrade the servers to 0.2.0"
-                self._printer.note(f"{self._name}: {reason}")
 
     def _print(self, block: Piece, *, with_lines: bool) -> None:
         if block["stream"] == MISSING:
@@ -219,11 +215,9 @@ class AttachedRun:
             self._printer.note(f"{block['replica']}{where}: output is missing: {block['text']}")
         elif is_restart_note(block):
             self._printer.note(f"{block['replica']}: {block['text']}")
-        elif block["stream"] == "guard" and block["text"].startswith(_WAITS):
+        elif block["stream"] == "guard" and block["text"].startswith(OUTPUTS_WAIT):
             self._do_outputs_wait = True
             self._printer.note(f"{self._name} on {block['node_name']}: {block['text']}")
-        elif block["stream"] == "guard" and block["text"].startswith(LEFT_FILES):
-            self._printer.note(f"{self._name} {block['text']}; --fetch PATH brings one here")
         elif with_lines and (stream := _stream_of(block)) is not None:
             self._printer.lines(writer_of(block), self._prefix(block), block["text"], stream)
 
@@ -339,9 +333,6 @@ class InteractiveRun(AttachedRun):
         self._how: dict[str, Any] = {"has_input": has_input, "has_terminal": has_terminal}
 
     def _converse(self, lane: LaneView) -> None:
-        from zlayer_native.cli.verbs.inside.terminal import converse
-        from zlayer_native.client.inside.targets import Target
-
         converse(self._api, Target.of(self._name, lane), "attach", [], **self._how)
 
     def _print_output(self) -> None:

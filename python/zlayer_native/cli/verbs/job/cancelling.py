@@ -1,9 +1,7 @@
 """`zlayerd job cancel`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import Annotated, NamedTuple
 
 import typer
 
@@ -19,14 +17,12 @@ from zlayer_native.cli.verbs.job.lookup import (
     tasks_field,
     time_limit,
 )
-from zlayer_native.client.following.backend import run_of
+from zlayer_native.client.following.read_backend import run_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paging import read_queue
 from zlayer_native.errors import ApiError
 from zlayer_native.model.scalars.projects import DEFAULT
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobChanged, RunSummary, RunToCancel
+lazy from zlayer_native.client.generated.documents import JobChanged, RunSummary, RunToCancel
 
 
 class _Target(NamedTuple):
@@ -109,7 +105,6 @@ def cancel(
 
 
 def _body(run: int | None, now: bool) -> RunToCancel:
-    """Leave out what was not given, because an older server rejects unknown fields."""
     body: RunToCancel = {} if run is None else {"run": run}
     if now:
         body["now"] = True
@@ -153,8 +148,6 @@ def _cancel(
     except ApiError as error:
         if error.code == "not_owner" and run is None:
             error.add_note(f"--run N cancels only one; `zlayerd job ls {name}` shows the owners")
-        if "now: unknown field" in str(error):
-            error.add_note("--now needs version 0.4.0 on all servers")
         job, _, task = name.rpartition(".")
         if error.code == "job_not_found" and job and task.isdecimal():
             error.add_note(f"`zlayerd job cancel {job} --task {task}` cancels one task")
@@ -176,19 +169,14 @@ def _cancel(
 def _cancel_tasks(
     api: Api, name: str, body: RunToCancel, output_format: Format, *, force: bool
 ) -> None:
-    try:
-        response = api.jobs_cancel(name, body, force=force)
-    except ApiError as error:
-        if "unknown field" in str(error):
-            error.add_note("--task needs version 0.4.0 on all servers")
-        raise
+    response = api.jobs_cancel(name, body, force=force)
     summary = f"cancelled tasks {body['tasks']} of run {response['run']}, unless they had ended"
     display.change(output_format, response, f"{name}: {summary}")
 
 
 def _describe_cancellation(response: JobChanged, kept: list[RunSummary]) -> str:
     meant: Sequence[int | None]
-    meant = response.get("cancelled") or [response["run"]]  # Releases before 0.2.0 name only one.
+    meant = response.get("cancelled") or [response["run"]]
     states: dict[int | None, str] = {
         item["run"]: item["state"] for item in reversed(kept) if item["run"] in meant
     }

@@ -1,8 +1,6 @@
 """`zlayerd job apply`, `trigger` and `retry`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -21,11 +19,13 @@ from zlayer_native.cli.verbs.job.lookup import (
 from zlayer_native.cli.verbs.service.file import unsplit
 from zlayer_native.client.http.client import Api
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.apply.applying import Outcome
-    from zlayer_native.client.generated.documents import JobChanged
-    from zlayer_native.model.jobs.declaration import Job
+lazy from zlayer_native.cli.verbs.service.applying import apply_sequentially
+lazy from zlayer_native.client.apply.applying import Outcome
+lazy from zlayer_native.client.apply.parts import ApplyOptions, read_file_parts
+lazy from zlayer_native.client.apply.pulling import pull_again
+lazy from zlayer_native.client.generated.documents import JobChanged
+lazy from zlayer_native.model.jobs.declaration import Job
+lazy from zlayer_native.model.jobs.task_selection import only_text
 
 
 def apply(
@@ -56,6 +56,7 @@ def apply(
             " carry over from the newest run.",
         ),
     ] = None,
+    accept_volume: options.AcceptVolume = None,
     pull: options.Pull = False,
     wait: Wait = False,
     timeout: WaitTimeout = None,
@@ -74,17 +75,14 @@ def apply(
         zlayerd job apply -f shards.yaml --only failed
         zlayerd job apply -f nightly.yaml --dry-run
     """
-    from zlayer_native.cli.verbs.service.applying import apply_sequentially
-    from zlayer_native.client.apply.parts import ApplyOptions, read_file_parts
-    from zlayer_native.client.apply.pulling import pull_again
-    from zlayer_native.model.jobs.declaration import Job
-    from zlayer_native.model.jobs.task_selection import only_text
-
     limit = time_limit(timeout)
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
     apply_options = ApplyOptions(
-        dry_run=dry_run, force=force, only=None if only is None else only_text(only)
+        dry_run=dry_run,
+        force=force,
+        accept_volumes=accept_volume or (),
+        only=None if only is None else only_text(only),
     )
     parts = read_file_parts(options.files(paths, file), Job)
     if pull:

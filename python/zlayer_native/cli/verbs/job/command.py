@@ -1,13 +1,11 @@
 """`zlayerd job`: programs that run until they have succeeded."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -28,13 +26,13 @@ from zlayer_native.cli.verbs.job.lookup import (
 )
 from zlayer_native.cli.verbs.job.removing import remove
 from zlayer_native.cli.verbs.job.requeuing import requeue
-from zlayer_native.client.following.backend import run_of
+from zlayer_native.client.following.read_backend import run_of
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paging import list_jobs
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, JobsListed, RunSummary
+lazy from zlayer_native.cli.following import backend_of, complete
+lazy from zlayer_native.client.generated.documents import JobShown, JobsListed, RunSummary
+lazy from zlayer_native.client.inside.outputs import fetch
 
 app = options.new_app("Run jobs: single tasks, arrays, gangs and schedules.", group=True)
 
@@ -195,24 +193,31 @@ def get(
     checkpoint: Annotated[
         bool, typer.Option("--checkpoint", help="Download their checkpoints instead.")
     ] = False,
+    partial: Annotated[
+        bool,
+        typer.Option(
+            "--partial",
+            help="Accept tasks that have not succeeded, and other runs' results in the folder.",
+        ),
+    ] = False,
 ) -> None:
     """Download the outputs of a run's tasks, each into a folder named by its index.
 
     Files of the same name are replaced, but not with a file of the artifact that the task did not
-    change. The exit code is 3 if some tasks have not succeeded, or not yet; the outputs of those
-    that failed are written too.
+    change. The exit code is 3 if some tasks have not succeeded, or not yet. The outputs of such a
+    task are written too, but to NAME.INDEX.failed/ if they would replace local files.
 
     Examples:
         zlayerd job get sweep --to results/
         zlayerd job get train.0
     """
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.client.inside.outputs import fetch
-
     with remote.connect() as api:
         name, task = job_and_task(api, name, task)
-        fetched = complete(fetch(backend_of(api), name, to, task, run, checkpoint=checkpoint))
-    job, tasks, warnings = fetched
+        backend = backend_of(api)
+        fetched = complete(
+            fetch(backend, name, to, task, run, checkpoint=checkpoint, partial=partial)
+        )
+    job, tasks, warnings, incomplete = fetched
     for warning in warnings:
         output.note(warning)
     where = to if task is not None else to / ("INDEX" if tasks[1:] else str(tasks[0]))
@@ -222,8 +227,8 @@ def get(
         count += f" of run {fetched_run['run']}, by {fetched_run['by'] or 'the schedule'},"
     subject = "checkpoint" + ("s" if len(tasks) != 1 else "") if checkpoint else "outputs"
     output.note(f"{name}: wrote the {subject} of {count} to {where}/")
-    if not checkpoint and (reason := fetched.lack_of_success):
-        output.note(f"{name}: {reason}")
+    if incomplete:
+        output.note(f"{name}: {incomplete}")
         raise typer.Exit(exits.DEGRADED)
 
 

@@ -1,10 +1,7 @@
 """Tables of jobs, runs, failures and lanes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format, resources
@@ -22,18 +19,16 @@ from zlayer_native.cli.verbs.service.display import (
 )
 from zlayer_native.model.jobs import runs
 from zlayer_native.model.text import cluster_clock, text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        FailureView,
-        JobChanged,
-        JobShown,
-        JobSummary,
-        LaneView,
-        RunSummary,
-        Schedule,
-        Usage,
-    )
+lazy from zlayer_native.client.generated.documents import (
+    FailureView,
+    JobChanged,
+    JobShown,
+    JobSummary,
+    LaneView,
+    RunSummary,
+    Schedule,
+    Usage,
+)
 
 _STYLES = {"succeeded": "green", "running": "cyan", "queued": "yellow", "failed": "red"}
 
@@ -43,10 +38,11 @@ def _state(word: str) -> Cell:
 
 
 def duration_ms(run: RunSummary) -> float | None:
-    """Return how long a run has taken so far; None if it has not started."""
+    """Return how long a run has taken so far, also before a retry; None if it has not started."""
+    earlier_ms = run.get("earlier_ms", 0)
     if run["started_ms"] is None:
-        return None
-    return float((run["ended_ms"] or cluster_clock.now() * 1000) - run["started_ms"])
+        return earlier_ms or None
+    return earlier_ms + (run["ended_ms"] or cluster_clock.now() * 1000) - run["started_ms"]
 
 
 def _run_cells(run: RunSummary) -> list[Cell]:
@@ -69,7 +65,7 @@ def _job_row(job: JobSummary, wide: bool) -> list[Cell]:
     cells = _run_cells(run) if run else [Cell(None)] * len(_RUN_HEADERS)
     if job["removing"] or not run:
         cells[1] = _state("removing" if job["removing"] else "scheduled")
-    detail = reason_cell(job, run and run["message"])
+    detail = reason_cell(job)
     cells += [Cell(text.until(job["next_run_ms"])), Cell(job.get("owner"))]
     cells += [Cell(resources.listed(job.get("resources"))), health_cell(job), detail]
     more = (schedule and _schedule_text(schedule), job["priority"], job["version"])
@@ -104,7 +100,7 @@ RUNS: Listing[RunSummary] = Listing(
         Cell(run.get("restarted")),
         Cell("schedule" if run["scheduled_ms"] else run["by"]),
         health_cell(run),
-        reason_cell(run, run["message"]),
+        reason_cell(run),
         *([Cell(run["retried"]), Cell(run["version"])] if wide else []),
     ],
     name=lambda run: run["run"],

@@ -1,7 +1,5 @@
 """Remarks on files of this machine that the command of `run` names."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Sequence

@@ -1,10 +1,8 @@
 """`zlayerd job logs`: what the tasks of a run write, in one stream."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,9 +18,9 @@ from zlayer_native.model.output.lines import MISSING, Piece
 from zlayer_native.model.output.restarts import is_restart_note
 from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.model.output.run_part import RunOutput
+lazy from zlayer_native.cli.following import backend_of, each
+lazy from zlayer_native.client.following.output import run_output
+lazy from zlayer_native.model.output.run_part import RunOutput
 
 
 def logs(
@@ -104,7 +102,4 @@ def _with_node_name(block: Piece, output_format: Format) -> Piece:
 
 def parts(api: Api, name: str, reader: RunOutputReader, *, follow: bool) -> Iterator[RunOutput]:
     """Yield the parts of a run's output; with `follow`, retry while no server is reachable."""
-    from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.client.following.output import run_output
-
     return each(run_output(backend_of(api), name, reader, follow=follow))

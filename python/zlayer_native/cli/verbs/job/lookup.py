@@ -1,9 +1,7 @@
 """The arguments and lookups that the job commands share."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -11,9 +9,7 @@ from zlayer_native.cli import options, suggestions
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs import task_ranges
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ChosenRun, ChosenTasks
+lazy from zlayer_native.client.generated.documents import ChosenRun, ChosenTasks
 
 Name = Annotated[
     str, typer.Argument(metavar="NAME", autocompletion=suggestions.jobs, help="Name of the job.")

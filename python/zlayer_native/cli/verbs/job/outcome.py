@@ -1,10 +1,7 @@
 """Says how a run has ended, or why it has not."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output.failures import LINES_READ, FailureReport, explain_hint
@@ -12,7 +9,7 @@ from zlayer_native.cli.verbs.job import results
 from zlayer_native.cli.verbs.job.display import duration_ms
 from zlayer_native.cli.verbs.job.logs import parts
 from zlayer_native.cli.verbs.job.scripts import ArrayIndices
-from zlayer_native.client.following.backend import run_of
+from zlayer_native.client.following.read_backend import run_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.jobs import runs
@@ -20,9 +17,7 @@ from zlayer_native.model.output.run_reader import RunOutputReader
 from zlayer_native.model.text import text
 from zlayer_native.model.text.reasons import reasons_in
 from zlayer_native.model.workload.remedies import Remedy, remedy_for
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import FailureView, JobShown
+lazy from zlayer_native.client.generated.documents import FailureView, JobShown
 
 
 def report(api: Api, job: JobShown, *, is_attached: bool = False) -> bool:

@@ -1,10 +1,8 @@
 """`zlayerd queue`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +13,7 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.paging import read_queue
 from zlayer_native.model.jobs.queue import shown_command
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import QueueEntry, QueueView
+lazy from zlayer_native.client.generated.documents import QueueEntry, QueueView
 
 app = options.new_app()
 

@@ -1,8 +1,6 @@
 """`zlayerd job rm`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -16,9 +14,7 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paging import list_jobs
 from zlayer_native.errors import ApiError
 from zlayer_native.model.jobs.removal import OVERTAKEN, removals
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobSummary
+lazy from zlayer_native.client.generated.documents import JobSummary
 
 #: Maximum number of jobs that the confirmation prompt lists.
 _NAMED_MAX = 5

@@ -1,7 +1,5 @@
 """`zlayerd job requeue`."""
 
-from __future__ import annotations
-
 from zlayer_native.cli import options
 from zlayer_native.cli.connection_options import ChangingRemote
 from zlayer_native.cli.output import Format

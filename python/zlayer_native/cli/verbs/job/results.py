@@ -1,19 +1,16 @@
 """Reports where a run's results are and how long they are retained."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import LeftView, RunSummary
+lazy from zlayer_native.cli.following import backend_of, complete
+lazy from zlayer_native.client.generated.documents import LeftView, RunSummary
+lazy from zlayer_native.client.inside.outputs import fetch
 
 
 def note(
@@ -71,9 +68,6 @@ def download_outputs(
     api: Api, name: str, which: tuple[int, int], artifact: Path | None, *, has_failed: bool
 ) -> None:
     """Download the outputs of a run, given by its number and its count, to the current folder."""
-    from zlayer_native.cli.following import backend_of, complete
-    from zlayer_native.client.inside.outputs import fetch
-
     run = which[0]
     task = 0 if which[1] == 1 else None
     try:
@@ -86,5 +80,5 @@ def download_outputs(
         return
     for warning in fetched.warnings:
         output.note(warning)
-    if reason := fetched.lack_of_success:
+    if reason := fetched.incomplete:
         output.note(f"{name}: the fetched files may be partial: {reason}")

@@ -4,13 +4,11 @@ The server checks the options, as the keys of a job: loading the job file's mode
 than a short command.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import Annotated, Any, cast
 
 import typer
 
@@ -23,9 +21,8 @@ from zlayer_native.cli.verbs.job import local_files, results, run_keys
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
 from zlayer_native.cli.verbs.job.submitting import repeat_of, submit, uploaded
 from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Job
+lazy from zlayer_native.client.generated.documents import Job
+lazy from zlayer_native.client.http.artifacts import upload
 
 app = options.new_app()
 
@@ -143,6 +140,13 @@ def run(
     secret: Annotated[
         list[str] | None,
         _option("NAME=SECRET", "Set an environment variable from a secret; repeatable."),
+    ] = None,
+    allow_plaintext: Annotated[
+        list[str] | None,
+        _option(
+            "NAME",
+            "Accept a password in this variable, or with `exec` in COMMAND; repeatable.",
+        ),
     ] = None,
     port: Annotated[
         list[str] | None,
@@ -312,7 +316,6 @@ def run(
         **run_keys.retention_keys(keep_for, is_detached=detach),
     }
     job = cast("Job", unchecked)  # The server parses the values, and takes null as unset.
-    # Left out unless they are given: an older server does not know them.
     if fetch:
         job["outputs"] = [item.replace(os.sep, "/") for item in fetch]
     if checkpoint:
@@ -325,6 +328,8 @@ def run(
         job["preemptible"] = True
     if image is not None:
         job["image"] = image
+    if allow_plaintext:
+        job["allow_plaintext"] = allow_plaintext
     if image_secret is not None:
         job["image_secret"] = image_secret
     if sandbox:
@@ -352,8 +357,6 @@ def run(
             output.plain_line(f"{chosen}: would run {tasks}")
             return
         if inputs is not None:
-            from zlayer_native.client.http.artifacts import upload
-
             upload(api, inputs, lambda _: None)
         if detach:
             submit(api, chosen, job, is_generated=name is None, repeat=repeat)

@@ -1,14 +1,12 @@
 """From the options of `zlayerd run` to the keys of its job."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
 import shlex
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 import typer
 
@@ -16,11 +14,11 @@ from zlayer_native.cli import options, output
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import Directory
 from zlayer_native.errors import ApiError
+from zlayer_native.model.scalars.kept_paths import kept_volume
 from zlayer_native.model.workload import requirements_file
 from zlayer_native.system.files.limited_input import read_limited
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Job, Volume
+lazy from zlayer_native.client.generated.documents import Job, Volume
+lazy from zlayer_native.model.workload.inputs import check_inputs, pack_inputs, read_inputs
 
 #: Keys that `--like` takes from a service, beside its variables.
 _OF_SERVICE: Final = ("artifact", "requirements", "files", "user", "workdir", "umask", "os", "arch")
@@ -54,6 +52,8 @@ def resolve_node_and_like(api: Api, job: Job, node: str | None, like: str | None
         ):
             own.update(item for item in inherited.items() if item[0] not in own_names)
         job |= _part(service, [key for key in _OF_SERVICE if service.get(key) and not job.get(key)])
+        if allowed := service.get("allow_plaintext"):
+            job["allow_plaintext"] = [*job.get("allow_plaintext", ()), *allowed]
         # Copy the needed services for their addresses. Skip needed jobs, so that a shell still
         # opens after a failed migration.
         if needed := [name for name in service.get("needs", ()) if _is_service(api, name)]:
@@ -69,7 +69,15 @@ def resolve_node_and_like(api: Api, job: Job, node: str | None, like: str | None
         declared = service.get("volumes", {})
         if shared := {name: item for name, item in declared.items() if item.get("shared")}:
             job["volumes"] = shared | job.get("volumes", {})
-        if volumes := ", ".join(name for name in declared if name not in shared):
+        own_volumes = [name for name in declared if name not in shared]
+        if "keep" in service and service["kind"] == "per_node":
+            own_volumes.append(kept_volume(like))
+        elif "keep" in service:
+            job["keep"], job["keep_with"] = (
+                service["keep"],
+                service.get("keep_with") or service["name"],
+            )
+        if volumes := ", ".join(own_volumes):
             output.note(
                 f"the task lacks the volumes of {like} ({volumes}):"
                 f" `zlayerd exec {like} -- COMMAND` has them"
@@ -85,8 +93,6 @@ def inputs_of(file: Path | None, count: int, *, split: bool = False) -> tuple[di
     """Return the keys that say which tasks there are, and the file to upload for `--each`."""
     if file is None:
         return {"count": count}, None
-    from zlayer_native.model.workload.inputs import check_inputs, pack_inputs, read_inputs
-
     if count != 1:
         raise typer.BadParameter("--each can't be combined with --count")
     try:

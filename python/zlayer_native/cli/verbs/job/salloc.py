@@ -1,27 +1,22 @@
 """`salloc`: runs a command or a shell on the first node of a new job, where `srun` starts steps."""
 
-from __future__ import annotations
-
 import functools
 import os
 import posixpath
 import time
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.inside.signals import Signals
 from zlayer_native.cli.verbs.inside.terminal import converse
 from zlayer_native.cli.verbs.job.allocation import allocation_request, is_input_redirected, submit
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
-from zlayer_native.client.following.backend import RETRY_SECS, run_of
+from zlayer_native.client.following.read_backend import RETRY_SECS, run_of
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
 from zlayer_native.client.inside.targets import Target
-from zlayer_native.client.slurm import arguments, launching
-from zlayer_native.client.slurm.launcher.command_line import help_text
 from zlayer_native.errors import ConfigError, ZLayerError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import LaneView
+from zlayer_native.slurm import arguments, launching
+from zlayer_native.slurm.launcher.command_line import help_text
+lazy from zlayer_native.client.generated.documents import LaneView
 
 _SUMMARY = (
     "Allocate resources, and run a command or your shell on the first of the nodes. There, srun"

@@ -1,29 +1,31 @@
 """`zlayerd sbatch`: a script for Slurm, run as a job."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 from typer.core import TyperCommand
 
 from zlayer_native.cli import options, output
 from zlayer_native.cli.connection_options import ChangingRemote
-from zlayer_native.client.following.backend import run_of
+from zlayer_native.client.following.read_backend import run_of
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
-from zlayer_native.client.slurm import arguments
-from zlayer_native.client.slurm.launcher.options import GROUPS
-from zlayer_native.client.slurm.version import version_line
 from zlayer_native.errors import ConfigError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown
-    from zlayer_native.client.slurm.request import Request
+from zlayer_native.slurm import arguments
+from zlayer_native.slurm.launcher.options import GROUPS
+from zlayer_native.slurm.version import version_line
+lazy from zlayer_native.cli.verbs.job.waiting import states, wait_for_end
+lazy from zlayer_native.cli.verbs.service.display import draw_notes
+lazy from zlayer_native.client.generated.documents import JobShown
+lazy from zlayer_native.model.jobs import runs
+lazy from zlayer_native.slurm.request import Caller, Request
+lazy from zlayer_native.slurm.script import SCRIPT_BYTES_MAX, read_script, wrapped
+lazy from zlayer_native.slurm.submission import Submission
+lazy from zlayer_native.system.files.limited_input import read_limited
 
 app = options.new_app()
 
@@ -85,7 +87,7 @@ def sbatch(
 def main(words: list[str], remote: Remote) -> None:
     """Run the `sbatch` that `zlayerd slurm install` writes.
 
-    Its scripts get the same values as under Slurm, even where release 0.3.0 gave them other values.
+    Its scripts get the same values as under Slurm, even where `zlayerd sbatch` gives other values.
     """
     line = arguments.read_words(words, own=["--usage"])
     if line.own:
@@ -95,9 +97,6 @@ def main(words: list[str], remote: Remote) -> None:
 
 
 def _submit(remote: Remote, line: arguments.CommandLine, *, as_slurm: bool) -> None:
-    from zlayer_native.cli.verbs.service.display import draw_notes
-    from zlayer_native.client.slurm.submission import Submission
-
     if "version" in arguments.merged(line.given):
         output.plain_line(version_line())
         return
@@ -119,8 +118,6 @@ def _submit(remote: Remote, line: arguments.CommandLine, *, as_slurm: bool) -> N
         sys.stdout.flush()
         draw_notes(response)
         if "wait" in request.given:
-            from zlayer_native.cli.verbs.job.waiting import states, wait_for_end
-
             forever = float("inf")
             if is_quiet:
                 with contextlib.closing(states(api, number, None, forever)) as jobs:
@@ -131,9 +128,6 @@ def _submit(remote: Remote, line: arguments.CommandLine, *, as_slurm: bool) -> N
 
 
 def _read(line: arguments.CommandLine, *, as_slurm: bool) -> Request:
-    from zlayer_native.client.slurm.request import Caller, Request
-    from zlayer_native.client.slurm.script import read_script, wrapped
-
     typed, _, rest = line
     if wrap := arguments.merged(typed).get("wrap"):
         if rest:
@@ -157,9 +151,6 @@ def _read(line: arguments.CommandLine, *, as_slurm: bool) -> Request:
 
 
 def _content(file: str, name: str) -> bytes:
-    from zlayer_native.client.slurm.script import SCRIPT_BYTES_MAX
-    from zlayer_native.system.files.limited_input import read_limited
-
     try:
         return read_limited(Path(file), SCRIPT_BYTES_MAX)
     except OSError as error:
@@ -171,8 +162,6 @@ def _report(job: JobShown, request: Request) -> int:
 
     That is the highest exit code of the tasks, or 1 if a task failed without exiting.
     """
-    from zlayer_native.model.jobs import runs
-
     number = job["name"]
     run = run_of(job)
     if run["state"] == "succeeded":

@@ -1,17 +1,12 @@
 """What tables add for the job of a batch script: its name, and Slurm's array indices."""
 
-from __future__ import annotations
-
 import itertools
 import re
-from typing import TYPE_CHECKING
 
-from zlayer_native.client.following.backend import run_of
+from zlayer_native.client.following.read_backend import run_of
 from zlayer_native.model.jobs import runs, task_ranges
 from zlayer_native.model.scalars.projects import local_name
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import FailureView, JobShown, JobSummary
+lazy from zlayer_native.client.generated.documents import FailureView, JobShown, JobSummary
 
 _RANGE = re.compile(r"([0-9]{1,10})(?:-([0-9]{1,10})(?::([1-9][0-9]{0,9}))?)?")
 #: Failed tasks whose indices are looked up; the others are only counted.

@@ -1,7 +1,5 @@
 """`srun` outside a job: submits a job as `sbatch` does, and follows it as `zlayerd run` does."""
 
-from __future__ import annotations
-
 import sys
 
 from zlayer_native.cli.verbs.inside.signals import Signals
@@ -9,12 +7,12 @@ from zlayer_native.cli.verbs.inside.unused_input import has_unused_input
 from zlayer_native.cli.verbs.job.allocation import allocation_request, is_input_redirected, submit
 from zlayer_native.cli.verbs.job.attached import AttachedRun, InteractiveRun
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, Remote
-from zlayer_native.client.slurm import arguments
-from zlayer_native.client.slurm.launcher import srun_options
-from zlayer_native.client.slurm.launcher.options import BY_NAME, OF_COMMAND, OptionName
-from zlayer_native.client.slurm.launcher.plan import Refusal
-from zlayer_native.client.slurm.request import Request
 from zlayer_native.errors import ConfigError
+from zlayer_native.slurm import arguments
+from zlayer_native.slurm.launcher import srun_options
+from zlayer_native.slurm.launcher.options import BY_NAME, OF_COMMAND, OptionName
+from zlayer_native.slurm.launcher.plan import Refusal
+from zlayer_native.slurm.request import Request
 
 #: Options that `sbatch` has too, but that `srun` applies to its step and not to the new job.
 _OF_STEP: tuple[OptionName, ...] = (
@@ -41,8 +39,10 @@ def srun(words: list[str], remote: Remote) -> int:
     has_terminal = "pty" in options.given
     is_interactive = has_terminal or (is_input_redirected() and not request.keys.get("gang"))
     request.keys["interactive" if is_interactive else "wait_for_reader"] = True
-    if not is_interactive and has_unused_input():
-        request.notes.append("input is not passed to a job on several nodes; use --input=FILE")
+    if not is_interactive and "input" not in options.given and has_unused_input():
+        raise ConfigError(
+            "a job on several nodes can't read the input of srun: use --input=FILE or --input=none"
+        )
     signals = Signals()
     with remote.connect(SERVICE_CHANGE_SECS) as api, signals.handled():
         number, new = submit(api, "srun", request)

@@ -1,21 +1,23 @@
 """Creating the job of `zlayerd run`, with its artifact."""
 
-from __future__ import annotations
-
+import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import NamedTuple
 
 import typer
 
 from zlayer_native.cli.verbs.service.display import draw_notes
-from zlayer_native.client.following.backend import key_of
+from zlayer_native.client.following.read_backend import key_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import suggested
 from zlayer_native.system.processes.exits import UNKNOWN_CODE
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Artifact, Job, JobChanged
+lazy from zlayer_native.cli.following import complete
+lazy from zlayer_native.cli.verbs.service import uploading
+lazy from zlayer_native.client.generated.documents import Artifact, Job, JobChanged
+lazy from zlayer_native.client.http.artifacts import admit
+lazy from zlayer_native.model.jobs.task_selection import only_text
+lazy from zlayer_native.model.packing.packing import pack
 
 #: The option of `zlayerd run` for each job key whose option is not named after it.
 _OPTIONS = {
@@ -29,13 +31,12 @@ _OPTIONS = {
     "resources.devices.gpu": "--gpu",
     "place.max_per_node": "--max-per-node",
     "outputs": "--fetch",
+    "allow_plaintext": "--allow-plaintext",
     "image_secret": "--image-secret",
     "ports": "--port",
     "volumes": "--volume",
     "keep_for": "--keep-for",
 }
-#: Keys that a run can do without, and that earlier servers refuse; the newest first.
-_OPTIONAL: Final = ("keep_results_for", "wait_for_reader")
 
 
 class Submitted(NamedTuple):
@@ -55,8 +56,6 @@ class Repeat(NamedTuple):
 
 def repeat_of(api: Api, name: str, only: str) -> Repeat:
     """Check `--only`, and that `name` is a job that `zlayerd run` may replace."""
-    from zlayer_native.model.jobs.task_selection import only_text
-
     only = only_text(only)
     try:
         earlier = api.jobs_show(name)
@@ -73,11 +72,6 @@ def repeat_of(api: Api, name: str, only: str) -> Repeat:
 
 def uploaded(api: Api, name: str, path: Path, *, dry_run: bool) -> Artifact:
     """Pack an artifact, and upload it or list its files; return its key."""
-    from zlayer_native.cli.following import complete
-    from zlayer_native.cli.verbs.service import uploading
-    from zlayer_native.client.http.artifacts import admit
-    from zlayer_native.model.packing.packing import pack
-
     packed = pack(path, lambda contents: admit(api, contents))
     uploading.warn(name, packed)
     if dry_run:
@@ -126,19 +120,10 @@ def _put(
     dry_run: bool,
     repeat: Repeat | None,
 ) -> JobChanged:
-    """Send the job. While the server rejects it as invalid, retry without one more optional key."""
-    optional = [key for key in _OPTIONAL if key in job]
+    if is_generated:  # The same declaration again starts no second run.
+        return api.repeatable().jobs_apply(name, job)
     only, revision = (repeat.only, repeat.revision) if repeat else (None, 0)
-    while True:
-        try:
-            if is_generated:  # The same declaration again starts no second run.
-                return api.repeatable().jobs_apply(name, job)
-            return api.jobs_apply(name, job, if_revision=revision, only=only, dry_run=dry_run)
-        except ApiError as error:
-            if error.code != "invalid_request" or not optional:
-                raise
-        job = job.copy()
-        del job[optional.pop(0)]
+    return api.jobs_apply(name, job, if_revision=revision, only=only, dry_run=dry_run)
 
 
 def _as_usage_error(error: ApiError, job: Job) -> typer.BadParameter:
@@ -146,5 +131,7 @@ def _as_usage_error(error: ApiError, job: Job) -> typer.BadParameter:
     key, problem = key_of(error)
     if (top := key.partition(".")[0]) not in (*job, "only"):
         return typer.BadParameter(suggested.completed(str(error)))
+    problem = re.sub(r"`allow_plaintext: \[(.*?)\]`", r"--allow-plaintext \1", problem)
+    problem = problem.replace("and env_from_secret", "and --secret")
     option = _OPTIONS.get(key) or _OPTIONS.get(top, f"--{top}")
     return typer.BadParameter(suggested.completed(problem), param_hint=option)

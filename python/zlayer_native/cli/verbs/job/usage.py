@@ -1,8 +1,6 @@
 """`zlayerd usage`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -10,9 +8,7 @@ from zlayer_native.cli import options, output, projects
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import UsageReport
+lazy from zlayer_native.client.generated.documents import UsageReport
 
 app = options.new_app()
 

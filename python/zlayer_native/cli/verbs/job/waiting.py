@@ -1,15 +1,15 @@
 """The wait for the end of a run, with a progress bar on a terminal."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import typer
+lazy from rich import progress
+lazy from rich.console import Console
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output.failures import FailureReport, note_reasons
@@ -20,9 +20,9 @@ from zlayer_native.model.jobs import runs
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import verdict_of
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import JobShown, RunSummary
+lazy from zlayer_native.cli.following import backend_of, each
+lazy from zlayer_native.client.following.waits import Late, job_states
+lazy from zlayer_native.client.generated.documents import JobShown, RunSummary
 
 #: Seconds between progress lines without a terminal, to keep CI logs short.
 _LINE_SECS = 10.0
@@ -72,9 +72,6 @@ def states(
     api: Api, name: str, run: int | None, timeout: float, **query: int
 ) -> Generator[JobShown]:
     """Yield a job now and after each change; after `timeout`, raise `ApiError`."""
-    from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.client.following.waits import Late, job_states
-
     try:
         yield from each(job_states(backend_of(api), name, run, timeout, **query))
     except Late as late:
@@ -112,9 +109,6 @@ def _progress(name: str) -> Iterator[Callable[[RunSummary], None]]:
     if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield _Lines(name).show
         return
-    from rich import progress
-    from rich.console import Console
-
     bar = progress.Progress(
         progress.TextColumn(name, markup=False),
         progress.BarColumn(bar_width=20),

@@ -4,12 +4,10 @@ Nodes are given by name, or selected by labels and states. If one node can't be 
 is printed and the others are still changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any
 
 import typer
 
@@ -19,12 +17,9 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import Directory, State, list_nodes
 from zlayer_native.errors import ApiError
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ClientView, Node
+lazy from zlayer_native.client.generated.documents import ClientView, Node
 
 #: A node or a client.
-_Identity = TypeVar("_Identity", bound="Node | ClientView")
 
 #: Refusals that are not about one node.
 _COMMON = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS)
@@ -92,7 +87,7 @@ def states_of(values: Iterable[str] | None) -> list[str]:
 
 
 @dataclass
-class Found(Generic[_Identity]):
+class Found[Identity: "Node | ClientView"]:
     """The nodes that a command acts on, and the errors for those that it can't act on.
 
     Attributes:
@@ -102,10 +97,10 @@ class Found(Generic[_Identity]):
     """
 
     is_one: bool
-    nodes: list[_Identity] = field(default_factory=list)
+    nodes: list[Identity] = field(default_factory=list)
     errors: list[ApiError] = field(default_factory=list)
 
-    def fail(self, error: ApiError, node: _Identity | None = None) -> None:
+    def fail(self, error: ApiError, node: Identity | None = None) -> None:
         """Print the error for one node, so that the command can continue with the others.
 
         Raises:
@@ -176,9 +171,11 @@ class NodeChoice:
             return self.find_named(Directory(api).identity)
         return Found(is_one=False, nodes=[*self.find(api).nodes])
 
-    def find_named(self, look_up: Callable[[str], _Identity]) -> Found[_Identity]:
+    def find_named[Identity: Node | ClientView](
+        self, look_up: Callable[[str], Identity]
+    ) -> Found[Identity]:
         """Look up each name that was given; raises as `find`."""
-        selection: Found[_Identity] = Found(is_one=len(self._names) == 1)
+        selection: Found[Identity] = Found(is_one=len(self._names) == 1)
         nodes = {}
         for name in self._names:
             try:
@@ -190,14 +187,14 @@ class NodeChoice:
         return selection
 
 
-def change_each(
-    selection: Found[_Identity],
+def change_each[Identity: "Node | ClientView"](
+    selection: Found[Identity],
     output_format: Format,
-    change: Callable[[_Identity], tuple[Any, str]],
+    change: Callable[[Identity], tuple[Any, str]],
     *,
     verb: str = "change",
     as_list: bool = False,
-) -> Found[_Identity]:
+) -> Found[Identity]:
     """Change the nodes one at a time, and print each result.
 
     Args:
@@ -214,7 +211,7 @@ def change_each(
         ApiError: the only one could not be changed, or no node could any more: a note names those
             that were not tried.
     """
-    changed: Found[_Identity] = Found(selection.is_one, errors=selection.errors)
+    changed: Found[Identity] = Found(selection.is_one, errors=selection.errors)
     answers = []
     end: ApiError | None = None
     for index, node in enumerate(selection.nodes):
@@ -247,7 +244,9 @@ def id_and_name(node: Node | ClientView) -> str:
     return f"{node['id']} ({node['name']})"
 
 
-def named(nodes: Sequence[_Identity], name: Callable[[_Identity], str] = id_and_name) -> str:
+def named[Identity: "Node | ClientView"](
+    nodes: Sequence[Identity], name: Callable[[Identity], str] = id_and_name
+) -> str:
     """Format a list of nodes for a message, truncated if it is long."""
     more = [f"and {len(nodes) - _NAMED_MAX} more"] if len(nodes) > _NAMED_MAX else []
     return ", ".join([*map(name, nodes[:_NAMED_MAX]), *more])

@@ -1,7 +1,5 @@
 """The choice between two machines that have claimed one node: `zlayerd node choose`."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

@@ -1,9 +1,7 @@
 """`zlayerd client`: the clients of the cluster."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -14,9 +12,7 @@ from zlayer_native.cli.verbs.node.choice import NodeChoice, change_each, id_and_
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import Directory, list_clients
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ClientView
+lazy from zlayer_native.client.generated.documents import ClientView
 
 app = options.new_app(
     "List and remove clients: programs that use the cluster but are not nodes.", group=True

@@ -1,14 +1,12 @@
 """`zlayerd node`: the members of the cluster."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
-from zlayer_native.cli import compat, options, output
+from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format, watching
 from zlayer_native.cli.output.checks import print_checks
 from zlayer_native.cli.output.health import health_cell, verdict_cell
@@ -31,16 +29,14 @@ from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import cluster_time_ms, list_nodes
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        Drain,
-        Node,
-        NodesListed,
-        Profile,
-        ResourceUse,
-    )
-    from zlayer_native.client.http.paging import Page
+lazy from zlayer_native.client.generated.documents import (
+    Drain,
+    Node,
+    NodesListed,
+    Profile,
+    ResourceUse,
+)
+lazy from zlayer_native.client.http.paging import Page
 
 app = options.new_app(
     "List, inspect, drain and remove nodes.\n\nTo add a node, run `zlayerd token create`. It prints"
@@ -54,7 +50,6 @@ def list_command(
     remote: Remote,
     selector: Selector = None,
     state: States = None,
-    old_labels: compat.Label = None,
     limit: Annotated[
         int | None, options.number("Maximum number of nodes to list; all by default.", min=1)
     ] = None,
@@ -69,10 +64,9 @@ def list_command(
     """
     selects = selector_of(selector)
     states = states_of(state)
-    labels = options.labels(old_labels, "--label")
 
     def fetch() -> NodesListed:
-        return list_nodes(api, selector=selects, labels=labels, states=states, limit=limit)
+        return list_nodes(api, selector=selects, states=states, limit=limit)
 
     with remote.connect() as api:
         watching.show(api, watch, output_format, fetch, partial(_show_nodes, output_format))
@@ -86,8 +80,8 @@ def _state(node: Node) -> Cell:
 def _describe_drain(drain: Drain) -> str:
     """Say who drains a node, how, and why."""
     verb = "drained by force" if drain["force"] else "drained"
-    if drain.get("keep_serving"):
-        verb += " with --keep-serving"
+    if not drain["force"] and not drain.get("keep_serving"):
+        verb += " with --allow-downtime"
     message = f"{verb} by {drain['by']}" if drain["by"] else verb
     return f"{message}: {drain['reason']}" if drain["reason"] else message
 
@@ -101,7 +95,7 @@ def _cause(node: Node) -> str:
 
 
 def _since_ms(node: Node) -> int:
-    """Return when a node entered the state that is shown; its `since_ms` ignores drains."""
+    """Return when a node entered the state that is shown; `since_ms` ignores a drain's start."""
     drain = node["drain"] if node["state"] == "Draining" else None
     return int(max(node["since_ms"], drain["since_ms"]) if drain else node["since_ms"])
 
@@ -242,7 +236,7 @@ def _print_checks(api: Api, node: Node) -> None:
         return
     try:
         checks = api.node_checks_show(node["id"])
-    except ApiError as error:  # An older server, or a token that may only list nodes.
+    except ApiError as error:  # Such as for a token that may only list nodes.
         checks = {"items": [], "unavailable": str(error)}
     others = [check for check in checks["items"] if check["status"] != "ok"]
     passed = f"{len(checks['items']) - len(others)} of {len(checks['items'])} passed"
@@ -296,7 +290,7 @@ _CONNECTED = {True: "yes", False: "no", None: None}
 def _reason(node: Node, now_ms: float) -> str:
     """Return the reason for a node's state; for a lost node, also how long it had been silent."""
     reason, beat_ago_ms = str(node["reason"]), node["last_beat_ago_ms"]
-    if node.get("detail"):  # Not there before feature level 3.
+    if node.get("detail"):
         return f"{reason}: {node['detail']}"
     if node["state"] not in ("Suspect", "Unreachable") or beat_ago_ms is None:
         return reason

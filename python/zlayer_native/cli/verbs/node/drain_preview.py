@@ -1,23 +1,18 @@
 """The preview of `zlayerd node drain`: replicas that can't move to another node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        DrainPreview,
-        Node,
-        PlannedDrain,
-        StrandedReplica,
-    )
+lazy from zlayer_native.client.generated.documents import (
+    DrainPreview,
+    Node,
+    PlannedDrain,
+    StrandedReplica,
+)
 
 
 @dataclass(frozen=True)
@@ -49,15 +44,18 @@ class Preview:
         except ApiError as error:
             output.note(f"warning: can't tell whether a replica {state}: {error}")
             return False
+        is_waiting = False
         for replica in preview["items"]:
             subject = f"{self._name(replica)} on {replica['node_name']}"
             if replica["down"]:
                 output.note(f"warning: {subject} {state}: {replica['text']}")
-            elif (
-                self.keep_serving and replica["reason"] != "volume"
-            ):  # Volumes have their own note.
-                output.note(f"the drain waits for {subject}: {replica['text']} (--force stops it)")
+            elif replica["reason"] != "volume":  # Volumes have their own note.
+                output.note(f"the drain waits for {subject}: {replica['text']}")
+                is_waiting = True
         _note_omitted(preview)
+        if is_waiting:
+            flags = "--allow-downtime or --force" if self.keep_serving else "--force"
+            output.note(f"hint: make room on another node, or drain with {flags}")
         if any(replica["down"] for replica in preview["items"]):
             output.note("hint: `zlayerd node undrain` lets them start there again")
         return True

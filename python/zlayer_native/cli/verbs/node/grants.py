@@ -1,8 +1,6 @@
 """`zlayerd node grant` and `ungrant`: the permissions of workers and clients."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
 
 import typer
 
@@ -19,9 +17,7 @@ from zlayer_native.cli.verbs.node.choice import (
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.node_lookup import Directory
 from zlayer_native.model.scalars.grants import GRANT_FORMS
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ClientView, GrantsChange, Node
+lazy from zlayer_native.client.generated.documents import ClientView, GrantsChange, Node
 
 _Words = Annotated[
     list[str],

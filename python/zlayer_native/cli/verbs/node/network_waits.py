@@ -1,7 +1,5 @@
 """Tells the user of a drain which services wait for a node or a tunnel in their networks."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 

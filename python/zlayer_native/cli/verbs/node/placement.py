@@ -1,9 +1,7 @@
 """`zlayerd node drain`, `cordon`, `label`, and the commands that undo them."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -23,9 +21,11 @@ from zlayer_native.cli.verbs.node.drain_preview import Preview
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Cordoned, Draining, LabelsChange, Node
+lazy from zlayer_native.cli.following import backend_of, each
+lazy from zlayer_native.cli.verbs.node.network_waits import NetworkWaits
+lazy from zlayer_native.cli.verbs.volume_transfers import move_all
+lazy from zlayer_native.client.following.waits import Late, busy_nodes
+lazy from zlayer_native.client.generated.documents import Cordoned, Draining, LabelsChange, Node
 
 
 def drain(
@@ -61,12 +61,14 @@ def drain(
         ),
     ] = False,
     keep_serving: Annotated[
-        bool,
+        bool | None,
         typer.Option(
-            "--keep-serving",
-            help="Wait for replicas that have no other place, instead of stopping them.",
+            "--keep-serving/--allow-downtime",
+            show_default=False,
+            help="Wait for replicas that have no other place, which is the default, or stop those"
+            " that must stop before they move.",
         ),
-    ] = False,
+    ] = None,
     dry_run: Annotated[
         bool,
         typer.Option(
@@ -76,9 +78,9 @@ def drain(
 ) -> None:
     """Move all replicas off nodes, and place no new ones there. The nodes stay in the cluster.
 
-    A replica that has no other place keeps serving, and the drain waits for it. But without
-    --keep-serving, such a replica is stopped if it is a singleton, is pinned, keeps exiting, or is
-    a service's only replica with `stop_first`. The command warns of each, at its start and end.
+    A replica that has no other place keeps serving, and the drain waits for it. --allow-downtime
+    stops such a replica if it is a singleton, is pinned, keeps exiting, or is a service's only
+    replica with `stop_first`. The command warns of each, at its start and end.
 
     The command waits until no replica is left; Ctrl-C stops waiting, but the drain continues. Exit
     code 3 means that replicas were left at the deadline. `node ls` shows the reason.
@@ -88,19 +90,15 @@ def drain(
     move, or if its replica fails on the new node.
 
     Examples:
-        zlayerd node drain worker-1 --keep-serving --deadline 10m --reason 'new kernel'
+        zlayerd node drain worker-1 --deadline 10m --reason 'new kernel'
         zlayerd node drain --selector rack=7 --dry-run
     """
     limit = None if deadline is None else options.seconds(deadline, "--deadline")
     choice = NodeChoice(nodes, selector, state)
     if force and keep_serving:
         raise typer.BadParameter("--keep-serving can't be combined with --force")
-    # Omit the options that were not given, because older servers reject unknown fields.
-    body: Draining = {"draining": True}
-    if force:
-        body["force"] = True
-    if keep_serving:
-        body["keep_serving"] = True
+    keep_serving = keep_serving is not False and not force
+    body: Draining = {"draining": True, "force": force, "keep_serving": keep_serving}
     if reason:
         body["reason"] = reason
     with remote.connect() as api:
@@ -117,11 +115,8 @@ def drain(
                 _note_volumes(api, node, force=force)
             if not has_preview and not keep_serving:
                 _note_pinned(api, node)
-        if move_volumes:
-            from zlayer_native.cli.verbs.volume_transfers import move_all
-
-            if not move_all(api, [node["id"] for node in drained.nodes]):
-                raise typer.Exit(exits.DEGRADED)
+        if move_volumes and not move_all(api, [node["id"] for node in drained.nodes]):
+            raise typer.Exit(exits.DEGRADED)
         if not detach:
             is_empty = _wait_until_empty(api, drained.nodes, limit)
             preview.warn(drained.nodes, "is down" if is_empty else "will be down")
@@ -142,7 +137,7 @@ def _note_volumes(api: Api, node: Node, *, force: bool) -> None:
 
 
 def _note_pinned(api: Api, node: Node) -> None:
-    """Warn of outages of pinned services, for servers before 0.4.0 that have no preview."""
+    """Warn of outages of pinned services, if the leader has given no preview."""
     for service in map(api.shown, node.get("pinned_services", ())):
         output.note(
             f"warning: {service} is pinned to {named([node])}: its replicas there stop"
@@ -152,10 +147,6 @@ def _note_pinned(api: Api, node: Node) -> None:
 
 def _wait_until_empty(api: Api, nodes: list[Node], limit: int | None) -> bool:
     """Wait until no replica is left on the nodes; return whether that came in time."""
-    from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.cli.verbs.node.network_waits import NetworkWaits
-    from zlayer_native.client.following.waits import Late, busy_nodes
-
     last_message = ""
     network_waits = NetworkWaits(api)
     ids = [node["id"] for node in nodes]

@@ -1,8 +1,6 @@
 """`zlayerd node remove NODE` and `prune`: nodes that don't come back."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -24,9 +22,7 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ApiError
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Node
+lazy from zlayer_native.client.generated.documents import Node
 
 _DryRun = Annotated[
     bool,

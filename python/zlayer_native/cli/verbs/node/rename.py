@@ -1,7 +1,5 @@
 """Another name for a worker or a client: `zlayerd node rename`."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

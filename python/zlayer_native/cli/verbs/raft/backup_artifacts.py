@@ -1,7 +1,5 @@
 """The artifacts that go with a backup: a folder of files, each named by its SHA-256."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from pathlib import Path

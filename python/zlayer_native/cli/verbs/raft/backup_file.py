@@ -1,20 +1,15 @@
 """A backup that is named on the command line, which may be a pipe."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
 from zlayer_native.model import backup_frame
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import temporary_folder
 from zlayer_native.system.files.limited_input import opened
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.admin import BackupHeader
+lazy from zlayer_native.model.generated.admin import BackupHeader
 
 #: Chunk size, and maximum total size, for copying a backup from a pipe.
 _PIECE_BYTES, _STREAM_BYTES_MAX = 1 << 20, 16 << 30

@@ -1,7 +1,5 @@
 """Chooses the newest backup in a folder by the index of its log, never by a name or a clock."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

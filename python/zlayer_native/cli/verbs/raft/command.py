@@ -1,10 +1,8 @@
 """`zlayerd raft`: the servers of the cluster. Any of them can be asked."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,10 +18,8 @@ from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model import optional_core
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Member, NewServer, ServerList
-
+lazy from zlayer_native.cli.verbs.raft.recovery import recover_server
+lazy from zlayer_native.client.generated.documents import Member, NewServer, ServerList
 
 #: Timeout of a change of the servers, in seconds. A new server must receive the whole log before it
 #: votes, and a follower waits 75 seconds for that.
@@ -88,9 +84,7 @@ _HEADERS = ("ID", "ROLE", "NAME", "RAFT", "API", "HEARD", "LAG", "VERSION", "HEA
 
 
 def _row(item: Member, leader: int | None) -> list[Cell]:
-    # An earlier release names no role.
-    role: str = item.get("role", "voter" if item["voter"] else "learner")
-    role = "leader" if item["id"] == leader else role
+    role = "leader" if item["id"] == leader else item["role"]
     return [
         Cell(item["id"]),
         Cell(role, "green" if role == "leader" else ""),
@@ -101,7 +95,7 @@ def _row(item: Member, leader: int | None) -> list[Cell]:
         Cell(item.get("lag")),
         Cell("+".join(filter(None, (item.get("version"), item.get("commit"))))),
         health_cell(item),
-        Cell(reason_cell(item, item.get("refused")).value or ""),
+        Cell(reason_cell(item).value or ""),
     ]
 
 
@@ -237,8 +231,6 @@ def recover(
         zlayerd raft recover --data-dir /var/lib/zlayerd --yes-i-lose-what-others-have
     """
     optional_core.require("zlayerd raft recover")
-    from zlayer_native.cli.verbs.raft.recovery import recover_server
-
     server = StoppedServer.find(config, data_dir, node_id)
     kept = recover_server(server, insists=insists, is_copy=from_copy)
     output.plain_line("this server is the only one of its cluster now")

@@ -1,15 +1,9 @@
 """`zlayerd raft feature-level`: shows, holds and releases the cluster's feature level."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from zlayer_native.cli import options, output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.client.http.connection import Remote
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import FeatureLevel
+lazy from zlayer_native.client.generated.documents import FeatureLevel
 
 app = options.new_app(
     "Show, hold or release the feature level, which controls rollback after an upgrade.", group=True

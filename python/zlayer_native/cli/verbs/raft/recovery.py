@@ -1,7 +1,5 @@
 """Recovers a cluster that has lost its quorum or all its servers, from one stopped server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -13,14 +11,13 @@ from zlayer_native._bridge.recover import recover_alone, stopped_members
 from zlayer_native.cli.verbs.raft.saved_keys import SavedKeys
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.errors import ConfigError
+from zlayer_native.identity.authority_files import CA_PEM, has_authority, read_cluster_id
+from zlayer_native.identity.certificate import parse_pem
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
-from zlayer_native.node.enroll.joined_server import JoinedServer
-from zlayer_native.node.identity.authority_files import CA_PEM, has_authority, read_cluster_id
-from zlayer_native.node.identity.certificate import parse_pem
+from zlayer_native.node.admission.joined_server import JoinedServer
 from zlayer_native.system.files import presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.network.address_race import first_of, ips_of
-from zlayer_native.system.time_limits import time_limit
 
 #: Seconds to wait for another server to accept a connection.
 _CONNECT_SECS = 3.0
@@ -215,7 +212,7 @@ def _accepts_connections(addr: str) -> bool | None:
 async def _connect(ip: str, port: int) -> None:
     # Each address gets the full timeout, because overlooking a running server would result in two
     # clusters.
-    async with time_limit(_CONNECT_SECS):
+    async with asyncio.timeout(_CONNECT_SECS):
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_connection(asyncio.Protocol, ip, port)
     transport.close()

@@ -1,7 +1,5 @@
 """Gives the files that a restore writes to the server's account, or deletes them if it fails."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`restore --set-up`: makes this machine the restored server, as `zlayerd setup server` does."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

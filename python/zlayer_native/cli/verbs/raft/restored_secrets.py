@@ -1,15 +1,13 @@
 """The secrets of a backup that is restored, and their encryption for a new cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from zlayer_native._bridge.backup import read_secrets
-from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.errors import ConfigError, IdentityError
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.secret_key import SecretKey
 from zlayer_native.model.generated.admin import SecretRecord
 from zlayer_native.model.generated.commands import SealedSecret
-from zlayer_native.node.identity.authority import Authority
 
 
 class RestoredSecrets:

@@ -1,7 +1,5 @@
 """What a restore lacks, repeats or leaves out of the services and jobs in a backup."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
@@ -9,6 +7,7 @@ from zlayer_native.cli import output
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.scalars.projects import shown
 from zlayer_native.model.text import text
+lazy from zlayer_native._bridge import backup as core
 
 #: Maximum number of services or jobs that a message lists by name.
 _NAMED_MAX = 10
@@ -30,9 +29,7 @@ class RestoredWork:
     """
 
     def __init__(self, backup: Path, artifacts: Sequence[Path]) -> None:
-        from zlayer_native._bridge.backup import read_work  # Other `raft` verbs need no core.
-
-        self._work = read_work(backup)
+        self._work = core.read_work(backup)
         #: Qualified names of the volumes, whose data no backup holds.
         self.volumes = self._work["volumes"]
         present = {file.name for file in artifacts}

@@ -1,14 +1,12 @@
 """The work of `zlayerd raft snapshot restore`. All checks come before the first write."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from zlayer_native._bridge import backup as core
 from zlayer_native.cli import output
@@ -22,16 +20,14 @@ from zlayer_native.cli.verbs.raft.restored_work import RESTART_WARNING, Restored
 from zlayer_native.cli.verbs.raft.saved_keys import SavedKeys
 from zlayer_native.cli.verbs.raft.stopped_server import StoppedServer
 from zlayer_native.errors import ConfigError
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.authority_files import has_authority
+from zlayer_native.identity.names import new_cluster_id
 from zlayer_native.model.generated.admin import BackupHeader
 from zlayer_native.model.text import text
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.authority_files import has_authority
-from zlayer_native.node.identity.names import new_cluster_id
 from zlayer_native.node.serving.admin_token import api_tokens
 from zlayer_native.system.files import presence
-
-if TYPE_CHECKING:
-    from zlayer_native.cli.verbs.raft.restored_machine import RestoredMachine
+lazy from zlayer_native.cli.verbs.raft.restored_machine import RestoredMachine
 
 #: Maximum number of files that an error message lists.
 _NAMED_MAX = 5

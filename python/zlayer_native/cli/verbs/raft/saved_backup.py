@@ -1,18 +1,13 @@
 """Checks a backup that was just downloaded, and says what it does not hold."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.raft.restored_work import volumes_of
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, CoreError
 from zlayer_native.model import backup_frame, optional_core
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.admin import BackupHeader, BackupWork
+lazy from zlayer_native.model.generated.admin import BackupHeader, BackupWork
 
 
 def verify_backup(file: Path, api: Api) -> BackupHeader:

@@ -1,7 +1,5 @@
 """The keys that an operator has saved: a copy of a server's `cluster/` folder, or a keys file."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Mapping, Sequence
@@ -12,9 +10,8 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
 from zlayer_native.errors import ConfigError, IdentityError
-from zlayer_native.node.config import CaConfig
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.authority_files import (
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.authority_files import (
     CA_KEY,
     CA_PEM,
     CLUSTER,
@@ -23,11 +20,12 @@ from zlayer_native.node.identity.authority_files import (
     exported_contents,
     parse_cluster_id,
 )
-from zlayer_native.node.identity.certificate import parse_pem
-from zlayer_native.node.identity.key_file import KEY_FILE_BYTES_MAX
-from zlayer_native.node.identity.keys import is_sealed
-from zlayer_native.node.identity.next_ca import CROSS_PEM
-from zlayer_native.node.identity.passphrase import read_passphrase
+from zlayer_native.identity.certificate import parse_pem
+from zlayer_native.identity.key_file import KEY_FILE_BYTES_MAX
+from zlayer_native.identity.keys import is_sealed
+from zlayer_native.identity.next_ca import CROSS_PEM
+from zlayer_native.identity.passphrase import read_passphrase
+from zlayer_native.node.config import CaConfig
 from zlayer_native.system.files import presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.files.limited_input import read_limited
@@ -80,7 +78,7 @@ class SavedKeys:
         """The id of the server that the keys were saved from. The first server records none."""
         try:
             return int(json.loads(self.contents.get(_JOINED, b'{"node_id": 1}'))["node_id"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise IdentityError(f"{self.path / _JOINED} is damaged (truncated?)") from None
 
     @property

@@ -1,7 +1,5 @@
 """`zlayerd raft snapshot`: save, inspect and restore backups of the control state."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import sys
@@ -24,6 +22,10 @@ from zlayer_native.model import backup_frame, optional_core
 from zlayer_native.model.text import text
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import temporary_folder
+lazy from zlayer_native._bridge import backup as core
+lazy from zlayer_native.cli.verbs.raft.backup_folder import BackupFolder
+lazy from zlayer_native.cli.verbs.raft.restored_machine import RestoredMachine
+lazy from zlayer_native.cli.verbs.raft.restoring import Restore
 
 app = options.new_app("Save, inspect and restore backups.", group=True)
 
@@ -106,9 +108,7 @@ def inspect(file: _File, output_format: options.Output = Format.TABLE) -> None:
     """
     with plain_file(file) as plain:
         if optional_core.has_core():
-            from zlayer_native._bridge.backup import inspect_backup
-
-            header = inspect_backup(plain)
+            header = core.inspect_backup(plain)
             volumes = RestoredWork(plain, []).volumes
         else:
             header = backup_frame.read_header(plain)
@@ -230,9 +230,6 @@ def restore(
         zlayerd raft snapshot restore backup.zlb --data-dir /var/lib/zlayerd
     """
     optional_core.require("zlayerd raft snapshot restore")
-    from zlayer_native.cli.verbs.raft.backup_folder import BackupFolder
-    from zlayer_native.cli.verbs.raft.restoring import Restore
-
     if same_cluster and cluster_id is not None:
         raise ConfigError("--cluster-id is for a new cluster; --same-cluster keeps its id")
     for option, is_set in (("--even-if-reachable", even_if_reachable), ("--set-up", set_up)):
@@ -243,8 +240,6 @@ def restore(
     folder = BackupFolder(file) if str(file) != "-" and presence.is_dir(file) else None
     machine = None
     if set_up:
-        from zlayer_native.cli.verbs.raft.restored_machine import RestoredMachine
-
         saved_config = folder.saved("server.yaml") if folder else None
         machine = RestoredMachine(config, saved_config, data_dir, node_id)
         server = machine.server

@@ -1,13 +1,14 @@
 """Locates the state of a stopped server, for the commands that work on its files."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from zlayer_native.node.config import CaConfig
+lazy from zlayer_native.node.config import CaConfig
+lazy from zlayer_native.node.daemon.settings import (
+    is_chosen,
+    resolve_config,
+    single_server_defaults,
+)
 
 
 @dataclass(frozen=True)
@@ -21,7 +22,7 @@ class StoppedServer:
     node_id: int | None
     config: Path | None
     #: Where the passphrase of sealed keys comes from.
-    ca: CaConfig
+    ca: "(CaConfig)"
 
     @classmethod
     def find(cls, config: Path | None, data_dir: Path, node_id: int | None) -> StoppedServer:
@@ -30,12 +31,6 @@ class StoppedServer:
         Raises:
             ConfigError: the configuration can't be used.
         """
-        from zlayer_native.node.daemon.settings import (
-            is_chosen,
-            resolve_config,
-            single_server_defaults,
-        )
-
         settings = resolve_config(
             config, {"data_dir": str(data_dir)}, implied=single_server_defaults()
         )

@@ -1,16 +1,12 @@
 """The last lines of `apply --wait`: where a service can be reached."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
+import re
 
 from zlayer_native.cli import output
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ZLayerError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Service, ServiceShown
+lazy from zlayer_native.client.generated.documents import Service, ServiceShown
 
 
 def show_address(api: Api, service: ServiceShown) -> None:
@@ -31,10 +27,30 @@ def show_address(api: Api, service: ServiceShown) -> None:
         with contextlib.suppress(ZLayerError):  # The update has succeeded regardless.
             if endpoints := api.discovery_endpoints(name, port=port)["items"]:
                 more = f" (one of {len(endpoints)} replicas)" if endpoints[1:] else ""
-                output.note(f"{name}: {scheme}://{endpoints[0]['endpoint']}/{more}")
+                output.note(f"{name}: {checked_url(scheme, endpoints[0]['endpoint'], spec)}{more}")
                 return
     port = f" --port {'http' if 'http' in ports else ports[0]}" if ports[1:] else ""
     output.note(f"`zlayerd service endpoints {name}{port}` shows where it listens")
+
+
+def checked_url(scheme: str, endpoint: str, spec: Service) -> str:
+    """Return an endpoint's URL with the host name that the probe sent, as a site may refuse others.
+
+    If that name does not lead to the endpoint, a remark after the URL says what was checked.
+    """
+    health = spec.get("health") or {}
+    if not (health.get("http") or health.get("https")):
+        return f"{scheme}://{endpoint}/"
+    address, _, port = endpoint.rpartition(":")
+    # A program that listens on all addresses is probed on loopback, under the name localhost.
+    listening = address if "REPLICA_ADDRESS" in str(spec) else "127.0.0.1"
+    probed = health.get("address") or listening
+    default = "localhost" if re.fullmatch(r"127\.[0-9.]+|\[?::1\]?", probed) else probed
+    headers = {name.lower(): value for name, value in health.get("headers", {}).items()}
+    host = re.sub(r":[0-9]+$", "", headers.get("host", default))
+    if host == address or (host == "localhost" and address in ("127.0.0.1", "[::1]")):
+        return f"{scheme}://{host}:{port}/"
+    return f"{scheme}://{endpoint}/ (checked only with the host name {host})"
 
 
 def _web_port(spec: Service) -> tuple[str, str | None] | None:

@@ -3,8 +3,6 @@
 Importing this loads the models of the files, so verbs do that only when they run.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Callable, Generator, Sequence
@@ -74,7 +72,7 @@ def apply_sequentially(
                         uploading.show_files(outcome.part.name, packed)
                 try:
                     follow_up(outcome)
-                except (ZLayerError, typer.Exit):
+                except ZLayerError, typer.Exit:
                     if outcome.left and not apply_options.dry_run:
                         output.note(_describe_unapplied(outcome))
                     raise

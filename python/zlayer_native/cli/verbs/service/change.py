@@ -1,10 +1,8 @@
 """`zlayerd service scale`, `restart` and the other changes of an existing service."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -24,9 +22,7 @@ from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.model.services import rollout
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Moves, NewScale, ServiceChanged, Target
+lazy from zlayer_native.client.generated.documents import Moves, NewScale, ServiceChanged, Target
 
 _SCALE = re.compile(r"(?P<name>[^=]+)=(?P<sign>[-+]?)(?P<count>[0-9]{1,6})")
 
@@ -209,13 +205,12 @@ def rebalance(
     body: Moves = {"max_moves": max_moves}
     limit = options.seconds(timeout, "--timeout")
     with remote.connect() as api:
-        before = api.services_show(name) if wait else None
         response = api.services_rebalance(name, body, dry_run=dry_run or None)
         service_output.change(output_format, response, dry_run=dry_run)
-        if before is None:
+        if not wait:
             return
         after = wait_until_done(api, response, limit, "rebalance")
-    if failure := rollout.failed_moves(before, after, response["move"]):
+    if failure := rollout.rebalance_failure(after):
         output.note(failure)
         raise typer.Exit(exits.DEGRADED)
 
@@ -281,7 +276,6 @@ def remove(
 def _show_removal(output_format: Format, name: str, answer: ServiceChanged) -> None:
     output.outcome(output_format, answer, name, f"{name}: being removed, {answer['stop']} to stop")
     if not output.is_document(output_format):
-        # Older servers also give advice on updates here.
         own_notes = ("still needed", "its volumes", "warning: ", f"{name} belongs to")
         answer["notes"] = [note for note in answer["notes"] if note.startswith(own_notes)]
         service_output.draw_notes(answer)

@@ -1,10 +1,8 @@
 """`zlayerd service`: what the cluster runs on its nodes."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -28,15 +26,12 @@ from zlayer_native.cli.verbs.service.file import apply, diff
 from zlayer_native.cli.verbs.service.logs import logs
 from zlayer_native.cli.verbs.service.lookup import Name
 from zlayer_native.client.http.connection import Remote
-from zlayer_native.client.http.paging import list_services
+from zlayer_native.client.http.paging import Page, list_services
 from zlayer_native.model.reporting.origins import dotted, leaves
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import ready_of
-
-if TYPE_CHECKING:
-    from zlayer_native.cli.verbs.service.display import ListedService
-    from zlayer_native.client.generated.documents import ServiceShown
-    from zlayer_native.client.http.paging import Page
+lazy from zlayer_native.cli.verbs.service.display import ListedService
+lazy from zlayer_native.client.generated.documents import ServiceShown
 
 app = options.new_app("Deploy services and manage their replicas.", group=True)
 

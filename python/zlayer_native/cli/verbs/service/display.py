@@ -1,34 +1,33 @@
 """Tables of services, replicas and reasons."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, NotRequired, TypeVar, cast
+from typing import TYPE_CHECKING, NotRequired, cast
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output import Cell, Format
 from zlayer_native.cli.output.health import health_cell, reason_cell, verdict_cell
 from zlayer_native.cli.output.listing import Listing
-from zlayer_native.client.following.backend import Changed
+from zlayer_native.client.following.read_backend import Changed
 from zlayer_native.model.services.rollout import reason_text
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import ready_of
+lazy from zlayer_native.client.generated.documents import (
+    FormerReplica,
+    LaneView,
+    NodeReason,
+    ReasonCount,
+    ReplicaView,
+    RunSummary,
+    Service,
+    ServiceChanged,
+    ServiceShown,
+    ServiceSummary,
+    SupersededShown,
+    VersionView,
+    WrittenView,
+)
 
 if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        FormerReplica,
-        LaneView,
-        NodeReason,
-        ReasonCount,
-        ReplicaView,
-        RunSummary,
-        Service,
-        ServiceChanged,
-        ServiceShown,
-        ServiceSummary,
-        SupersededShown,
-        VersionView,
-    )
 
     class ListedService(ServiceSummary):
         """A service in `service ls`, which adds the published ports."""
@@ -36,10 +35,10 @@ if TYPE_CHECKING:
         publish: NotRequired[list[str]]
 
 
-_Ended = TypeVar("_Ended", "FormerReplica", "LaneView")
-
 #: Maximum number of ended replicas that a line lists.
 _ENDS_NAMED = 3
+#: Maximum number of replicas whose written files are named, unless the output is wide.
+_WRITTEN_NAMED = 5
 
 _STYLES = {
     "running": "green",
@@ -86,7 +85,7 @@ def _row(service: ListedService, wide: bool) -> list[Cell]:
         Cell(service["version"]),
         Cell(",".join(service.get("publish", ())) or None),
         health_cell(service),
-        reason_cell(service, service["message"]),
+        reason_cell(service),
     ]
     if wide:
         cells += [Cell(service[key]) for key in ("running", "phase", "revision", "message")]
@@ -120,7 +119,9 @@ def detail_cell(replica: ReplicaView | LaneView) -> Cell:
     return Cell("; ".join(filter(None, (cause and f"cause: {cause}", replica["detail"]))))
 
 
-def note_ends(replicas: Iterable[_Ended], name: Callable[[_Ended], str], wide: bool) -> None:
+def note_ends[Ended: ("FormerReplica", "LaneView")](
+    replicas: Iterable[Ended], name: Callable[[Ended], str], wide: bool
+) -> None:
     """Say why replicas have ended, in a line for each cause. Unless `wide`, name the last few."""
     by_cause: dict[str, list[str]] = {}
     for replica in replicas:
@@ -189,6 +190,11 @@ def _draw_replicas(service: ServiceShown, wide: bool) -> None:
     _REPLICAS.draw(service["replicas"], wide)
     _note_network(service.get("spec", {}))
     note_ends(service.get("former", ()), lambda replica: replica["name"], wide)
+    written = service.get("written", [])
+    for files in written if wide else written[:_WRITTEN_NAMED]:
+        output.note(_written_text(service["name"], files))
+    if not wide and (more := len(written[_WRITTEN_NAMED:])):
+        output.note(f"`-o wide` lists the files of {more} more replicas")
     if "verdict" in service and service["verdict"]["health"] != "ok":
         output.note(f"{service['name']}: {verdict_cell(service).text}")
     for awaited in service["waits"]:
@@ -203,6 +209,20 @@ def _draw_replicas(service: ServiceShown, wide: bool) -> None:
         draw_reasons(service["reasons"])
     else:
         draw_node_reasons(service["nodes"])
+
+
+def _written_text(service: str, written: WrittenView) -> str:
+    """Name the files that a replica has written outside volumes, and say where they are."""
+    names = [f"{name} (SQLite)" for name in written["databases"]]
+    names += (name for name in written["names"] if name not in written["databases"])
+    if more := max(written["files"] - len(names), 0):
+        names.append(f"{more} more" if names else f"{more} files")
+    replica, listed = f"{service}.{written['slot']}", ", ".join(names)
+    if not written["folder"]:
+        return f"{replica} has written {listed}; the next replica gets only the paths in `keep`"
+    until = "without expiry" if written["databases"] else "for up to 7 days"
+    place = f"{written['folder']} on {written['node_name']}"
+    return f"an earlier {replica} wrote {listed}: set aside {until}, in {place}"
 
 
 def _is_failing(replica: ReplicaView) -> bool:

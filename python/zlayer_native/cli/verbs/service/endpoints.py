@@ -1,14 +1,12 @@
 """`zlayerd service endpoints`: where requests to a service may be sent."""
 
-from __future__ import annotations
-
 import json
 import queue
 import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -18,9 +16,8 @@ from zlayer_native.cli.verbs.service.lookup import Name
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.client.http.endpoint_stream import follow_endpoints
 from zlayer_native.errors import ZLayerError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import EndpointsShown
+from zlayer_native.system.backoff import backoff
+lazy from zlayer_native.client.generated.documents import EndpointsShown
 
 #: Initial and maximum delay before a failed command is retried, in seconds.
 _RETRY_FIRST, _RETRY_MAX = 1.0, 30.0
@@ -143,16 +140,17 @@ def _run_at_each_change(
     threading.Thread(target=read, name="zlayer-endpoints", daemon=True).start()
     wanted, done = "", None
     retry: float | None = None
+    delays = backoff(_RETRY_FIRST, _RETRY_MAX)
     while True:
         if (endpoints := _wait_for_latest_update(updates, retry)) is not None:
             wanted = _input(output_format, endpoints)
         if wanted == done:
             continue
         if failure := _run(command, wanted):
-            done, retry = None, min(retry * 2, _RETRY_MAX) if retry else _RETRY_FIRST
+            done, retry = None, next(delays)
             output.note(f"{failure}; it is run again in {retry:g} s")
         else:
-            done, retry = wanted, None
+            done, retry, delays = wanted, None, backoff(_RETRY_FIRST, _RETRY_MAX)
 
 
 def _wait_for_latest_update(

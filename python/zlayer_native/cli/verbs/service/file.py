@@ -1,9 +1,7 @@
 """`zlayerd service apply` and `diff`: a service file against the cluster."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
@@ -20,10 +18,15 @@ from zlayer_native.cli.verbs.service.lookup import (
 from zlayer_native.client.http.connection import Remote
 from zlayer_native.errors import ZLayerError
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.apply.applying import Outcome
-    from zlayer_native.client.generated.documents import ServiceChanged
+lazy from zlayer_native.cli.following import backend_of, each
+lazy from zlayer_native.cli.verbs.service import uploading
+lazy from zlayer_native.cli.verbs.service.applying import apply_sequentially
+lazy from zlayer_native.client.apply.applying import Outcome
+lazy from zlayer_native.client.apply.diff import differences
+lazy from zlayer_native.client.apply.parts import ApplyOptions, read_file_parts
+lazy from zlayer_native.client.apply.pulling import pull_again
+lazy from zlayer_native.client.generated.documents import ServiceChanged
+lazy from zlayer_native.model.services.declaration import Service
 
 
 def unsplit(
@@ -58,6 +61,7 @@ def apply(
             "--dry-run", help="Show what would change and why, without changing anything."
         ),
     ] = False,
+    accept_volume: options.AcceptVolume = None,
     pull: options.Pull = False,
     wait: Wait = False,
     timeout: WaitTimeout = "5m",
@@ -77,14 +81,10 @@ def apply(
         zlayerd service apply -f web.yaml --wait
         zlayerd service apply -f db.yaml -f services/ --dry-run
     """
-    from zlayer_native.cli.verbs.service.applying import apply_sequentially
-    from zlayer_native.client.apply.parts import ApplyOptions, read_file_parts
-    from zlayer_native.client.apply.pulling import pull_again
-    from zlayer_native.model.services.declaration import Service
-
     seconds = options.seconds(timeout, "--timeout")
     if dry_run and wait:
         raise typer.BadParameter("--dry-run can't be combined with --wait")
+    apply_options = ApplyOptions(dry_run=dry_run, accept_volumes=accept_volume or ())
     parts = read_file_parts(options.files(paths, file), Service)
     if pull:
         pull_again(parts)
@@ -98,7 +98,7 @@ def apply(
             show_address(api, wait_until_done(api, outcome.answer, seconds, "apply"))
 
     with remote.connect() as api:
-        apply_sequentially(api, parts, ApplyOptions(dry_run=dry_run), output_format, follow_up)
+        apply_sequentially(api, parts, apply_options, output_format, follow_up)
 
 
 def diff(remote: ChangingRemote, paths: options.FileArguments = None, file: _Files = None) -> None:
@@ -125,12 +125,6 @@ def diff(remote: ChangingRemote, paths: options.FileArguments = None, file: _Fil
 
 def _print_differences(files: list[str], remote: Remote) -> list[str]:
     """Print how the file and the cluster differ; return the names of the services that do."""
-    from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.cli.verbs.service import uploading
-    from zlayer_native.client.apply.diff import differences
-    from zlayer_native.client.apply.parts import read_file_parts
-    from zlayer_native.model.services.declaration import Service
-
     parts = read_file_parts(files, Service)
     differing = []
     with remote.connect() as api:

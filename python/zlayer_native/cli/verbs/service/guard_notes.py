@@ -1,7 +1,5 @@
 """The guard's lines in a replica's log, as people read them."""
 
-from __future__ import annotations
-
 import json
 from typing import NotRequired, TypedDict
 
@@ -31,7 +29,7 @@ def _readable_line(line: str) -> str:
     try:
         end: ProcessEnd = json.loads(line.removeprefix(ENDED))
         return f"ended after {span(end['ran_ms'])}: {_detailed_reason(end)}"
-    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+    except ValueError, TypeError, KeyError, OverflowError, RecursionError:
         return line  # Cut short, or of another version.
 
 

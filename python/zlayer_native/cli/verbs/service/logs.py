@@ -1,7 +1,5 @@
 """`zlayerd service logs`: what the replicas of a service write, in one stream."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Hashable, Iterable
 from contextlib import closing, suppress
@@ -19,6 +17,8 @@ from zlayer_native.errors import ApiError, ZLayerError
 from zlayer_native.model.output.lines import MISSING, Piece, is_progress_bar, lines_of
 from zlayer_native.model.output.service_reader import TAIL_MAX, OutputReader
 from zlayer_native.system.processes import exits
+lazy from zlayer_native.cli.following import backend_of, each
+lazy from zlayer_native.client.following.output import merged, service_output
 
 Since = Annotated[
     str | None,
@@ -75,9 +75,6 @@ def logs(
         zlayerd service logs web --previous --replica 3
         zlayerd service logs web mail --follow --tail 20
     """
-    from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.client.following.output import merged, service_output
-
     readers = [(name, OutputReader(tail)) for name in dict.fromkeys(names)]
     printer = LinePrinter()
     errors = []

@@ -1,10 +1,8 @@
 """The arguments that the service commands share, and the wait for a rollout."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import closing
-from typing import TYPE_CHECKING, Annotated, TypedDict, cast
+from typing import Annotated, TypedDict, cast
 
 import typer
 
@@ -17,9 +15,9 @@ from zlayer_native.model.services import rollout
 from zlayer_native.model.text import text
 from zlayer_native.model.views.verdicts import ready_of
 from zlayer_native.system.processes import exits
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ServiceShown
+lazy from zlayer_native.cli.following import backend_of, each
+lazy from zlayer_native.client.following.waits import Late, service_states
+lazy from zlayer_native.client.generated.documents import ServiceShown
 
 Name = Annotated[
     str,
@@ -70,10 +68,10 @@ def wait_until_done(
             if overruled := rollout.overruled(service, version, verb):
                 output.note(overruled)
                 raise typer.Exit(exits.DEGRADED)
-            if failed := rollout.failure(service, version):
+            if failed := rollout.failure(service, version, verb):
                 causes.report(service, failed.split("\n")).print()
                 raise typer.Exit(exits.DEGRADED)
-            if rollout.is_done(service, version):
+            if rollout.is_done(service, version, verb):
                 if verb != "stop":
                     causes.show_new(service)
                 causes.show_remarks(service)
@@ -107,9 +105,6 @@ def _states(
     api: Api, name: str, timeout: float, causes: ReplicaCauses | None = None
 ) -> Generator[ServiceShown]:
     """Yield a service now and after each change; after `timeout`, raise `ApiError`."""
-    from zlayer_native.cli.following import backend_of, each
-    from zlayer_native.client.following.waits import Late, service_states
-
     try:
         yield from each(service_states(backend_of(api), name, timeout))
     except Late as late:

@@ -4,11 +4,9 @@ A replica may fail and be restarted or replaced between two reads of its service
 restarts and the list of former replicas still show that, and its log has the cause.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from zlayer_native.cli import output
 from zlayer_native.cli.output.failures import FailureReport, explain_hint, output_key
@@ -19,14 +17,12 @@ from zlayer_native.model.text import cluster_clock
 from zlayer_native.model.text.reasons import REPLICA_FAILURE, cause_first, reasons_in
 from zlayer_native.model.workload.remedies import Remedy, remedy_for
 from zlayer_native.replicas.status import NOT_LISTENING
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import (
-        FormerReplica,
-        ReplicaView,
-        Service,
-        ServiceShown,
-    )
+lazy from zlayer_native.client.generated.documents import (
+    FormerReplica,
+    ReplicaView,
+    Service,
+    ServiceShown,
+)
 
 #: Maximum number of distinct causes that are shown during a wait.
 _CAUSES_MAX = 5
@@ -40,7 +36,7 @@ _SLACK_SECS = 3
 
 
 class _Failure(NamedTuple):
-    replica: ReplicaView | FormerReplica
+    replica: "ReplicaView | FormerReplica"
     detail: str
     output: Sequence[str]
 
@@ -152,7 +148,7 @@ class ReplicaCauses:
         if shown and not (culprit and culprit.output):
             culprit = shown
         report = FailureReport(cause, reasons=reasons)
-        remedy = self._remedy(cause, culprit.output if culprit else ())
+        remedy = self._remedy(cause, culprit.output if culprit else (), is_final=True)
         report.remedy = self._drop_repeated_remedy(remedy)
         is_above = shown and shown.output and shown is self._shown.get(self._last_line)
         if culprit and not is_above:
@@ -164,8 +160,9 @@ class ReplicaCauses:
             report.hint = self._hint(service, culprit)
         return report
 
-    def _remedy(self, cause: str, lines: Sequence[str]) -> Remedy | None:
-        return remedy_for(cause, lines, self._declared or {}, has_exited=self._has_exited)
+    def _remedy(self, cause: str, lines: Sequence[str], *, is_final: bool = False) -> Remedy | None:
+        declared = self._declared or {}
+        return remedy_for(cause, lines, declared, has_exited=self._has_exited, is_final=is_final)
 
     def _drop_repeated_remedy(self, remedy: Remedy | None) -> Remedy | None:
         """Return a fix that is about to be printed; None if the same was printed before."""

@@ -1,12 +1,9 @@
 """Reads from a replica's log how its program last ended, and what it wrote before."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli.output.failures import LINES_READ
 from zlayer_native.client.http.client import Api
@@ -14,10 +11,8 @@ from zlayer_native.errors import ApiError
 from zlayer_native.model.output.lines import ENDED, OutputLines, Piece
 from zlayer_native.model.text import cluster_clock
 from zlayer_native.replicas.status import exit_text
-
-if TYPE_CHECKING:
-    from zlayer_native.cli.verbs.service.guard_notes import ProcessEnd
-    from zlayer_native.client.generated.documents import FormerReplica, Output, ReplicaView
+lazy from zlayer_native.cli.verbs.service.guard_notes import ProcessEnd
+lazy from zlayer_native.client.generated.documents import FormerReplica, Output, ReplicaView
 
 #: Prefix of the guard's line at each start of the program.
 _STARTED = "started as process"
@@ -66,7 +61,7 @@ def _is_at_end(part: Output) -> bool:
 
     Waiting for an empty response is not enough: the log of a crashing replica keeps growing.
     """
-    logs = part.get("replicas", ())  # A server of release 274068e does not send them.
+    logs = part["replicas"]
     return not part["items"] or any(0 < (log["end"] or 0) <= log["position"] for log in logs)
 
 

@@ -1,17 +1,14 @@
 """Shows what an artifact contains, and uploads it with a progress bar on a terminal."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, TypedDict
+from typing import TypedDict
+lazy import tarfile
 
 from zlayer_native.cli import output
 from zlayer_native.cli.following import backend_of
 from zlayer_native.cli.output.transfer import transfer_bar
 from zlayer_native.client.http.client import Api
 from zlayer_native.model.text import text
-
-if TYPE_CHECKING:
-    from zlayer_native.model.packing.packing import Packed
+lazy from zlayer_native.model.packing.packing import Packed
 
 
 class _File(TypedDict):
@@ -37,8 +34,6 @@ def warn(label: str, packed: Packed) -> None:
 
 def dry_run_document(packed: Packed) -> DryRunDocument:
     """Return the document of a dry run: files, links, and the folders that are empty."""
-    import tarfile
-
     parents = {entry.name.rpartition("/")[0] for entry in packed.entries}
     files: list[_File] = [
         {"path": entry.name + ("/" if entry.kind == tarfile.DIRTYPE else ""), "size": entry.size}

@@ -1,7 +1,5 @@
 """`zlayerd slurm install`. The commands that it writes bypass this parser: see `running.py`."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from pathlib import Path

@@ -3,8 +3,6 @@
 They are Python scripts: a `/bin/sh` in between would drop exported functions such as `module`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Runs one of Slurm's commands, with Slurm's form of errors and its exit code 1."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import importlib
@@ -11,13 +9,17 @@ from pathlib import Path
 
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.connection import SERVICE_CHANGE_SECS, TIMEOUT_SECS, Remote
-from zlayer_native.client.slurm import launching
-from zlayer_native.client.slurm.commands.context import Context
-from zlayer_native.client.slurm.facts import login_name
-from zlayer_native.client.slurm.version import version_line
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.text.text import note, plain
+from zlayer_native.slurm import launching
+from zlayer_native.slurm.commands.context import Context
+from zlayer_native.slurm.facts import login_name
+from zlayer_native.slurm.version import version_line
 from zlayer_native.system.processes import exits
+lazy from zlayer_native.cli.verbs.inside.terminal import converse
+lazy from zlayer_native.cli.verbs.job import sbatch
+lazy from zlayer_native.cli.verbs.job.salloc import salloc
+lazy from zlayer_native.cli.verbs.job.srun import srun
 
 
 def run_command(name: str, words: list[str]) -> int:
@@ -28,16 +30,10 @@ def run_command(name: str, words: list[str]) -> int:
         elif (code := launching.run_in_job(name, words)) is not None:
             return code
         elif name == "srun":
-            from zlayer_native.cli.verbs.job.srun import srun
-
             return srun(words, _remote())
         elif name == "salloc":
-            from zlayer_native.cli.verbs.job.salloc import salloc
-
             return salloc(words, _remote())
         elif name == "sbatch":
-            from zlayer_native.cli.verbs.job import sbatch
-
             sbatch.main(words, _remote())
         else:
             _run_view(name, words)
@@ -55,7 +51,7 @@ def _warn(name: str, line: str) -> None:
 
 
 def _run_view(name: str, words: list[str]) -> None:
-    command = importlib.import_module(f"zlayer_native.client.slurm.commands.{name}")
+    command = importlib.import_module(f"zlayer_native.slurm.commands.{name}")
     line = command.SYNTAX.read(words, os.environ)
     with contextlib.ExitStack() as stack:
 
@@ -65,8 +61,6 @@ def _run_view(name: str, words: list[str]) -> None:
             return stack.enter_context(_remote().connect(timeout))
 
         def execute(target: str, argv: list[str]) -> int:
-            from zlayer_native.cli.verbs.inside.terminal import converse
-
             return converse(api(), target, "exec", argv, has_input=False, has_terminal=False)
 
         if "help" in line:

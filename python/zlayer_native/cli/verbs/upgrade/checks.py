@@ -1,7 +1,5 @@
 """The checks between the steps of an upgrade: has anything become worse on an upgraded machine?"""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

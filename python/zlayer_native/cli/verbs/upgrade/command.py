@@ -1,7 +1,6 @@
 """The options of `zlayerd upgrade`, and what it prints before and after the work."""
 
-from __future__ import annotations
-
+import contextlib
 import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -19,10 +18,10 @@ from zlayer_native.cli.verbs.upgrade.finishing import finish_upgrade
 from zlayer_native.cli.verbs.upgrade.lock import UpgradeLock
 from zlayer_native.cli.verbs.upgrade.machines import (
     SSH,
-    MachineFailed,
     Machines,
     MachineUnavailable,
 )
+from zlayer_native.cli.verbs.upgrade.older_releases import refuse_older_cluster
 from zlayer_native.cli.verbs.upgrade.plan import Batch
 from zlayer_native.cli.verbs.upgrade.procedure import Upgrade
 from zlayer_native.cli.verbs.upgrade.static_nodes import level_holders
@@ -85,7 +84,8 @@ def upgrade(
     The command checks every machine over ssh, saves a backup, and holds the feature level. Then it
     upgrades the followers, the leader and the workers. It stops as soon as an upgraded daemon
     restarts or can't start a process, or a healthy service gets worse. Workers that can't be
-    reached are skipped and listed, and the exit code is then 3.
+    reached are skipped and listed, and the exit code is then 3. A wheel that needs a newer Python
+    is installed in a new environment, beside the old one.
 
     Run the command again to resume, or with the previous wheel to go back. When you are satisfied
     with the new version, run it with --finish to enable the new features.
@@ -117,12 +117,15 @@ def upgrade(
     machines = Machines(SSH if command is None else command, wheel, wait_secs)
     kept_options = [] if command is None else ["--command", command]
     kept_options += [] if backup_dir == Path() else ["--backup-dir", str(backup_dir)]
-    with remote.connect() as api, (lock := UpgradeLock(api)).held(dry_run=dry_run):
+    with contextlib.ExitStack() as stack:
+        api = stack.enter_context(remote.connect())
+        refuse_older_cluster(api)
+        stack.enter_context((lock := UpgradeLock(api, machines)).held(dry_run=dry_run))
         run = Upgrade(api, machines, lock, wheel.build, wait_secs=wait_secs, watch_secs=watch_secs)
         batches = _prepare(run, batch_size)
         if batches:
             _show_plan(batches, wheel.build)
-        has_warned = _warn(api, batches, run.skipped)
+        has_warned = _warn(api, batches, run)
         if batches and has_warned and not (dry_run or yes) and sys.stdin.isatty():
             confirm("Continue?", refused="nothing was changed")
         if any(batch.daemons[0].role == "server" for batch in batches):
@@ -169,8 +172,8 @@ def _show_plan(batches: Sequence[Batch], target: Build) -> None:
     output.table(("STEP", "ROLE", "NAME", "HOST", "FROM", "TO"), rows)
 
 
-def _warn(api: Api, batches: Sequence[Batch], skipped: Sequence[MachineFailed]) -> bool:
-    """Print the alarms, interruptions and skipped workers; return whether there are any."""
+def _warn(api: Api, batches: Sequence[Batch], run: Upgrade) -> bool:
+    """Print the alarms, interruptions, breaks and skipped workers; return whether there are any."""
     alarms = retried(api.overview_cluster_health)["alarms"]
     warnings = [f"the cluster has an alarm: {alarm}" for alarm in alarms]
     voters = [server.id for server in retried(lambda: read_servers(api)) if server.is_voter]
@@ -190,11 +193,12 @@ def _warn(api: Api, batches: Sequence[Batch], skipped: Sequence[MachineFailed]) 
             warnings.append(
                 f"the replicas of {daemon} will restart, because the wheel can't adopt them"
             )
+    warnings += run.breaks
     for warning in warnings:
         output.note(f"warning: {warning}")
-    for failure in sorted(skipped, key=lambda failure: failure.daemon.id):
+    for failure in sorted(run.skipped, key=lambda failure: failure.daemon.id):
         failure.print(f"warning: {failure.daemon} will be skipped")
-    return bool(warnings or skipped)
+    return bool(warnings or run.skipped)
 
 
 def _keep_a_way_back(api: Api, backup_dir: Path, *, dry_run: bool, is_going_back: bool) -> None:

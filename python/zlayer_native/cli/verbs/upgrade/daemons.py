@@ -1,32 +1,26 @@
 """The servers and workers of a cluster, as its API reports them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import Literal
 from urllib.parse import urlsplit
 
 from zlayer_native.cli.verbs.upgrade.static_nodes import answering_nodes, is_static
 from zlayer_native.cli.verbs.upgrade.wheel import Build
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.model.views.verdicts import verdict_of
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Member, Node
+lazy from zlayer_native.client.generated.documents import Member, Node
 
 #: A server that is further behind the leader than this many log entries is still catching up.
 _LAG_MAX = 1000
 _POLL_SECS = 0.5
 #: Seconds for a server to return after a restart, or for the others to elect a new leader.
 SETTLE_SECS = 15
-
-_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -101,7 +95,7 @@ def read_again(api: Api, daemon: Daemon) -> Daemon:
     raise ApiError(f"{daemon} has been removed from the cluster")
 
 
-def retried(request: Callable[[], _Result]) -> _Result:
+def retried[Result](request: Callable[[], Result]) -> Result:
     """Return the result of an idempotent request, and retry it while a server restarts."""
     deadline = time.monotonic() + SETTLE_SECS
     while True:

@@ -1,7 +1,5 @@
 """`zlayerd upgrade --finish`: releases the feature level, which gives up the way back."""
 
-from __future__ import annotations
-
 import sys
 
 from zlayer_native.cli import output
@@ -11,6 +9,7 @@ from zlayer_native.cli.verbs.upgrade.lock import UpgradeLock
 from zlayer_native.cli.verbs.upgrade.restarts import find_restarting_daemons
 from zlayer_native.cli.verbs.upgrade.service_watch import ServiceWatch
 from zlayer_native.cli.verbs.upgrade.static_nodes import level_holders
+from zlayer_native.cli.verbs.upgrade.stored_work import StoredWork, describe_switch
 from zlayer_native.cli.verbs.upgrade.trial_service import remove_trials
 from zlayer_native.cli.verbs.upgrade.wheel import Build
 from zlayer_native.client.http.client import Api
@@ -28,7 +27,8 @@ def finish_upgrade(
     """Report what is wrong in the cluster, release the feature level, and wait until it has risen.
 
     Raises:
-        ApiError: a server is down, or the servers run different builds.
+        ApiError: a server is down, the servers run different builds, or nobody has confirmed the
+            problems.
     """
     holders, build = level_holders(api), _common_build(api)
     for worker in read_workers(api):
@@ -36,10 +36,19 @@ def finish_upgrade(
             output.note(f"warning: {worker} still runs {worker.build}")
     is_held = any(holder.servers_feature_level()["held"] for holder in holders)
     has_problems = _warn_of_problems(api, watch_secs if is_held else 0)
+    if is_held:
+        level = min(holder.servers_feature_level()["level"] for holder in holders)
+        for sentence in filter(None, map(describe_switch, StoredWork(api).on_hosts(level))):
+            output.note(sentence)
     if dry_run:
         output.plain_line(f"would release the feature level; all servers run {build}")
         return
-    if has_problems and is_held and not yes and sys.stdin.isatty():
+    if has_problems and is_held and not yes:
+        if not sys.stdin.isatty():
+            raise ApiError(
+                "the cluster has problems, and --finish can't be undone; nothing was changed",
+                hint="repair them, go back with the previous wheel, or pass --yes",
+            )
         confirm("You can't go back afterwards. Finish anyway?", refused="nothing was changed")
 
     def find_obstacle() -> str:

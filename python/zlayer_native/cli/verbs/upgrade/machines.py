@@ -1,25 +1,22 @@
 """Runs the steps of `scripts/steps.py` on machines, through ssh or the operator's own command."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
 import shutil
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass
 from importlib import resources
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from zlayer_native.cli.verbs.upgrade.daemons import Daemon
 from zlayer_native.cli.verbs.upgrade.wheel import Wheel
 from zlayer_native.errors import ConfigError, ZLayerError
 from zlayer_native.model.text import text
 from zlayer_native.system.files.deletion import temporary_folder
-
-if TYPE_CHECKING:
-    from zlayer_native.cli.verbs.upgrade.scripts import steps
+lazy from zlayer_native.cli.verbs.upgrade.scripts import steps
 
 #: sshd passes the command to the account's login shell, which need not be a POSIX shell.
 SSH = (
@@ -52,6 +49,17 @@ class MachineUnavailable(MachineFailed):
     """The machine can't be reached, or has no such daemon that this wheel could upgrade."""
 
 
+class PythonMissing(MachineFailed):
+    """The machine has no Python that the wheel can run on."""
+
+
+_FAILURES = {
+    "failed": MachineFailed,
+    "not_applicable": MachineUnavailable,
+    "python_missing": PythonMissing,
+}
+
+
 @dataclass(frozen=True, kw_only=True)
 class Findings:
     """The result of trying a wheel on a machine.
@@ -63,6 +71,8 @@ class Findings:
         runs_wheel: whether the daemon has also been restarted since.
         is_stopped: whether the daemon was stopped on purpose.
         restarts: as in `UnitState`.
+        account_problems: how projects' accounts would break the stored work on this machine.
+        switches_to: the folder of the wheel's environment, unless that is the daemon's present one.
     """
 
     levels: list[int]
@@ -71,6 +81,8 @@ class Findings:
     runs_wheel: bool
     is_stopped: bool
     restarts: int = 0
+    account_problems: Sequence[str] = ()
+    switches_to: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -91,15 +103,23 @@ class Machines:
     def __init__(self, command: str, wheel: Wheel, timeout: float) -> None:
         self._words, self._wheel, self._timeout = _parse(command), wheel, timeout
         # Read now, because the upgrade may replace the package that this process runs from.
-        scripts = resources.files(__package__) / "scripts"
-        self._steps = (scripts / "steps.py").read_text("utf-8")
-        self._probe = (scripts / "probe.py").read_text("utf-8")
+        self._steps = (resources.files(__package__) / "scripts/steps.py").read_text("utf-8")
 
-    def check(self, daemon: Daemon, cluster_id: str) -> Findings:
-        """Verify that the machine has this daemon and that the wheel fits. Nothing is changed."""
-        arguments = {"probe": self._probe, "cluster_id": cluster_id, "node_id": daemon.id}
+    def claim(self, daemon: Daemon, holder: str, owner: str, secs: float) -> str:
+        """Claim a machine for `secs`; return the owner of another command's claim, if any."""
+        result: steps.ClaimResult = self._run(
+            daemon, "claim", holder=holder, owner=owner, secs=secs
+        )
+        return str(result["rival"])
+
+    def check(self, daemon: Daemon, cluster_id: str, work: Sequence[object] = ()) -> Findings:
+        """Verify that the machine has this daemon, and that the wheel fits it and the stored work.
+
+        Nothing is changed.
+        """
+        arguments = {"cluster_id": cluster_id, "node_id": daemon.id}
         found: steps.CheckResult = self._run(
-            daemon, "check", wheel=self._wheel.payload, **arguments
+            daemon, "check", wheel=self._wheel.payload, work=[*work], **arguments
         )
         return Findings(**found)
 
@@ -142,8 +162,7 @@ class Machines:
         result = json.loads(bytes.fromhex(match[1]))
         if "error" in result:
             failure: steps.Failure = result
-            kind = MachineFailed if failure["is_applicable"] else MachineUnavailable
-            raise kind(daemon, failure["error"], failure["output"])
+            raise _FAILURES[failure["kind"]](daemon, failure["error"], failure["output"])
         return result
 
     def _execute(self, daemon: Daemon, script: Path) -> tuple[str, str]:

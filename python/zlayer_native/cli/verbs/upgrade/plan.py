@@ -1,12 +1,10 @@
 """Decides which daemons an upgrade restarts, in which order, and whether that is safe. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from zlayer_native.cli.verbs.upgrade.daemons import Daemon
-from zlayer_native.cli.verbs.upgrade.machines import Findings
+from zlayer_native.cli.verbs.upgrade.machines import Findings, PythonMissing
 from zlayer_native.cli.verbs.upgrade.wheel import Build
 from zlayer_native.errors import ApiError, ConfigError
 
@@ -89,6 +87,19 @@ def _worker_batches(
             limit = 1
         yield Batch(ordered[:limit], findings[ordered[0].id].keeps_replicas)
         ordered, limit = ordered[limit:], size
+
+
+def check_pythons(failures: Sequence[PythonMissing], target: Build) -> None:
+    """Raise `ConfigError`, naming every machine, if any machine lacks the wheel's Python."""
+    if failures:
+        error = ConfigError(f"{target} needs a newer Python than these machines have:")
+        for failure in sorted(failures, key=lambda failure: failure.daemon.id):
+            error.add_note(f"  {failure}")
+        error.add_note(
+            "hint: install that version where every account can read it, and link it into"
+            " /usr/local/bin, as docs/guides/set-up.md describes. Keep the old Python installed"
+        )
+        raise error
 
 
 def check_level(level: int, target: Build, findings: Findings) -> None:

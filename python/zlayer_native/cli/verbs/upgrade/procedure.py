@@ -1,11 +1,9 @@
 """Carries out an upgrade. It keeps no record: each run asks the cluster and the machines anew."""
 
-from __future__ import annotations
-
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from zlayer_native.cli import output
@@ -27,8 +25,10 @@ from zlayer_native.cli.verbs.upgrade.machines import (
     MachineFailed,
     Machines,
     MachineUnavailable,
+    PythonMissing,
 )
 from zlayer_native.cli.verbs.upgrade.static_nodes import level_holders
+from zlayer_native.cli.verbs.upgrade.stored_work import StoredWork, WorkOnHost
 from zlayer_native.cli.verbs.upgrade.trial_service import (
     TrialImpossible,
     remove_trials,
@@ -36,6 +36,7 @@ from zlayer_native.cli.verbs.upgrade.trial_service import (
 )
 from zlayer_native.cli.verbs.upgrade.wheel import Build
 from zlayer_native.client.http.client import Api
+from zlayer_native.client.http.node_lookup import list_nodes
 from zlayer_native.errors import ApiError
 from zlayer_native.model.views.verdicts import verdict_of
 
@@ -53,6 +54,7 @@ class Upgrade:
         skipped: the reason for each worker that is left as it is.
         previous: the most common build that the wheel replaces, if it is known.
         is_going_back: whether the wheel is older than what the cluster runs.
+        breaks: a sentence for each way in which the new version affects the stored work.
     """
 
     def __init__(
@@ -70,8 +72,10 @@ class Upgrade:
         self.skipped: list[MachineFailed] = []
         self.previous: Build | None = None
         self.is_going_back = False
+        self.breaks: list[str] = []
         self._checks = Checks(api, machines, target, wait_secs)
         self._findings: dict[int, Findings] = {}
+        self._without_python: list[PythonMissing] = []
         self._replica_hosts: set[int] = set()
         #: The daemons that an earlier run has upgraded. That run may have stopped because of them.
         self._upgraded_earlier: list[Daemon] = []
@@ -90,14 +94,21 @@ class Upgrade:
             lambda: max(holder.servers_feature_level()["level"] for holder in level_holders(api))
         )
         servers, workers = retried(lambda: (read_servers(api), read_workers(api)))
+        is_newer = not plan.is_going_back([*servers, *workers], self._target)
+        stored = retried(lambda: StoredWork(api)) if is_newer else None
+        work = retried(lambda: stored.on_hosts(level)) if stored else []
+        nodes = retried(lambda: list_nodes(api))["items"]
+        with_replicas = {node["id"] for node in nodes if node["inventory"]}
 
         def check(daemon: Daemon) -> None:
-            if found := self._check(daemon, status["cluster_id"]):
+            its_work = work if daemon.id in with_replicas else []
+            if found := self._check(daemon, status["cluster_id"], its_work):
                 plan.check_level(level, self._target, found)
                 self._findings[daemon.id] = found
 
         # Even a worker that reports the target may have another wheel installed.
         _for_each([*servers, *workers], check, max(batch_size, _CHECKS_AT_ONCE))
+        plan.check_pythons(self._without_python, self._target)
         wait_for(lambda: "".join(server.trouble for server in read_servers(api)), SETTLE_SECS)
         servers, workers = retried(lambda: (read_servers(api), read_workers(api)))
         self._replica_hosts = retried(lambda: read_replica_hosts(api))
@@ -112,7 +123,18 @@ class Upgrade:
         )
         plan.check_quorum(servers, batches, is_resumed=status["feature_level"]["held"])
         self._note_starting_point(daemons, batches)
+        self.breaks = [*self._account_problems(daemons), *(stored.refusals() if stored else ())]
         return batches
+
+    def _account_problems(self, daemons: Sequence[Daemon]) -> Iterator[str]:
+        """Yield each problem that the machines have reported once, with the first of them."""
+        machines = defaultdict[str, list[Daemon]](list)
+        for daemon in daemons:
+            if found := self._findings.get(daemon.id):
+                for problem in found.account_problems:
+                    machines[problem].append(daemon)
+        for problem, (first, *others) in machines.items():
+            yield f"on {first}{f' and {len(others)} more' if others else ''}, {problem}"
 
     def _note_starting_point(
         self, daemons: Sequence[Daemon], batches: Sequence[plan.Batch]
@@ -130,12 +152,14 @@ class Upgrade:
                 self._upgraded_earlier.append(daemon)
                 self._checks.add(daemon, self._findings[daemon.id].restarts)
 
-    def _check(self, daemon: Daemon, cluster_id: str) -> Findings | None:
+    def _check(
+        self, daemon: Daemon, cluster_id: str, work: Sequence[WorkOnHost]
+    ) -> Findings | None:
         """Try the wheel on a daemon's machine; return None if the daemon is to be left alone."""
         with self._printing:
             output.note(f"checking {daemon}")
         try:
-            findings = self._machines.check(daemon, cluster_id)
+            findings = self._machines.check(daemon, cluster_id, work)
             if daemon.role == "worker" and findings.is_stopped:
                 raise MachineUnavailable(daemon, "the daemon is stopped")
         except MachineFailed as error:
@@ -145,6 +169,8 @@ class Upgrade:
                     error.print(f"warning: {daemon} reports {self._target}, but can't be checked")
             elif daemon.role == "worker" and (is_unavailable or daemon.trouble):
                 self.skipped.append(error)
+            elif isinstance(error, PythonMissing):
+                self._without_python.append(error)
             else:
                 raise
             return None
@@ -249,7 +275,8 @@ class Upgrade:
 
     def _upgrade(self, daemon: Daemon, *, keeps_replicas: bool = True) -> None:
         why_not_back = partial(self._why_not_back, daemon)
-        self._report(daemon, "installing")
+        folder = self._findings[daemon.id].switches_to
+        self._report(daemon, f"installing, and switching to {folder}" if folder else "installing")
         try:
             runs_wheel = self._machines.install(daemon)
         except MachineUnavailable as error:

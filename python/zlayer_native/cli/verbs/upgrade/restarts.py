@@ -1,11 +1,8 @@
 """Finds daemons that keep restarting, from the API alone."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli import output
 from zlayer_native.cli.verbs.upgrade.daemons import (
@@ -17,9 +14,7 @@ from zlayer_native.cli.verbs.upgrade.daemons import (
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paging import PAGE_MAX
 from zlayer_native.errors import ApiError
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import Event
+lazy from zlayer_native.client.generated.documents import Event
 
 #: A worker keeps restarting if it has started this often within this many minutes.
 _STARTS_MIN, _WINDOW_MINUTES = 3, 30

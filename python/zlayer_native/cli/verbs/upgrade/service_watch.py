@@ -1,12 +1,9 @@
 """Compares services with their last healthy state, to find what an upgrade has damaged."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from zlayer_native.cli.verbs.upgrade.trial_service import is_trial
 from zlayer_native.client.http.client import Api
@@ -14,15 +11,13 @@ from zlayer_native.client.http.paging import list_services
 from zlayer_native.errors import ApiError
 from zlayer_native.model.scalars.projects import local_name, project_of, shown
 from zlayer_native.model.views.verdicts import verdict_of, verdict_text
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ReplicaView, ServiceShown, ServiceSummary
+lazy from zlayer_native.client.generated.documents import ReplicaView, ServiceShown, ServiceSummary
 
 #: The causes of a replica's stop that no operator has asked for.
 _UNREQUESTED_STOPS = ("failed", "node_lost", "node_unsuited", "replaced")
 #: A replica that has restarted within this many milliseconds is expected to restart again.
 _RECENT_MS = 10 * 60 * 1000
-_READS_AT_ONCE = 8
+READS_AT_ONCE = 8
 
 
 @dataclass(frozen=True)
@@ -121,7 +116,7 @@ class ServiceWatch:
                     raise
                 return None
 
-        with ThreadPoolExecutor(_READS_AT_ONCE) as pool:
+        with ThreadPoolExecutor(READS_AT_ONCE) as pool:
             services = zip(names, pool.map(read, names), strict=True)
             return [(name, service) for name, service in services if service is not None]
 

@@ -1,16 +1,10 @@
 """Reaches each node in mode `static`, where every node has its own feature level."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ConfigError
 from zlayer_native.model.views.verdicts import verdict_of
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated.documents import ServerList
+lazy from zlayer_native.client.generated.documents import ServerList
 
 _ANSWER_SECS = 5
 

@@ -1,13 +1,11 @@
 """A temporary service with one replica, which shows whether a node can start processes."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import secrets
 
 from zlayer_native.cli.verbs.upgrade.daemons import Daemon, retried, wait_for
-from zlayer_native.client.following.backend import is_transient
+from zlayer_native.client.following.read_backend import is_transient
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.paging import list_services
 from zlayer_native.errors import ApiError, ZLayerError

@@ -1,14 +1,12 @@
 """The advice after an upgrade has failed, with the command that goes back."""
 
-from __future__ import annotations
-
 import glob
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
 from zlayer_native.cli.verbs.upgrade.machines import MachineFailed
-from zlayer_native.cli.verbs.upgrade.wheel import Build
+from zlayer_native.cli.verbs.upgrade.wheel import OLDEST, Build
 from zlayer_native.client.http.client import Api
 from zlayer_native.errors import ApiError, ZLayerError
 
@@ -19,6 +17,8 @@ def go_back(wheel: Path, previous: Build | None, options: Sequence[str]) -> str:
     if previous is None or previous.version in ("", version):
         file = Path("PREVIOUS_WHEEL")
     else:
+        # That release's wheel has the tag of an older Python.
+        tags = tags.replace("cp315", "cp311") if previous.version == OLDEST.version else tags
         expected = wheel.with_name(f"zlayer_native-{previous.version}-{tags}")
         file = expected if expected.is_file() else _find_like(expected) or expected
     command = shlex.join(["zlayerd", "upgrade", str(file), *options])
@@ -43,7 +43,7 @@ def hints_after(error: ZLayerError, api: Api, way_back: str | None) -> list[str]
         except ApiError:
             hints.append(
                 "the API is down too, so pass the --addr of another server. If there is none,"
-                " install the previous wheel on that machine with pip, and run"
+                " go back by hand on that machine, as docs/guides/upgrades.md describes, and run"
                 " `systemctl restart zlayerd` there"
             )
     return hints

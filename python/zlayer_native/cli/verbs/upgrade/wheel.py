@@ -1,7 +1,5 @@
 """The wheel to install, and the checks of it that need no machine."""
 
-from __future__ import annotations
-
 import base64
 import io
 import re
@@ -9,18 +7,14 @@ import zipfile
 import zlib
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from zlayer_native.errors import ConfigError
-
-if TYPE_CHECKING:
-    from zlayer_native.cli.verbs.upgrade.scripts.steps import WheelFile
+lazy from zlayer_native.cli.verbs.upgrade.scripts.steps import WheelFile
 
 #: Maximum size of a wheel, both as a file and unpacked.
 _WHEEL_BYTES_MAX = 512 << 20
-#: The first release that has all the names that `scripts/probe.py` uses.
-_OLDEST = "0.4.0"
 _FILE_NAME = re.compile(r"zlayer_native-(\d+\.\d+\.\d+)(?:-[\w.]+){3,4}\.whl", re.ASCII)
+_PROBE = "zlayer_native/cli/verbs/upgrade/scripts/probe.py"
 _GUARD, _COMMIT = "zlayer_native/_bin/zlayer-guard", "zlayer_native/_bin/commit"
 
 
@@ -46,12 +40,16 @@ class Build:
         return tuple(map(int, re.findall(r"\d+", self.version)))
 
 
+#: The only earlier release that can run beside this one.
+OLDEST = Build("0.6.0")
+
+
 @dataclass(frozen=True)
 class Wheel:
     """A wheel of zlayer-native for Linux. `payload` has its name and contents, for a script."""
 
     build: Build
-    payload: WheelFile = field(repr=False)
+    payload: "(WheelFile)" = field(repr=False)
 
     @classmethod
     def read(cls, file: Path) -> Wheel:
@@ -65,10 +63,10 @@ class Wheel:
         if (name := _FILE_NAME.fullmatch(file.name)) is None:
             raise ConfigError(
                 f"{file}: not a wheel of zlayer-native; expected a name such as"
-                " zlayer_native-0.5.0-cp311-abi3-manylinux_2_28_x86_64.whl"
+                " zlayer_native-0.7.0-cp315-abi3-manylinux_2_28_x86_64.whl"
             )
-        if Build(name[1]).is_older_than(Build(_OLDEST)):
-            raise ConfigError(f"{file}: a release before {_OLDEST} must be installed by hand")
+        if Build(name[1]).is_older_than(OLDEST):
+            raise ConfigError(f"{file}: use the `zlayerd` of {OLDEST} to install an older release")
         try:
             _check_size(file, file.stat().st_size)
             content = file.read_bytes()
@@ -89,6 +87,8 @@ def _verified_commit(file: Path, content: bytes) -> str:
         names = archive.namelist()
         if _GUARD not in names:
             raise ConfigError(f"{file} contains only the client: pass the wheel for Linux")
+        if _PROBE not in names:
+            raise ConfigError(f"{file} lacks {_PROBE}: build it again")
         return archive.read(_COMMIT).decode(errors="replace").strip() if _COMMIT in names else ""
 
 

@@ -1,7 +1,5 @@
 """`zlayerd elect`: see `lock`."""
 
-from __future__ import annotations
-
 from zlayer_native.cli.verbs.values.lock import elect_app as app
 
 __all__ = ["app"]

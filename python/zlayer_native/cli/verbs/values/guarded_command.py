@@ -4,8 +4,6 @@ The guard knows when the lock's lease ends, and stops the command by itself if t
 killed or suspended. `rust/zlayer-guard/README.md` has its arguments and messages.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl
@@ -160,7 +158,7 @@ class GuardedCommand:
         try:
             packet = self._channel.recv(_PACKET_BYTES_MAX)
         # A guard that ends with unread requests causes one reset; its reports follow.
-        except (BlockingIOError, ConnectionResetError):
+        except BlockingIOError, ConnectionResetError:
             return {"type": ""}
         return cast("_Report", json.loads(packet)) if packet else {"type": "supervisor_killed"}
 
@@ -206,7 +204,7 @@ def _children() -> list[psutil.Process]:
     try:
         os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)  # Raises if there are none.
         return psutil.Process().children()
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return []
 
 

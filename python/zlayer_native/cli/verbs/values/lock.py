@@ -1,7 +1,5 @@
 """`zlayerd lock` and `zlayerd elect`: run a command while this machine holds a lock."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys
@@ -21,7 +19,7 @@ _Name = Annotated[
     str,
     typer.Argument(
         metavar="NAME",
-        help="Name of the lock or election: 1 to 256 bytes of printable ASCII without spaces.",
+        help="Name of the lock or election: 1 to 256 bytes of text.",
     ),
 ]
 _Command = Annotated[

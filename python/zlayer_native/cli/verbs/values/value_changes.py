@@ -1,19 +1,15 @@
 """Follows changes of values over the HTTP stream, without duplicates across reconnects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from zlayer_native.cli import output
-from zlayer_native.client.coordination.known_values import KnownValues
 from zlayer_native.client.generated.paths import VALUES
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.event_stream import follow
 from zlayer_native.errors import ApiError
-
-if TYPE_CHECKING:
-    from zlayer_native.model.generated.coordination import ValueChange
+from zlayer_native.library.values.known_values import KnownValues
+lazy from zlayer_native.model.generated.coordination import ValueChange
 
 _CHANGES = ("put", "deleted")
 

@@ -8,8 +8,9 @@ const ANSWER_MS = 20000;
 
 /** The session's secret, shared by the tabs of this origin; null if signed out. */
 export const secret = keptStore("localStorage", "session", null);
-/** Why the user was signed out, unless they signed out themselves. */
+/** Why the last sign-in failed, or why the session ended. */
 export const signInProblem = new Store(null);
+secret.listen((session) => session && signInProblem.set(null));
 /** Origin of the server that requests go to; "" for the one that served the page. */
 export const server = new Store("");
 
@@ -26,8 +27,8 @@ export class Problem extends Error {
   }
 }
 
-/** Nodes and servers belong to all projects, whichever one is chosen. */
-const OF_CLUSTER = /^(cluster\/nodes|cluster\/drain-preview|dashboard\/nodes|raft)\b/;
+/** Nodes, servers and sessions are the same whichever project is chosen. */
+const OF_CLUSTER = /^(cluster\/nodes|cluster\/drain-preview|dashboard\/nodes|raft|projects|sign-in|whoami)\b/;
 
 /** Without an origin the URL is relative to the page, so that a proxy may put the whole server below a prefix. */
 export const apiUrl = (path, query, origin) =>
@@ -47,7 +48,11 @@ export async function send(path, { method = "GET", query, body, signal, accept =
   if (problem.status === 401 && token && token === secret.value) {
     signInProblem.set(problem);
     secret.set(null);
+  } else if (problem.code === "not_authenticated") {
+    problem.message = "this is not a valid API token of this cluster";
   }
+  // The server's advice is for the command line.
+  if (problem.status === 401 && token) problem.hint = "paste a current API token, or run `zlayerd ui` for a link";
   throw problem;
 }
 
@@ -74,7 +79,6 @@ export async function signIn({ code, token }) {
   try {
     code ??= (await request("sign-in/codes", { ...post, body: {}, token })).code;
     const session = await request("sign-in", { ...post, body: { code }, token: null });
-    signInProblem.set(null);
     secret.set(session.secret);
   } catch (problem) {
     signInProblem.set(problem);
@@ -130,7 +134,8 @@ async function read(origin, signal, onUpdate) {
 
 /**
  * Follow the stream until `signal` aborts. `tell` gets `{update, origin}`, or `{lost: REASON}` after each
- * attempt that brought nothing. `otherOrigins()` lists the servers to try after the page's own.
+ * attempt that brought nothing. If the API refuses the caller, `{refused: {message, hint}}` is the last
+ * message. `otherOrigins()` lists the servers to try after the page's own.
  */
 export async function follow(signal, otherOrigins, tell) {
   while (!signal.aborted) {
@@ -142,6 +147,8 @@ export async function follow(signal, otherOrigins, tell) {
       }).catch((error) => error);
       if (signal.aborted) return;
       if (wasLive) break;
+      // An error without a code is a proxy's.
+      if (!origin && problem?.code && !problem.isPassing) return tell({ refused: { message: problem.message, hint: problem.hint } });
       tell({ lost: problem?.status ? problem.message : "" });
     }
     await sleep(RETRY_MS * (0.5 + Math.random()), signal);

@@ -1,4 +1,4 @@
-// Keyboard shortcuts. None of them changes the cluster.
+// The keyboard's focus and shortcuts. No shortcut changes the cluster.
 
 import { go, link, route } from "./route.js";
 import { usesShortcuts } from "./settings.js";
@@ -16,6 +16,26 @@ export const SECTIONS = [
   { key: "c", name: "Servers", path: ["servers"] },
   { key: "e", name: "Events", path: ["events"] },
 ];
+
+/** Keep the focus when rendering moves or removes its element: it goes to the nearest control that is left. */
+export function keepFocus(root) {
+  /** The element that has the focus, and its ancestors. A dialog returns the focus to that element. */
+  let lineage = [];
+  const isLost = () => document.activeElement === document.body;
+  const unlessInDialog = (listener) => (event) => event.target.closest("dialog") || listener(event);
+  root.addEventListener("focusin", unlessInDialog((event) => (lineage = event.composedPath().filter((part) => part instanceof Element))));
+  // The observer runs before this timer, which therefore sees only a loss that the user has caused.
+  root.addEventListener("focusout", unlessInDialog(() => setTimeout(() => isLost() && (lineage = []))));
+  new MutationObserver(() => {
+    if (!isLost()) return;
+    for (const part of lineage) {
+      for (const control of [part, ...part.querySelectorAll(".tabs [aria-current]"), ...part.querySelectorAll("a, button")]) {
+        if (isLost()) control.focus({ preventScroll: true });
+      }
+      if (!isLost()) return;
+    }
+  }).observe(root, { childList: true, subtree: true });
+}
 
 /** Move the focus to the first link of the next or the previous row. */
 function moveRow(step) {

@@ -12,7 +12,7 @@ const READER_SILENCE_MS = 12000;
 /** A summary covers one project, so only tabs with the same project share a stream. */
 const NAME = project ? `zlayer.stream.${project}` : "zlayer.stream";
 
-/** The newest summary; null before the first. */
+/** The newest summary, with `received_ms` by the browser's clock; null before the first. */
 export const summary = new Store(null);
 /** `{ids, letters}`: each node's id, and the letter of its state. */
 export const fleet = new Store({ ids: [], letters: [] });
@@ -20,6 +20,8 @@ export const fleet = new Store({ ids: [], letters: [] });
 export const updates = new Store(null);
 /** Null while the stream is connected; otherwise `{reason}`. */
 export const lost = new Store(null);
+/** Why the API refuses the stream, such as a project that the caller may not see; otherwise null. */
+export const refusal = new Store(null);
 export const isPaused = new Store(false);
 
 const channel = new BroadcastChannel(NAME);
@@ -67,10 +69,12 @@ function show(update) {
   updates.set(update);
 }
 
-function take({ update, origin, lost: reason }) {
+function take({ update, origin, refused = null, lost: reason }) {
+  refusal.set(refused);
+  if (refused) return lost.set(null);
   if (!update) return lost.set({ reason: reason || lost.value?.reason });
   if (!told && !update.map) return;
-  told = { summary: update.summary, fleet: fleetAfter(update) };
+  told = { summary: { ...update.summary, received_ms: Date.now() }, fleet: fleetAfter(update) };
   origins = [...new Set([origin, ...update.summary.other_urls])].filter(Boolean);
   server.set(origin);
   lost.set(null);
@@ -125,6 +129,7 @@ export function startLive() {
     told = null;
     summary.set(null);
     lost.set(null);
+    refusal.set(null);
     join();
   });
   join();

@@ -5,15 +5,21 @@ import { bytes, duration, words } from "./format.js";
 import { isPaused } from "./live.js";
 
 export const LINES_MAX = 2000;
+/** Number of lines that are kept of an attempt that failed. */
+export const LAST_LINES = 12;
 const LINE_CHARACTERS_MAX = 4000;
 /** A terminal's colours and cursor movements. */
 const ESCAPES = /\x1b\[[0-9;?]*[A-Za-z]/g;
+
+export const isOutput = ({ stream }) => stream !== "guard";
 
 export class LogLines {
   /** `{id, replica, node_name, stream, at_ms, text}`, oldest first. */
   lines = [];
   /** Whether older lines were dropped. */
   isCut = false;
+  /** `{end, lines}` of the newest attempt that failed: the guard's line about its end, and its last output. */
+  failure = null;
   #count = 0;
   /** The incomplete last line, by replica and stream. */
   #unfinished = new Map();
@@ -30,12 +36,27 @@ export class LogLines {
       if (!line) this.lines.push((line = { ...source, id: this.#count++, text: "" }));
       // A progress bar returns to the start of its line, and writes it again.
       let shown = (line.text + part).replace(ESCAPES, "").split(/\r+(?=[^\r])/).at(-1);
-      if (isEnded && source.stream === "guard") shown = readable(shown);
+      const end = isEnded && source.stream === "guard" && endIn(shown);
+      if (end) {
+        shown = `ended after ${end.ran_ms < 1000 ? `${end.ran_ms} ms` : duration(end.ran_ms)}: ${why(end)}`;
+        this.#endAttempt(line, end);
+      }
       line.text = shown.length > LINE_CHARACTERS_MAX ? `${shown.slice(0, LINE_CHARACTERS_MAX)}…` : shown;
       if (isEnded) this.#unfinished.delete(key);
       else this.#unfinished.set(key, line);
     });
     if (this.lines.length > LINES_MAX) this.#dropOldest();
+  }
+
+  #endAttempt(line, { reason, code }) {
+    // A service has failed even if it exits with 0.
+    const isIntended = reason === "stopped" || reason === "fence" || (code === 0 && line.task != null);
+    if (!isIntended) {
+      const start = this.lines.findLastIndex(({ fence, isEnd }) => isEnd && fence === line.fence) + 1;
+      const output = this.lines.slice(start).filter((other) => other.fence === line.fence && isOutput(other));
+      this.failure = { end: line, lines: output.slice(-LAST_LINES) };
+    }
+    line.isEnd = true;
   }
 
   #dropOldest() {
@@ -78,17 +99,14 @@ function why(end) {
   }
 }
 
-/** Return the record of a process's end as a sentence, and any other line as it is. */
-function readable(line) {
-  if (!line.startsWith(ENDED)) return line;
-  let end;
+/** Return the record of a process's end, if the line has one. */
+function endIn(line) {
   try {
-    end = JSON.parse(line.slice(ENDED.length));
+    const end = line.startsWith(ENDED) && JSON.parse(line.slice(ENDED.length));
+    return typeof end?.reason === "string" && typeof end.ran_ms === "number" && end;
   } catch {
-    return line; // Truncated.
+    return false; // Truncated.
   }
-  if (typeof end?.reason !== "string" || typeof end.ran_ms !== "number") return line;
-  return `ended after ${end.ran_ms < 1000 ? `${end.ran_ms} ms` : duration(end.ran_ms)}: ${why(end)}`;
 }
 
 // Reads a log part after part: from a WebSocket, or by polling where none can be opened.

@@ -7,7 +7,7 @@ import { link, project, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, caller, canOperate } from "../parts/action.js";
 import { Card, Heading, Health, Loaded, Note, Reason, SameInCli, State, When, toneOf } from "../parts/basics.js";
-import { Failure } from "../parts/failure.js";
+import { Failure } from "../parts/log.js";
 import { Pager, Search, Table, addressesOf, pageOf } from "../parts/table.js";
 import { RouteTable } from "./routes.js";
 import { VolumeTable } from "./volumes.js";
@@ -103,7 +103,7 @@ const MEMBER_COLUMNS = [
   { name: "Kind", kind: "tight muted wide", cell: ({ kind }) => kind },
   { name: "Health", kind: "tight", cell: (one) => health(one, one.kind) },
   { name: "Version", kind: "tight number wide", cell: ({ version }) => version },
-  { name: "Image", kind: "text", cell: (one) => one.version && html`<${MemberImage} key=${one.version} ...${one} />` },
+  { name: "Image", kind: "text named", cell: (one) => one.version && html`<${MemberImage} key=${one.version} ...${one} />` },
   { name: "Address", kind: "tight", cell: ({ name, kind, version }) => version && kind === "service" && html`<${MemberAddresses} name=${name} />` },
   { name: "Status", kind: "text", cell: (one) => html`${STANDINGS[one.standing] && html`<span class="chip">${STANDINGS[one.standing]}</span>`}<${Reason} of=${one} />` },
   { name: "Output", kind: "tight", cell: (one) => one.version && logsOf(one.name, one, "Logs") },

@@ -1,11 +1,11 @@
-// The event log, newest first.
+// The event log, newest first: its page, and the table that other pages show.
 
-import { capital, command } from "../lib/format.js";
+import { capital, command, dateTime, words } from "../lib/format.js";
+import { useResource } from "../lib/resource.js";
 import { linkWith, shownName, whole } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Card, Heading, SameInCli } from "../parts/basics.js";
-import { EventTable, useEvents } from "../parts/events.js";
-import { Filters, PAGE_ROWS, Search } from "../parts/table.js";
+import { Card, Heading, Loaded, SameInCli, State, When, isGenerated, jobLink, nodeLink, serviceLink } from "../parts/basics.js";
+import { Filters, PAGE_ROWS, Search, Table } from "../parts/table.js";
 
 const CLASSES = ["liveness", "services", "membership", "audit"];
 
@@ -34,4 +34,51 @@ export function EventsPage({ query }) {
       </div>`}
     <//>
     <${SameInCli} text=${command("events", "--follow", query.class && ["--class", query.class], kind && ["--type", kind], node_id && ["--node", node_id])} />`;
+}
+
+/** Return the resource of the events that match `query`, newest first. */
+export function useEvents(query) {
+  const matches = (event) =>
+    ["service", "node_id", "class"].every((key) => !query[key] || String(event[key]) === String(query[key]));
+  const changed = (update) => !query.before && (update.events_skipped > 0 || update.events.some(matches));
+  return useResource("dashboard/events", { query, changed });
+}
+
+/** `sbatch` stores a job's files as secrets with such names. */
+const isJobFile = ({ kind, detail }) => kind.startsWith("secret_") && /^([a-z0-9-]+\.\.)?job-[0-9a-f]{32}\b/.test(detail);
+
+/** The log records changes of jobs under the kinds of services and secrets. `jobs` are the names that belong to jobs. */
+function label(event, jobs = []) {
+  if (isJobFile(event)) return event.kind === "secret_changed" ? "Job file stored" : "Job file removed";
+  const isOfJob = event.kind.startsWith("service_") && (jobs.includes(event.service) || isGenerated(event.service));
+  return isOfJob ? words(event.kind).replace("service", "Job") : undefined;
+}
+
+function subject(event) {
+  if (event.kind.startsWith("run_")) return jobLink(event.service);
+  if (event.service) return serviceLink(event.service);
+  const isGone = event.kind === "removed" || /^(client|server)_/.test(event.kind);
+  return event.node_id && !isGone ? nodeLink(event.node_id, event.node_name) : event.node_name;
+}
+
+function detail({ kind, reason, detail, text: shown = detail, folded }) {
+  const isNews = reason && ["suspect", "unreachable"].includes(kind) && !detail.startsWith(reason);
+  const text = [isNews && words(reason), shown].filter(Boolean).join(": ");
+  return folded ? `${text} (and ${folded} more changes)` : text;
+}
+
+/** `isFull` adds the exact time and the actor. `highlights` shows only that many events, and none about the files of jobs. */
+export function EventTable({ events, hasSubject = true, isFull = false, highlights, children = "Nothing has happened yet." }) {
+  const columns = [
+    isFull && { name: "Time", kind: "tight muted wide", cell: (event) => dateTime(event.at_ms) },
+    { name: "When", kind: "tight muted", cell: (event) => html`<${When} ms=${event.at_ms} />` },
+    { name: "Event", kind: "tight", cell: (event) => html`<${State} state=${event.kind}>${label(event, events.data.jobs)}<//>` },
+    hasSubject && { name: "Of", kind: "tight", cell: subject },
+    { name: "Detail", kind: "text", cell: detail },
+    isFull && { name: "By", kind: "tight muted wide", cell: (event) => event.actor },
+  ];
+  return html`<${Loaded} resource=${events}>${({ items }) => html`
+    <${Table} label="Events" columns=${columns} rows=${highlights ? items.filter((event) => !isJobFile(event)).slice(0, highlights) : items}
+      rowKey=${(event) => event.revision}>${children}<//>`}
+  <//>`;
 }

@@ -1,23 +1,21 @@
 // One run of a job: a strip of its tasks, its failures and its output; and the job's other runs.
 
 import { path, request } from "../lib/api.js";
-import { bytes, capital, command, counted, dateTime, duration, number, reasonsIn } from "../lib/format.js";
+import { bytes, capital, command, counted, dateTime, duration, number, reasonsIn, sum } from "../lib/format.js";
 import { now } from "../lib/live.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
-import { go, link, linkWith, whole } from "../lib/route.js";
-import { html, useMemo } from "../lib/view.js";
+import { go, link, linkWith } from "../lib/route.js";
+import { html, useMemo, useState } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Bar, Card, Count, Heading, Loaded, Note, Notice, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf, verdictOf } from "../parts/basics.js";
+import { Bar, Card, Count, Heading, Loaded, Note, Notice, SameInCli, Sentence, State, Tabs, Tile, When, nodeLink, toneOf } from "../parts/basics.js";
 import { Cells } from "../parts/cells.js";
-import { Failure } from "../parts/failure.js";
-import { Log } from "../parts/log.js";
-import { Needs } from "../parts/needs.js";
+import { Failure, Log } from "../parts/log.js";
 import { EndedReplicas, PAGE_ROWS, Search, Table, laneState, replicaDetail } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
 import { LeftFiles, OutputsTab } from "./job_outputs.js";
 import { Progress, runTime, taskParts } from "./jobs.js";
 import { Settings } from "./service_versions.js";
-import { ReasonTable } from "./service_why.js";
+import { Needs, ReasonTable } from "./service_why.js";
 
 const TASK_STATES = { S: "succeeded", F: "failed", R: "running", P: "pending" };
 /** Maximum number of squares in a strip. Beyond that, a square stands for several tasks. */
@@ -46,13 +44,20 @@ function Strip({ job }) {
   <//>`;
 }
 
+/** The API lists the first 100 ranges of a failure's tasks. */
+function FailedTasks({ tasks, count }) {
+  const [isOpen, setOpen] = useState(false);
+  const shown = isOpen ? tasks : tasks.slice(0, RANGES_SHOWN);
+  const more = count - sum(shown.map(([first, last]) => last - first + 1));
+  return html`${shown.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ")}${more > 0 && ` and ${number(more)} more`}
+    ${tasks.length > RANGES_SHOWN && html` <button type="button" onClick=${() => setOpen(!isOpen)}>Show ${isOpen ? "fewer" : "more"}</button>`}`;
+}
+
 function Failures({ job }) {
-  const ranges = ({ tasks }) =>
-    tasks.slice(0, RANGES_SHOWN).map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ") + (tasks.length > RANGES_SHOWN ? ", …" : "");
   const columns = [
     { name: "Cause", isName: true, kind: "text", cell: ({ text }) => html`<span class="ink bad">${capital(text)}</span>` },
     { name: "Count", kind: "number", cell: ({ count }) => number(count) },
-    { name: "Tasks", kind: "text wide", cell: ranges },
+    { name: "Tasks", kind: "text named", cell: (failure) => html`<${FailedTasks} ...${failure} />` },
     { name: "For example", cell: ({ example }) => html`<a href=${logLink(job, example.task)}>Output of task ${example.task}</a>` },
     { name: "Node", kind: "wide", cell: ({ example }) => nodeLink(example.node_id, example.node_name) },
   ];
@@ -75,7 +80,7 @@ function TasksTab({ job }) {
     { name: "State", cell: ({ state, task }) => html`<${State} state=${laneState(state, task)} />` },
     { name: "Node", cell: ({ node_id, node_name }) => nodeLink(node_id, node_name) },
     { name: "Attempt", kind: "number wide", cell: ({ attempt }) => number(attempt) },
-    { name: "Detail", kind: "text wide", cell: replicaDetail },
+    { name: "Detail", kind: "text", cell: replicaDetail },
   ];
   return html`
     <${Needs} awaited=${job.run.awaited} />
@@ -93,7 +98,8 @@ function TasksTab({ job }) {
 
 function LogsTab({ job: { name, run }, query }) {
   if (!run) return html`<${Card}><p class="empty">This job has not run yet.</p><//>`;
-  const task = whole(query.task);
+  // The API says what is wrong with any other text than the number of a task.
+  const task = query.task?.trim();
   return html`
     <${Log} path=${path`jobs/${name}/logs`} query=${{ run: run.run, task }}
       controls=${html`<${Search} name="task" label="Task number" placeholder="Task number; empty for all" />`}>No output.<//>
@@ -105,7 +111,7 @@ function RunsTab({ job }) {
     { name: "Run", isName: true, cell: ({ run }) => html`<a href=${linkWith({ run, tab: null })}>Run ${run}</a>` },
     { name: "State", cell: ({ state }) => html`<${State} state=${state} />` },
     { name: "Tasks done", cell: (run) => html`<${Progress} run=${run} />` },
-    { name: "Created", kind: "muted wide", cell: ({ created_ms }) => dateTime(created_ms) },
+    { name: "Created", kind: "muted wide", cell: (run) => dateTime(run.first_created_ms ?? run.created_ms) },
     { name: "Took", kind: "number muted wide", cell: runTime },
     { name: "Version", kind: "number wide", cell: ({ version }) => version },
     job.runs.some((one) => one.note) && { name: "Message", kind: "text wide", cell: ({ note }) => html`<${Note} ...${note} />` },
@@ -137,7 +143,7 @@ function Used({ job, run: { usage, busy_ms, count } }) {
 }
 
 function Figures({ job }) {
-  const { run, schedule, next_run_ms, totals } = job;
+  const { run, schedule, next_run_ms, totals, reopened = 0 } = job;
   const late = totals.missed + totals.skipped;
   const isWaiting = run && !run.started_ms && !run.ended_ms;
   return html`<div class="tiles">
@@ -148,7 +154,7 @@ function Figures({ job }) {
       <${Tile} title=${run.ended_ms ? "Took" : isWaiting ? "Waiting for" : "Running for"} value=${isWaiting ? duration(now() - run.created_ms) : runTime(run)}
         note=${run.ended_ms ? html`Ended <${When} ms=${run.ended_ms} />` : run.left_ms != null && `About ${duration(run.left_ms)} left`} />
       <${Used} job=${job} run=${run} />`}
-    <${Tile} title="Runs that succeeded" value=${totals.succeeded} of=${totals.succeeded + totals.failed + totals.cancelled}
+    <${Tile} title="Runs that succeeded" value=${totals.succeeded} of=${totals.succeeded + totals.failed + totals.cancelled - reopened}
       note=${late > 0 && `${number(late)} missed or skipped`} />
     ${schedule && html`<${Tile} title="Next run" value=${next_run_ms ? `in ${duration(next_run_ms - now())}` : "–"}
       note=${html`<code>${schedule.cron}</code> ${schedule.zone}`} />`}
@@ -158,9 +164,9 @@ function Figures({ job }) {
 /** The verdict on the run that is shown, and what the job's verdict adds to it. Each reason appears once. */
 function Notices({ job, tab }) {
   const { name, run, failures: [failure] } = job;
-  const own = verdictOf(job);
+  const own = job.verdict;
   const tone = ({ health }) => (health === "ok" ? "warn" : toneOf(health));
-  const ofRun = reasonsIn(run?.verdict?.reason);
+  const ofRun = reasonsIn(run?.verdict.reason);
   const ofJob = reasonsIn(own.reason.replace(new RegExp(`^run ${run?.run}: `), "")).filter((text) => !ofRun.includes(text));
   const advice = (verdict) => verdict.advice?.[0]?.command;
   const task = failure?.example.task;
@@ -176,7 +182,7 @@ function Notices({ job, tab }) {
 
 export function JobPage({ name, query }) {
   const tab = TABS.has(query.tab) ? query.tab : "tasks";
-  const run = whole(query.run);
+  const run = query.run;
   const resource = useResource(path`jobs/${name}`, { query: { run, max_lanes: PAGE_ROWS }, changed: jobsChanged });
   const job = resource.data;
   const counts = { runs: job?.runs.length, outputs: job?.run?.outputs, checkpoints: job?.run?.checkpoints };

@@ -28,7 +28,7 @@ function Download({ sha256, file, onProblem }) {
     }
     setBusy(false);
   }
-  return html`<button type="button" disabled=${isBusy} onClick=${save}>${isBusy ? "Downloading…" : "Download"}</button>`;
+  return html`<button type="button" aria-disabled=${isBusy} onClick=${isBusy ? null : save}>${isBusy ? "Downloading…" : "Download"}</button>`;
 }
 
 /** The files that the tasks have left beside their outputs, and how to get them. */

@@ -5,7 +5,7 @@ import { allOption, command, duration, number, sum } from "../lib/format.js";
 import { now } from "../lib/live.js";
 import { jobsChanged, sorting, useResource } from "../lib/resource.js";
 import { html } from "../lib/view.js";
-import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, State, When, jobLink, verdictOf } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, State, When, jobLink } from "../parts/basics.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 
 const STATES = ["running", "queued", "scheduled", "succeeded", "failed", "cancelling", "cancelled"];
@@ -13,20 +13,20 @@ const STATES = ["running", "queued", "scheduled", "succeeded", "failed", "cancel
 export const taskParts = (run) => [["ok", run.succeeded], ["bad", run.failed], ["busy", run.running]];
 
 export const Progress = ({ run }) => html`<${Meter} parts=${taskParts(run)} total=${run.count}>
-  <span>${number(run.succeeded)} of ${number(run.count)}${run.failed > 0 && html`<span class="ink bad wide">, ${number(run.failed)} failed</span>`}</span>
+  <span>${number(run.succeeded)} of ${number(run.count)}${run.failed > 0 && html`<span class="ink bad">, ${number(run.failed)} failed</span>`}</span>
 <//>`;
 
-/** Return how long a run has taken so far. */
-export function runTime({ started_ms, ended_ms }) {
-  if (!started_ms) return "–";
-  const ms = (ended_ms ?? now()) - started_ms;
+/** Return how long a run has taken so far, without the waits for its retries. */
+export function runTime({ started_ms, ended_ms, earlier_ms = 0 }) {
+  if (!started_ms && !earlier_ms) return "–";
+  const ms = earlier_ms + (started_ms ? (ended_ms ?? now()) - started_ms : 0);
   return ended_ms && ms < 2000 ? `${number(ms)} ms` : duration(ms);
 }
 
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: ({ name, title }) => jobLink(name, title) },
   { name: "Owner", kind: "muted wide", cell: ({ owner }) => owner || "–" },
-  { name: "Health", cell: (job) => html`<${Health} health=${verdictOf(job).health} />` },
+  { name: "Health", cell: (job) => html`<${Health} health=${job.verdict.health} />` },
   { name: "Newest run", sort: "state", cell: ({ run }) => html`<${State} state=${run?.state ?? "scheduled"} />` },
   { name: "Tasks done", cell: ({ run }) => (run ? html`<${Progress} run=${run} />` : "–") },
   { name: "Started", sort: "activity", kind: "muted wide", cell: ({ run }) => html`<${When} ms=${run?.started_ms} />` },

@@ -6,11 +6,11 @@ import { jobsChanged, nodesChanged, servicesChanged, useResource } from "../lib/
 import { link, shownName } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, ofNode } from "../parts/action.js";
-import { Card, Command, Facts, Heading, Loaded, Notice, SameInCli, Sentence, State, When, jobLink, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
-import { EventTable, useEvents } from "../parts/events.js";
+import { Card, Command, Facts, Heading, Loaded, Notice, SameInCli, Sentence, State, When, jobLink, serviceLink, toneOf } from "../parts/basics.js";
 import { NodeGpus, NodeState, gpuCount } from "../parts/fleet.js";
 import { LoadCharts, TasksChart } from "../parts/load.js";
 import { PAGE_ROWS, Pager, Table, laneState, pageOffset } from "../parts/table.js";
+import { EventTable, useEvents } from "./events.js";
 import { nodeActions } from "./node_actions.js";
 import { Labels, cpuUse, memoryUse, nodeNote, stateSince } from "./nodes.js";
 
@@ -30,7 +30,7 @@ const REPLICA_COLUMNS = [
   { name: "State", cell: ({ state, run, task }) => html`<${State} state=${run ? laneState(state, task) : state} />` },
   { name: "Version", kind: "number wide", cell: ({ version }) => version },
   { name: "Restarts", kind: "number wide", cell: ({ restarts }) => number(restarts) },
-  { name: "Detail", kind: "text wide", cell: ({ detail }) => detail },
+  { name: "Detail", kind: "text", cell: ({ detail }) => detail },
   { name: "Output", kind: "tight", cell: ({ service, slot, run, task }) =>
     html`<a href=${link([run ? "jobs" : "services", ofNode(service)], run ? { run, tab: "logs", task } : { tab: "logs", slot })}>Logs</a>` },
 ];
@@ -41,7 +41,7 @@ function Note({ node }) {
   const note = nodeNote(node);
   const pinned = node.draining ? (node.pinned_services ?? []) : [];
   const volumes = node.draining ? (node.volumes_in_use ?? []) : [];
-  return note && html`<${Notice} tone=${verdictOf(node).alarm ? toneOf(verdictOf(node).health) : "busy"}>
+  return note && html`<${Notice} tone=${node.verdict.alarm ? toneOf(node.verdict.health) : "busy"}>
     ${note}
     ${node.drain?.by && html` Started by ${node.drain.by}, <${When} ms=${node.drain.since_ms} />.`}
     ${node.state === "Suspect" && node.lease_remaining_ms != null && ` Its lease ends in ${duration(node.lease_remaining_ms)}.`}

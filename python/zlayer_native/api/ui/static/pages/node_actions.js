@@ -32,8 +32,8 @@ function change(nodes, { verb, done, part, body, options = () => [], fields = []
   };
 }
 
-/** Return the drain options. `force` takes precedence, and servers before 0.4.0 reject the other field. */
-const drainMode = ({ force, keepServing }) => ({ force, ...(keepServing && !force && { keep_serving: true }) });
+/** Return the drain options. `force` takes precedence. */
+const drainMode = ({ force, keepServing }) => ({ force, keep_serving: keepServing && !force });
 
 /** The replicas for which a drain finds no other node. */
 function DrainPreview({ nodes, values }) {
@@ -67,7 +67,7 @@ const drain = (nodes) => change(nodes, {
   ],
   preview: (values) => html`<${DrainPreview} nodes=${nodes} values=${values} />`,
   body: (values) => ({ draining: true, reason: values.reason, ...drainMode(values) }),
-  options: ({ reason, force, keepServing }) => [reason && ["--reason", reason], force ? "--force" : keepServing && "--keep-serving"],
+  options: ({ reason, force, keepServing }) => [reason && ["--reason", reason], force ? "--force" : !keepServing && "--allow-downtime"],
 });
 
 const undrain = (nodes) => change(nodes, {

@@ -6,7 +6,7 @@ import { nodesChanged, sorting, useResource } from "../lib/resource.js";
 import { link } from "../lib/route.js";
 import { html, useState } from "../lib/view.js";
 import { ActionButton, canOperateCluster } from "../parts/action.js";
-import { Card, Heading, Health, Loaded, Meter, SameInCli, State, When, nodeLink, verdictOf } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Meter, SameInCli, State, When, nodeLink } from "../parts/basics.js";
 import { FleetMap, NoNodes, NodeGpus, NodeState, gpuCount } from "../parts/fleet.js";
 import { NodeMap } from "../parts/load.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
@@ -18,11 +18,11 @@ const HOLDERS_SHOWN = 2;
 
 /** Return the reason of a node's health, and that of its drain; "" if there is none. */
 export function nodeNote(node) {
-  const { reason } = verdictOf(node);
+  const { reason } = node.verdict;
   return [reason && `${capital(reason)}.`, node.drain?.reason && `Reason: ${node.drain.reason}.`].filter(Boolean).join(" ");
 }
 
-/** When a node entered the state that is shown; its `since_ms` ignores drains. */
+/** When a node entered the state that is shown; its `since_ms` ignores a drain's start. */
 export function stateSince(node) {
   return node.state === "Draining" ? Math.max(node.since_ms, node.drain?.since_ms ?? 0) : node.since_ms;
 }
@@ -48,7 +48,7 @@ export const memoryUse = ({ resources, profile }) =>
 const columns = (nodes) => [
   { name: "Name", sort: "name", isName: true, cell: (node) => nodeLink(node.id, node.name) },
   { name: "State", sort: "state", cell: (node) => html`<${NodeState} node=${node} />` },
-  { name: "Health", cell: (node) => html`<span title=${nodeNote(node)}><${Health} health=${verdictOf(node).health} /></span>` },
+  { name: "Health", cell: (node) => html`<span title=${nodeNote(node)}><${Health} health=${node.verdict.health} /></span>` },
   { name: "Since", sort: "since", kind: "muted wide", cell: (node) => html`<${When} ms=${stateSince(node)} />` },
   { name: "Heartbeat", kind: "muted wide", cell: (node) => (node.last_beat_ago_ms == null ? "–" : `${duration(node.last_beat_ago_ms)} ago`) },
   { name: "Replicas", sort: "replicas", kind: "number", cell: (node) => number(node.replicas) },

@@ -8,10 +8,10 @@ import { link } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { Bar, Card, Heading, Health, Reason, Sentence, State, Tile, jobLink, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
-import { EventTable, useEvents } from "../parts/events.js";
 import { FleetMap, GpuTile } from "../parts/fleet.js";
 import { LoadCharts, NodeMap, TasksChart } from "../parts/load.js";
 import { Table } from "../parts/table.js";
+import { EventTable, useEvents } from "./events.js";
 import { quorum } from "./servers.js";
 
 const EVENTS = 10;
@@ -22,8 +22,11 @@ function Verdict() {
   const { health } = summary.value;
   if (lost.value) return html`<${State} tone="idle">Not current<//>`;
   if (!health) return null;
-  const isQuiet = health.verdict.health === "ok" && !health.findings.some(({ verdict }) => verdict.health !== "updating");
-  return html`<${Health} health=${health.verdict.health}>${isQuiet ? "All well" : undefined}<//>
+  const isOk = health.verdict.health === "ok";
+  if (isOk && health.findings.some(({ verdict }) => verdict.health !== "updating")) {
+    return html`<${Health} health="ok" tone="warn">No alarm, but see below<//>`;
+  }
+  return html`<${Health} health=${health.verdict.health}>${isOk ? "All well" : undefined}<//>
     <span class="muted"><${Sentence} text=${health.verdict.reason} /></span>`;
 }
 

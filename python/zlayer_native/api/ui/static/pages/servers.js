@@ -6,7 +6,7 @@ import { summary } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { html, useRef } from "../lib/view.js";
 import { ActionButton, canOperateCluster } from "../parts/action.js";
-import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tile, When, verdictOf } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, State, Tile, When } from "../parts/basics.js";
 import { Chart } from "../parts/chart.js";
 import { Table } from "../parts/table.js";
 
@@ -46,7 +46,7 @@ function Members({ members: { items }, status, isStatic }) {
     { name: "Server", isName: true, cell: nameOf },
     { name: "Id", kind: "number muted wide", cell: ({ id }) => id },
     { name: "Role", cell: ({ role }) => (role === "leader" ? html`<b>Leader</b>` : capital(role)) },
-    { name: "Health", kind: "text", cell: (member) => html`<${Health} health=${verdictOf(member).health} /> <${Reason} of=${member} />` },
+    { name: "Health", kind: "text", cell: (member) => html`<${Health} health=${member.verdict.health} /> <${Reason} of=${member} />` },
     !isStatic && { name: "Entries behind", kind: "number wide", cell: ({ lag }) => number(lag) },
     !isStatic && { name: "Clock skew", kind: "number wide", cell: ({ id }) => (skews.get(id) == null ? "–" : `${number(skews.get(id))} ms`) },
     { name: "API", kind: "muted wide", cell: ({ api_addr }) => api_addr },

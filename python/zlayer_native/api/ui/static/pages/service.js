@@ -6,12 +6,11 @@ import { serviceChanged, useResource } from "../lib/resource.js";
 import { link, linkWith, replace, whole } from "../lib/route.js";
 import { html, useEffect } from "../lib/view.js";
 import { ActionButton } from "../parts/action.js";
-import { Bar, Card, Count, Heading, Health, Loaded, SameInCli, State, Tabs, Tile, nodeLink, readyOf, serviceLink, toneOf, verdictOf } from "../parts/basics.js";
-import { EventTable, useEvents } from "../parts/events.js";
-import { Failure } from "../parts/failure.js";
-import { Log } from "../parts/log.js";
+import { Bar, Card, Count, Heading, Health, Loaded, SameInCli, State, Tabs, Tile, nodeLink, serviceLink, toneOf } from "../parts/basics.js";
+import { Failure, Log } from "../parts/log.js";
 import { Choice, EndedReplicas, Filters, PAGE_ROWS, Pager, Table, addressesOf, pageOffset, replicaDetail } from "../parts/table.js";
 import { Usage } from "../parts/usage.js";
+import { EventTable, useEvents } from "./events.js";
 import { serviceActions } from "./service_actions.js";
 import { RolloutTab, VersionsTab, rolloutParts } from "./service_versions.js";
 import { WhyTab, failingCount } from "./service_why.js";
@@ -38,7 +37,7 @@ function ReplicasTab({ service: { name, replicas, former, counts, total, next_of
     VERSION,
     { name: "For", kind: "number muted wide", cell: ({ since_ms_ago }) => duration(since_ms_ago) },
     { name: "Restarts", kind: "number wide", cell: ({ restarts }) => number(restarts) },
-    { name: "Detail", kind: "text wide", cell: replicaDetail },
+    { name: "Detail", kind: "text", cell: replicaDetail },
     { name: "Output", kind: "tight", cell: ({ slot }) => serviceLink(name, { tab: "logs", slot }, "Logs") },
   ];
   const states = Object.entries(counts).filter(([state, count]) => count || state === query.state);
@@ -109,30 +108,33 @@ const TABS = new Map([
 
 function Figures({ service }) {
   const { wanted, version, phase, paused, pending, endpoints, counts, publish } = service;
-  const ready = readyOf(service);
+  const ready = service.serving;
   const parts = rolloutParts(service);
   const states = Object.entries(counts).filter(([state, count]) => count && state !== "healthy");
   const others = [...states, ...(pending ? [["without a node", pending]] : [])].map(([state, count]) => `${number(count)} ${state}`);
   const rollout = phase === "done" ? "Rolled out" : `${paused ? "Paused" : PHASES[phase]}: ${number(parts[0][1])} of ${number(wanted)} healthy`;
+  const takers = endpoints > ready ? `Includes ${number(endpoints - ready)} not ready` : "Replicas that take requests";
   return html`<div class="tiles">
     <${Tile} title="Replicas ready" value=${ready} of=${wanted} note=${others.join(", ")}><${Bar} parts=${[["ok", ready]]} total=${wanted} /><//>
     <${Tile} title="Version" value=${String(version)} note=${rollout}><${Bar} parts=${parts} total=${wanted} /><//>
-    <div class="wide tiles"><${Tile} title="Endpoints" value=${endpoints} note=${publish?.length ? `Published: ${publish.join(", ")}` : "Replicas that take requests"} /></div>
+    <div class="wide tiles"><${Tile} title="Endpoints" value=${endpoints} note="${takers}${publish.length > 0 ? `. Published: ${publish.join(", ")}` : ""}" /></div>
   </div>`;
 }
 
-/** Return the replica that a reason such as `web.0 on w1: exit code 1` is about. After a failed update that replica may have ended. */
+/** Return the replica that a reason such as `web.0 on w1: exit code 1` is about. That replica may have ended. */
 function blamedBy(reason, { replicas, former, version, abandoned_version, phase }) {
   const slot = whole(reason?.match(NAMES_REPLICA)[1]);
   const inSlot = (replica) => replica.slot === slot;
   const failedVersion = phase === "held" ? version : abandoned_version;
-  const ended = former.findLast((replica) => replica.version === failedVersion && (slot == null || inSlot(replica)));
-  return replicas.find((replica) => inSlot(replica) && replica.state !== "healthy") ?? ended ?? (slot == null ? null : { slot });
+  const current = replicas.find(inSlot);
+  const wasReplaced = (replica) => current?.restarts === 0 && replica.stop_cause === "failed";
+  const ended = former.findLast((replica) => (slot == null || inSlot(replica)) && (replica.version === failedVersion || wasReplaced(replica)));
+  return replicas.find((replica) => inSlot(replica) && replica.state !== "healthy") ?? ended ?? current ?? (slot == null ? null : { slot });
 }
 
 function Cause({ service, tab }) {
   const { name, health, pending, waiting, phase } = service;
-  const { reason, advice } = verdictOf(service);
+  const { reason, advice } = service.verdict;
   if (["ok", "stopped"].includes(health) || !reason) return null;
   const isStuck = pending > 0 || failingCount(service) > 0;
   const detail = isStuck || waiting || phase === "done" ? "why" : "rollout";

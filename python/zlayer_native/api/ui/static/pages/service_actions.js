@@ -34,8 +34,7 @@ const scale = ({ name, wanted }) => ({
 
 /** The request names the version, so that a concurrent update does not change what the user confirmed. */
 export function rollBack({ name, version, waiting, versions, rollback_to }, to) {
-  // A leader before 0.3.0 does not say which versions have run.
-  const isBack = to === rollback_to || (versions.find((one) => one.version === to)?.proven ?? to < version);
+  const isBack = to === rollback_to || versions.find((one) => one.version === to)?.proven;
   const text = [
     waiting && `Version ${waiting.version}, which has not started, is dropped.`,
     !isBack && `Version ${to} is not known to have worked, and its needs are not checked.`,

@@ -7,10 +7,9 @@ import { linkWith, whole } from "../lib/route.js";
 import { html } from "../lib/view.js";
 import { ActionButton, canOperate } from "../parts/action.js";
 import { Card, Loaded, Meter, Note, SameInCli, State, When } from "../parts/basics.js";
-import { Needs } from "../parts/needs.js";
 import { Choice, Table } from "../parts/table.js";
 import { rollBack } from "./service_actions.js";
-import { Waits } from "./service_why.js";
+import { Needs, Waits } from "./service_why.js";
 
 const newestFirst = (versions) => [...versions].sort((a, b) => b.version - a.version);
 

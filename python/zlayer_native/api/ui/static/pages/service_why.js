@@ -1,12 +1,11 @@
-// Why replicas do not run: what each node lacks, and what has failed.
+// Why replicas do not run: what each node lacks, what has failed, and which needs are awaited.
 
 import { path } from "../lib/api.js";
 import { capital, command, counted, number, words } from "../lib/format.js";
-import { useResource } from "../lib/resource.js";
+import { jobsChanged, useResource } from "../lib/resource.js";
 import { linkWith } from "../lib/route.js";
 import { html } from "../lib/view.js";
-import { Card, Loaded, Meter, SameInCli, Sentence, nodeLink, serviceLink } from "../parts/basics.js";
-import { Needs } from "../parts/needs.js";
+import { Card, Health, Loaded, Meter, Reason, SameInCli, Sentence, State, nodeLink, serviceLink } from "../parts/basics.js";
 import { PAGE_ROWS, Pager, Table, pageOffset } from "../parts/table.js";
 
 const ACRONYMS = { cpu: "CPU", os: "OS" };
@@ -75,4 +74,27 @@ export function WhyTab({ service: { name, pending, reasons, waits, waiting, repl
     ${pending > 0 && reasons.length > 0 && html`<${Nodes} name=${name} reason=${query.reason} />`}
     ${!pending && !hasFailing && !waits.length && !waiting && html`<${Card}><p class="empty">Every replica has a node, and nothing is waited for.</p><//>`}
     <${SameInCli} text=${command("service", "ps", name, "--why")} />`;
+}
+
+/** Each row costs a request to the leader. */
+const LIVE_MAX = 10;
+
+/** A need has a name and a number; only the response shows whether that is a job's run or a service's version. */
+function Standing({ name, run }) {
+  const job = useResource(path`jobs/${name}`, { query: { run: run || null, max_lanes: 0 }, changed: jobsChanged });
+  const service = useResource(job.problem ? path`dashboard/services/${name}` : null, { query: { limit: 1 } }).data;
+  const own = job.data?.run;
+  if (own) return html`<${State} state=${own.state} /> <span class="chip">run ${own.run}</span> <${Reason} of=${own} />`;
+  return service && html`<${Health} kind="service" health=${service.verdict.health} /> <${Reason} of=${service} />`;
+}
+
+/** `awaited` has the run or the version of each need by its name. The page of a service leads on to a job of that name. */
+export function Needs({ awaited = {} }) {
+  const rows = Object.entries(awaited).map(([name, run], at) => ({ name, run, at }));
+  const columns = [
+    { name: "Name", isName: true, kind: "tight", cell: ({ name, run }) => serviceLink(name, { run }) },
+    { name: "State", kind: "text", cell: (one) => one.at < LIVE_MAX && html`<${Standing} ...${one} />` },
+    { name: "Output", kind: "tight", cell: ({ name, run }) => serviceLink(name, { tab: "logs", run }, "Logs") },
+  ];
+  return rows.length > 0 && html`<${Card} title="Needs"><${Table} label="Needs" columns=${columns} rows=${rows} rowKey=${({ name }) => name} /><//>`;
 }

@@ -4,7 +4,7 @@ import { everyProject } from "../lib/api.js";
 import { allOption, command, number, sum } from "../lib/format.js";
 import { servicesChanged, sorting, useResource } from "../lib/resource.js";
 import { html } from "../lib/view.js";
-import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, readyOf, serviceLink, verdictOf } from "../parts/basics.js";
+import { Card, Heading, Health, Loaded, Meter, Reason, SameInCli, serviceLink } from "../parts/basics.js";
 import { Filters, PAGE_ROWS, Pager, Search, Table, pageOffset } from "../parts/table.js";
 
 const HEALTHS = ["ok", "updating", "unknown", "degraded", "failed", "down", "stopped"];
@@ -13,8 +13,8 @@ const note = (service) => html`<${Reason} of=${service} /> ${service.pending > 0
 
 const COLUMNS = [
   { name: "Name", sort: "name", isName: true, cell: ({ name }) => serviceLink(name) },
-  { name: "Health", sort: "health", cell: (one) => html`<${Health} kind="service" health=${verdictOf(one).health} />` },
-  { name: "Ready", sort: "ready", cell: (one) => html`<${Meter} parts=${[["ok", readyOf(one)]]} total=${one.wanted}>${number(readyOf(one))} of ${number(one.wanted)}<//>` },
+  { name: "Health", sort: "health", cell: (one) => html`<${Health} kind="service" health=${one.verdict.health} />` },
+  { name: "Ready", sort: "ready", cell: (one) => html`<${Meter} parts=${[["ok", one.serving]]} total=${one.wanted}>${number(one.serving)} of ${number(one.wanted)}<//>` },
   { name: "Version", sort: "version", kind: "number wide", cell: ({ version }) => version },
   { name: "Kind", kind: "muted wide", cell: ({ kind }) => (kind === "per_node" ? "on each node" : kind) },
   { name: "Status", kind: "text", cell: note },

@@ -22,7 +22,7 @@ export function VolumeTable({ rows, measured, children }) {
   const columns = [
     { name: "Name", isName: true, cell: ({ name, shared }) => html`${name} ${shared && html`<span class="chip">shared</span>`}` },
     measured && { name: "Project", kind: "wide", cell: ({ project }) => project },
-    { name: "Used by", kind: "text", cell: users },
+    { name: "Used by", kind: "text named", cell: users },
     { name: "Node", cell: ({ node, node_id }) => (node ? nodeLink(node_id, node) : `${node_id} (removed)`) },
     { name: "State", cell: (one) => (needsAttention(one) ? html`<strong>${stateOf(one)}</strong>` : words(stateOf(one))) },
     measured && { name: "Size", kind: "number", cell: (one) => (size(one) == null ? "–" : bytes(size(one))) },

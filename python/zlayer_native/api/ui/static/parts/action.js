@@ -29,10 +29,15 @@ export const canOperateCluster = () => canOperate() && !caller.value.project;
 export const ActionButton = ({ action }) =>
   action && canOperate() && html`<button type="button" data-action onClick=${() => asked.set(action)}>${action.verb}</button>`;
 
-/** A modal dialog. The browser keeps the focus in it, and returns it afterwards. */
+/** A modal dialog. The browser keeps the focus in it, and returns it afterwards. It closes when the user leaves the page. */
 export function Dialog({ title, onClose, children }) {
   const dialog = useRef();
-  useLayoutEffect(() => dialog.current.showModal(), []);
+  useLayoutEffect(() => {
+    const close = () => dialog.current.close();
+    dialog.current.showModal();
+    addEventListener("hashchange", close);
+    return () => removeEventListener("hashchange", close);
+  }, []);
   return html`<dialog ref=${dialog} aria-labelledby="dialog-title" onClose=${onClose}>
     <div class="stack"><h2 id="dialog-title">${title}</h2>${children}</div>
   </dialog>`;

@@ -19,20 +19,14 @@ export const toneOf = (state) => TONES.get(String(state).toLowerCase()) ?? "idle
 export const State = ({ state, tone = toneOf(state), children }) =>
   html`<span class="state ${tone}">${children ?? capital(words(state))}</span>`;
 
-/** The verdict on a service, job, run, node or server. A leader of a release before 0.2.0 gives none. */
-export const verdictOf = ({ verdict }) => verdict ?? { health: "unknown", reason: "no verdict from a release before 0.2.0", alarm: true };
-
-/** The replicas that a service's verdict counts as ready. A leader before 0.3.0 does not report them. */
-export const readyOf = ({ serving, ready }) => serving ?? ready;
-
 /** A health state, in its colour. */
-export function Health({ health, kind, children }) {
+export function Health({ health, kind, tone = toneOf(health), children }) {
   const label = { ok: "Healthy", failed: kind === "service" ? "Update failed" : null }[health];
-  return html`<span class="state ${toneOf(health)}" data-health=${health}>${children ?? label ?? capital(health)}</span>`;
+  return html`<span class="state ${tone}" data-health=${health}>${children ?? label ?? capital(health)}</span>`;
 }
 
 /** The reasons of a verdict, each on its own line; nothing if it has none. */
-export const Reason = ({ of }) => reasonsIn(verdictOf(of).reason).map((text, index) =>
+export const Reason = ({ of }) => reasonsIn(of.verdict.reason).map((text, index) =>
   html`${index > 0 && html`<span class="unseen">; </span><br />`}<${Sentence} text=${text} />`);
 
 /** The message and the commit of a version, a run or a release. */

@@ -1,16 +1,16 @@
-// What surrounds every page: the top bar, the banners, and the dialog of keys and settings.
+// What surrounds every page: the top bar, the banners and the settings; and the form that replaces it all without a session.
 
-import { server, signOut } from "../lib/api.js";
-import { dateTime, timeOfDay } from "../lib/format.js";
+import { server, signIn, signInProblem, signOut } from "../lib/api.js";
+import { dateTime, duration, timeOfDay } from "../lib/format.js";
 import { SECTIONS, listenToKeys } from "../lib/keys.js";
-import { isPaused, lost, summary } from "../lib/live.js";
+import { isPaused, lost, refusal, summary } from "../lib/live.js";
 import { useResource } from "../lib/resource.js";
 import { hasProjects, link, project, queryString, route } from "../lib/route.js";
 import { theme, usesShortcuts, usesUtc } from "../lib/settings.js";
 import { useStore } from "../lib/store.js";
 import { html, useEffect, useState } from "../lib/view.js";
 import { Dialog, caller, closeDialog } from "./action.js";
-import { Count, Facts, Notice, State } from "./basics.js";
+import { Command, Count, Facts, Notice, ProblemNotice, Sentence, State } from "./basics.js";
 
 const KEYS = [
   ["/", "Filter"],
@@ -52,6 +52,7 @@ function Settings({ onClose }) {
 }
 
 function Connection() {
+  if (refusal.value) return null;
   if (lost.value) return html`<${State} tone="bad">Offline<//>`;
   if (isPaused.value) return html`<${State} tone="warn">Paused<//>`;
   return summary.value ? html`<${State} tone="ok">Live<//>` : html`<${State} tone="idle">Connecting<//>`;
@@ -99,9 +100,11 @@ export function TopBar() {
 /** Return `[tone, title, text]` of the banner that every page shows. */
 function alarms() {
   if (lost.value) {
-    const age = summary.value ? ` This page shows the state at ${timeOfDay(summary.value.now_ms)}.` : "";
+    // A screen reader would repeat the alert whenever the age changes.
+    const { now_ms, received_ms } = summary.value ?? {};
+    const age = now_ms && html` This page shows the state at ${timeOfDay(now_ms)}<span aria-hidden="true">, ${duration(Date.now() - received_ms)} ago</span>.`;
     const reason = lost.value.reason ? ` The server said: ${lost.value.reason}.` : "";
-    return [["bad", "Connection lost.", `Reconnecting.${age}${reason}`]];
+    return [["bad", "Connection lost.", html`Reconnecting.${age}${reason}`]];
   }
   const status = summary.value?.status;
   return [
@@ -112,7 +115,17 @@ function alarms() {
   ].filter(Boolean);
 }
 
+/** A link that is refused leaves the earlier session in place, which may have more rights than the link. */
+const RefusedLink = ({ problem, who }) => html`<${Notice} tone="bad" title="The sign-in link was refused.">
+  <${Sentence} text="${problem.message}." /> You are still signed in${who && ` as ${who.name}, ${who.can_operate ? "and can change the cluster" : "read-only"}`}.
+  <div class="row">
+    <button type="button" onClick=${signOut}>Sign out</button>
+    <button type="button" onClick=${() => signInProblem.set(null)}>Stay signed in</button>
+  </div>
+<//>`;
+
 export const Banners = () => html`<div class="banners" role="alert">
+  ${signInProblem.value && html`<${RefusedLink} problem=${signInProblem.value} who=${caller.value} />`}
   ${alarms().map(([tone, title, text]) => html`<${Notice} key=${title} tone=${tone} title=${title}>${text}<//>`)}
 </div>`;
 
@@ -121,4 +134,31 @@ export function Footer() {
   return html`<p class="foot muted">
     Cluster ${status.cluster_id} · ${mode} · version ${status.version} · connected to server ${status.node_id}${server.value && ` at ${server.value}`}
   </p>`;
+}
+
+export function SignInPage() {
+  const problem = useStore(signInProblem);
+  useEffect(() => void (document.title = "Sign in · zlayer"), []);
+  function onSubmit(event) {
+    event.preventDefault();
+    signIn({ token: event.target.elements.token.value.trim() });
+    event.target.reset();
+  }
+  return html`<main class="sign-in stack">
+    <div class="row"><img src="icon.svg" alt="" width="28" height="28" /><h1>Sign in to zlayer</h1></div>
+    ${problem && html`<${ProblemNotice} problem=${problem} />`}
+    <div class="card body stack">
+      <p>Run this where the CLI reaches the cluster. It opens a link that signs you in, and works once.</p>
+      <${Command} text="zlayerd ui" />
+    </div>
+    <form class="card body stack" onSubmit=${onSubmit}>
+      <label class="field">Or paste an API token
+        <input name="token" type="password" required pattern="\\s*[!-~]+\\s*" maxlength="512" autocomplete="off" />
+      </label>
+      <div class="row">
+        <span class="muted">It is exchanged for a session, and not stored.</span>
+        <button class="primary end">Sign in</button>
+      </div>
+    </form>
+  </main>`;
 }

@@ -1,12 +1,12 @@
-// The output of replicas or tasks, followed live.
+// The output of replicas or tasks: followed live, or as the last lines below the cause of a failure.
 
-import { number, timeOfDay } from "../lib/format.js";
+import { capital, number, timeOfDay } from "../lib/format.js";
 import { now } from "../lib/live.js";
-import { LINES_MAX, LogLines, readLog } from "../lib/log_lines.js";
+import { LAST_LINES, LINES_MAX, LogLines, isOutput, readLog } from "../lib/log_lines.js";
 import { queryString, route } from "../lib/route.js";
 import { usesUtc } from "../lib/settings.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../lib/view.js";
-import { Notice, ProblemNotice } from "./basics.js";
+import { Command, Notice, ProblemNotice, Sentence, When } from "./basics.js";
 import { Search } from "./table.js";
 
 /** Minimum time between two renderings, however fast the lines arrive. */
@@ -15,7 +15,7 @@ const ERRORS_SHOWN = 3;
 const STREAM_CLASSES = { stderr: "ink warn", guard: "ink busy", missing: "ink bad" };
 
 /** Follow a log, from `lastMs` ago or from its last `tail` lines. */
-export function useLog(path, query, { lastMs, tail }) {
+function useLog(path, query, { lastMs, tail }) {
   const [state, setState] = useState({});
   useEffect(() => {
     const leaving = new AbortController();
@@ -80,3 +80,26 @@ export function Log({ path, query, lastMs, controls, children }) {
     </div>
   </section>`;
 }
+
+/** Number of lines in which a failed attempt is looked for. The attempt after it may have written many. */
+const LINES_SEARCHED = 10000;
+
+/** The end and the last lines of the newest attempt that failed; without such an attempt, the newest lines. */
+function LastLines({ path, query }) {
+  const { log, lines, problem, errors } = useLog(path, query, { tail: LINES_SEARCHED });
+  const { end, lines: shown = (lines ?? []).filter(isOutput).slice(-LAST_LINES) } = log?.failure ?? {};
+  const fault = problem?.message ?? errors?.[0]?.text;
+  return html`
+    ${end && html`<p class="last-end">${capital(end.text)} (<${When} ms=${end.at_ms} />)</p>`}
+    ${shown.length
+      ? html`<pre class="last-lines">${shown.map(({ id, text }) => html`<div key=${id}><bdi>${text || " "}</bdi></div>`)}</pre>`
+      : html`<p class="muted">${fault ? `The output can't be read: ${fault}` : lines ? "There is no output." : "Loading the output…"}</p>`}`;
+}
+
+/** `reasons` are further lines below the cause. `output` is the `{path, query}` of a log, if one belongs to the failure. */
+export const Failure = ({ tone, cause, reasons, output, command, children }) => html`<${Notice} tone=${tone}><div class="failure">
+  <p><strong><${Sentence} text=${cause} /></strong> ${children}</p>
+  ${reasons.length > 0 && html`<div>${reasons.map((text) => html`<p><${Sentence} text=${text} /></p>`)}</div>`}
+  ${output && html`<${LastLines} ...${output} />`}
+  ${command && html`<${Command} text=${command} />`}
+</div><//>`;

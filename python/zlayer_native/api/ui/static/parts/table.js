@@ -1,6 +1,6 @@
 // Tables whose order, filters and page are in the URL.
 
-import { number } from "../lib/format.js";
+import { capital, number, words } from "../lib/format.js";
 import { linkWith, replace, route, whole } from "../lib/route.js";
 import { html, useEffect, useRef, useState } from "../lib/view.js";
 import { Card, nodeLink } from "./basics.js";
@@ -21,13 +21,14 @@ function Heading({ column: { name, sort, kind, head }, order }) {
 
 /**
  * A column is `{name, cell(row), kind, sort, isName}`; `false` in the list is skipped. `kind` has the classes
- * `number`, `text` (wraps), `tight` or `wide` (not on a phone). `children` are shown if there are no rows.
+ * `number`, `text` (wraps), `tight` or `wide` (not on a phone). On a phone each cell begins with its column's
+ * name, but a `text` only if it is also `named`. `children` are shown if there are no rows.
  */
 export function Table({ label, columns, rows, rowKey, order, children }) {
   if (!rows.length) return html`<div class="empty">${pageOffset() ? "No rows on this page." : children}</div>`;
   const shown = columns.filter(Boolean);
-  const cell = (row, { cell, kind, isName }) =>
-    isName ? html`<th scope="row" class=${kind}>${cell(row)}</th>` : html`<td class=${kind}>${cell(row)}</td>`;
+  const cell = (row, { name, cell, kind, isName }) =>
+    isName ? html`<th scope="row" class=${kind}>${cell(row)}</th>` : html`<td class=${kind} data-name=${name}>${cell(row)}</td>`;
   return html`<div class="scroll" role="group" aria-label=${label} tabindex="0">
     <table aria-label=${label}>
       <thead><tr>${shown.map((column) => html`<${Heading} column=${column} order=${order} />`)}</tr></thead>
@@ -97,7 +98,7 @@ export function Choice({ name, label, choices, value = route.value.query[name] ?
 }
 
 /** Return why a replica is being stopped, and what its node says of it. */
-export const replicaDetail = ({ stop_cause, detail }) => [stop_cause && `cause: ${stop_cause}`, detail].filter(Boolean).join("; ");
+export const replicaDetail = ({ stop_cause, detail }) => [stop_cause && `cause: ${words(stop_cause)}`, detail].filter(Boolean).join("; ");
 
 /** Return the state of a job's replica, which is healthy also between two tasks. */
 export const laneState = (state, task) => (state !== "healthy" ? state : task == null ? "idle" : "running");
@@ -119,7 +120,7 @@ export function EndedReplicas({ replicas, subject }) {
   const columns = [
     subject,
     { name: "Node", cell: ({ node_id, node_name }) => nodeLink(node_id, node_name) },
-    { name: "Cause", kind: "text", cell: ({ stop_cause }) => stop_cause },
+    { name: "Cause", kind: "text", cell: ({ stop_cause }) => capital(words(stop_cause)) },
   ];
   return rows.length > 0 && html`<${Card} title="Ended earlier">
     <${Table} label="Ended earlier" columns=${columns} rows=${rows} rowKey=${({ fence }) => fence} />

@@ -1,1 +1,1 @@
-"""Programs that `zlayerd upgrade` sends to each machine as source code, and runs there as root."""
+"""Programs that `zlayerd upgrade` runs on each machine, as root."""
